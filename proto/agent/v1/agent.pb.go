@@ -1677,7 +1677,8 @@ type ServerMessage_Update struct {
 }
 
 type ServerMessage_Receipt struct {
-	// What the servers know of the machine, signed by them. The agent stores it unread, and shows it in its next Hello.
+	// The servers' signed record of the machine, by which they recognize it after a restore. The agent stores it without parsing it,
+	// and sends it back in its next Hello.
 	Receipt []byte `protobuf:"bytes,210,opt,name=receipt,proto3,oneof"`
 }
 
@@ -1709,11 +1710,11 @@ func (*ServerMessage_Receipt) isServerMessage_Kind() {}
 
 func (*ServerMessage_SshAccess) isServerMessage_Kind() {}
 
-// SshAccess says which SSH user certificates a machine refuses, and which it accepts besides those of the cluster's roles. It is no
+// SshAccess says which SSH user certificates a machine refuses, and which it accepts besides those of the cluster's roles. It is not
 // part of the desired state: the agent applies it at once, even while it only audits or is held.
 type SshAccess struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The agent adds these to the ones that it has, and keeps each until its time.
+	// The agent adds these revocations to its stored ones, and keeps each until it expires.
 	Revoked []*SshRevocation `protobuf:"bytes,1,rep,name=revoked,proto3" json:"revoked,omitempty"`
 	// The principal of the pool's owners, which every listed account accepts. Empty if the pool has no owner.
 	Owners        string `protobuf:"bytes,2,opt,name=owners,proto3" json:"owners,omitempty"`
@@ -1765,7 +1766,7 @@ func (x *SshAccess) GetOwners() string {
 	return ""
 }
 
-// SshRevocation refuses the certificates that have a principal.
+// SshRevocation revokes all certificates that have the given principal.
 type SshRevocation struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Principal string                 `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
@@ -1831,7 +1832,7 @@ func (x *SshRevocation) GetUntil() *timestamppb.Timestamp {
 // SshStatus is the answer of a machine that has applied an SshAccess.
 type SshStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why sshd may accept a revoked certificate all the same, or why its logins are unknown.
+	// Why sshd may still accept a revoked certificate, or why its logins are unknown.
 	Problem       string      `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
 	Logins        []*SshLogin `protobuf:"bytes,2,rep,name=logins,proto3" json:"logins,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2609,7 +2610,7 @@ type Measurement struct {
 	MemoryAvailableBytes uint64  `protobuf:"varint,4,opt,name=memory_available_bytes,json=memoryAvailableBytes,proto3" json:"memory_available_bytes,omitempty"`
 	// The root file system and the mounted local disks.
 	Filesystems []*FilesystemUsage `protobuf:"bytes,5,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
-	// The rest is set only if activity was asked for. The share of all CPUs that was in use just now, from 0 to 1.
+	// The share of all CPUs in use, from 0 to 1. This and the next three fields are set only if Measure.activity was set.
 	CpuBusy       *float64        `protobuf:"fixed64,6,opt,name=cpu_busy,json=cpuBusy,proto3,oneof" json:"cpu_busy,omitempty"`
 	Cpus          uint32          `protobuf:"varint,7,opt,name=cpus,proto3" json:"cpus,omitempty"`
 	UptimeSeconds uint64          `protobuf:"varint,8,opt,name=uptime_seconds,json=uptimeSeconds,proto3" json:"uptime_seconds,omitempty"`
@@ -2720,7 +2721,7 @@ func (x *Measurement) GetUpdates() *UpdateList {
 	return nil
 }
 
-// UnitActivity is provisionr.v1.ServiceState.
+// UnitActivity mirrors provisionr.v1.ServiceState.
 type UnitActivity struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Unit          string                 `protobuf:"bytes,1,opt,name=unit,proto3" json:"unit,omitempty"`
@@ -3094,7 +3095,7 @@ type PreviewResult struct {
 	Differences []*ResourceChange `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
 	// The number of resources compared.
 	Checked uint32 `protobuf:"varint,2,opt,name=checked,proto3" json:"checked,omitempty"`
-	// If the machine is in audit mode: the ports and logins that enforcing the state would cost it, one sentence each.
+	// If the machine is in audit mode: the ports and logins that it would lose if the state were enforced, one sentence each.
 	Losses        []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3155,7 +3156,7 @@ func (x *PreviewResult) GetLosses() []string {
 type Enforce struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	DryRun bool                   `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The agent refuses if there is any other loss.
+	// The losses that the user has accepted. The agent refuses the request if it would cause any other loss.
 	AcceptedLosses []string `protobuf:"bytes,2,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -3205,7 +3206,7 @@ func (x *Enforce) GetAcceptedLosses() []string {
 	return nil
 }
 
-// Leave asks the agent to give the machine its own settings back. It answers when it has, and then removes itself.
+// Leave asks the agent to restore the machine's original settings. The agent answers when that is done, and then uninstalls itself.
 type Leave struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3496,7 +3497,7 @@ type Task struct {
 	Secrets map[string]string `protobuf:"bytes,9,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Start the command only once Desired.hold is in force.
 	Held bool `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
-	// If a later step reads the output: how many bytes of it TaskResult.stdout may have.
+	// The maximum size of TaskResult.stdout in bytes. Set if a later workflow step reads the output.
 	Passes uint32 `protobuf:"varint,11,opt,name=passes,proto3" json:"passes,omitempty"`
 	// The secrets that the command is given within the output of earlier steps.
 	Masks         []*Mask `protobuf:"bytes,12,rep,name=masks,proto3" json:"masks,omitempty"`
@@ -3837,7 +3838,7 @@ func (x *UnmaskedOutput) GetProblem() string {
 	return ""
 }
 
-// Mask is a secret text, and what people see in its place.
+// Mask is a secret value and the label that replaces it in output.
 type Mask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Text          []byte                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
@@ -4044,7 +4045,7 @@ func (x *OutputPart) GetOffset() uint64 {
 	return 0
 }
 
-// OutputChunk is one record of a log, which is a sequence of them, each preceded by its length.
+// OutputChunk is one record of a task's log. The log is a sequence of length-prefixed records.
 type OutputChunk struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Data   []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
@@ -4648,8 +4649,8 @@ func (x *Welcome) GetTrust() *Trust {
 	return nil
 }
 
-// Desired lists the components of a machine's desired state by hash. Those that the agent is not known to have are sent before it. The
-// agent requests any others with Want.
+// Desired lists the components of a machine's desired state by hash. The server first sends the components that the agent is not known
+// to have. The agent requests any others with Want.
 type Desired struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A SHA-256 of what the machine converges to and proves. It excludes what needs no converge run: peer readiness, the machine's
@@ -4732,10 +4733,11 @@ func (x *Desired) GetHold() *Hold {
 	return nil
 }
 
-// Update changes the desired state that the session's earlier messages amount to. An agent that cannot apply it sends Want.whole.
+// Update is an incremental change to the desired state that was sent earlier in the session. An agent that cannot apply it sends a Want
+// with whole set.
 type Update struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty if Desired.hash stays.
+	// The new Desired.hash. Empty if it is unchanged.
 	Hash           []byte `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
 	PoolGeneration uint64 `protobuf:"varint,2,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
 	// Those of the components machine, pool and vpn that have changed. Their bodies are sent before this message.
@@ -4824,7 +4826,8 @@ func (x *Update) GetMembers() []*MemberUpdate {
 type MemberUpdate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	// Identifies the result: the sum, over its members, of the first 8 bytes (big-endian) of the SHA-256 of the member's encoding.
+	// A checksum of the resulting membership: the sum, over its members, of the first 8 bytes (big-endian) of the SHA-256 of the member's
+	// encoding.
 	Digest uint64 `protobuf:"fixed64,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// An encoded MemberChanges. It is the same for many machines.
 	Changes       []byte `protobuf:"bytes,3,opt,name=changes,proto3" json:"changes,omitempty"`
@@ -4952,7 +4955,7 @@ type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Who holds the machine and why, for messages.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// When it ends even if no server can be reached.
+	// When the hold expires, even if no server can be reached.
 	Until *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
 	// The run that holds the machine. Empty for a person's hold.
 	Run           string `protobuf:"bytes,3,opt,name=run,proto3" json:"run,omitempty"`
@@ -5066,9 +5069,12 @@ func (x *ComponentRef) GetHash() []byte {
 	return nil
 }
 
+// Want asks the server for components of the desired state that the agent lacks. An empty Want asks for an update of the pool members,
+// from which the agent answers DNS queries.
 type Want struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Hashes [][]byte               `protobuf:"bytes,1,rep,name=hashes,proto3" json:"hashes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The hashes of the requested components.
+	Hashes [][]byte `protobuf:"bytes,1,rep,name=hashes,proto3" json:"hashes,omitempty"`
 	// Asks for all components and a Desired.
 	Whole         bool `protobuf:"varint,2,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5214,7 +5220,7 @@ type MachineComponent struct {
 	ServerRanges []string `protobuf:"bytes,22,rep,name=server_ranges,json=serverRanges,proto3" json:"server_ranges,omitempty"`
 	// The availability zone, if a template of the pool reads it.
 	AvailabilityZone string `protobuf:"bytes,23,opt,name=availability_zone,json=availabilityZone,proto3" json:"availability_zone,omitempty"`
-	// The authorities of services' certificates, in PEM and the one that signs first, if the pool has certificates.
+	// The CA certificates for service certificates, in PEM, with the signing CA first. Set only if the pool has certificates.
 	ServiceAuthorities []byte `protobuf:"bytes,24,opt,name=service_authorities,json=serviceAuthorities,proto3" json:"service_authorities,omitempty"`
 	// The names and addresses that those certificates get, sorted.
 	ServiceNames []string `protobuf:"bytes,25,rep,name=service_names,json=serviceNames,proto3" json:"service_names,omitempty"`
@@ -5224,11 +5230,12 @@ type MachineComponent struct {
 	Spot bool `protobuf:"varint,27,opt,name=spot,proto3" json:"spot,omitempty"`
 	// The size in GiB to which each disk has grown since the launch, in the order of hardware.disks. 0 for a disk that has not.
 	GrownDisks []uint32 `protobuf:"varint,70,rep,packed,name=grown_disks,json=grownDisks,proto3" json:"grown_disks,omitempty"`
-	// Rises when files that a service has rejected are to be tried again.
+	// Incremented to make the agent retry files that a service has rejected.
 	Retries uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
-	// If the pool starts from backups and the machine has never served: whether it has a baked image, whose files are no data of its slot,
-	// and whether the slot has had a backup.
-	Baked     bool `protobuf:"varint,72,opt,name=baked,proto3" json:"baked,omitempty"`
+	// True if the machine booted from a baked image, whose files must not be mistaken for the slot's data. This and had_backup are set
+	// only if the pool has backups.startFrom and the machine has never been in service.
+	Baked bool `protobuf:"varint,72,opt,name=baked,proto3" json:"baked,omitempty"`
+	// True if the slot has had a backup.
 	HadBackup bool `protobuf:"varint,73,opt,name=had_backup,json=hadBackup,proto3" json:"had_backup,omitempty"`
 	// True if the pool has backups and another machine has the slot's name.
 	BesideSlot bool `protobuf:"varint,74,opt,name=beside_slot,json=besideSlot,proto3" json:"beside_slot,omitempty"`
@@ -5499,7 +5506,7 @@ func (x *MachineComponent) GetCopy() *Copy {
 	return nil
 }
 
-// Copy is a machine's part in copying file systems from a slot's holder to its heir.
+// Copy describes a machine's role in copying file systems from a slot's current machine (the holder) to its replacement (the heir).
 type Copy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The mount points, which are the same on both machines.
@@ -5581,7 +5588,7 @@ func (x *Copy) GetFinal() int64 {
 	return 0
 }
 
-// CopyProgress is provisionr.v1.CopyProgress.
+// CopyProgress mirrors provisionr.v1.CopyProgress.
 type CopyProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Final         int64                  `protobuf:"varint,1,opt,name=final,proto3" json:"final,omitempty"`
@@ -5989,7 +5996,7 @@ func (x *VpnNode) GetKeepalive() bool {
 	return false
 }
 
-// Recipe is what a baking machine installs. It has no name, address or secret of a pool.
+// Recipe is what a temporary machine installs to build (bake) an image. It contains none of a pool's names, addresses or secrets.
 type Recipe struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Machine       *MachineComponent      `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
@@ -6042,7 +6049,7 @@ func (x *Recipe) GetPool() *PoolComponent {
 	return nil
 }
 
-// BakeResult is the last word of a baking machine.
+// BakeResult is the final report of the machine that builds an image.
 type BakeResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Why no image must be made. Empty on success.
@@ -6547,7 +6554,7 @@ func (x *PublishedPort) GetPort() uint32 {
 	return 0
 }
 
-// Backups is provisionr.v1.Backups with its defaults.
+// Backups mirrors provisionr.v1.Backups, with defaults applied.
 type Backups struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Paths   []string               `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
@@ -6566,29 +6573,29 @@ type Backups struct {
 	// The repository of the pool in start_from and the secret with its password, if that pool has another repository than this one.
 	StartRepository string `protobuf:"bytes,250,opt,name=start_repository,json=startRepository,proto3" json:"start_repository,omitempty"`
 	StartSecret     string `protobuf:"bytes,251,opt,name=start_secret,json=startSecret,proto3" json:"start_secret,omitempty"`
-	// Counts by the name of restic's option, such as daily. Empty if the repository may only be appended to.
+	// How many snapshots to keep, keyed by the name of restic's option, such as daily. Empty if the repository may only be appended to.
 	Keep    map[string]uint32    `protobuf:"bytes,13,rep,name=keep,proto3" json:"keep,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	MaxAge  *durationpb.Duration `protobuf:"bytes,14,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	Timeout *durationpb.Duration `protobuf:"bytes,15,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// The time over which the machines of a large pool begin.
+	// The period over which the start times of a large pool's backups are spread.
 	Spread    *durationpb.Duration `protobuf:"bytes,16,opt,name=spread,proto3" json:"spread,omitempty"`
 	FirstOnly bool                 `protobuf:"varint,17,opt,name=first_only,json=firstOnly,proto3" json:"first_only,omitempty"`
-	// The name of a pool.
+	// The name of the pool whose snapshots a new machine restores.
 	StartFrom string `protobuf:"bytes,18,opt,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
 	Check     string `protobuf:"bytes,19,opt,name=check,proto3" json:"check,omitempty"`
 	// The checks of the pool whose backup a drill's machine restores.
 	DrillChecks []*Check `protobuf:"bytes,240,rep,name=drill_checks,json=drillChecks,proto3" json:"drill_checks,omitempty"`
-	// True if that pool is known to work with other machines, so that its checks may fail on one that is cut off.
+	// True if the drilled pool is known to depend on other machines, so that its checks may fail on the isolated drill machine.
 	DrillLacksPeers bool `protobuf:"varint,241,opt,name=drill_lacks_peers,json=drillLacksPeers,proto3" json:"drill_lacks_peers,omitempty"`
-	// What the servers know that the drill cannot show, for its result.
+	// The things that the servers know the drill cannot verify. They are included in its result.
 	DrillNotShown []string `protobuf:"bytes,242,rep,name=drill_not_shown,json=drillNotShown,proto3" json:"drill_not_shown,omitempty"`
-	// The slot that a drill's machine stands in for.
+	// The slot whose backup a drill's machine restores.
 	DrillOf string `protobuf:"bytes,20,opt,name=drill_of,json=drillOf,proto3" json:"drill_of,omitempty"`
-	// The UID of the pool, or of that slot's.
+	// The UID of the pool or, in a drill, of the pool that drill_of belongs to.
 	Uid string `protobuf:"bytes,21,opt,name=uid,proto3" json:"uid,omitempty"`
 	// True if no older pool has the same repository, so that this one creates it.
 	Creates bool `protobuf:"varint,22,opt,name=creates,proto3" json:"creates,omitempty"`
-	// True if the machine has not its slot's data, or must not change it.
+	// True if the machine does not have its slot's data, or must not change it.
 	Standby       bool `protobuf:"varint,23,opt,name=standby,proto3" json:"standby,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6820,7 +6827,7 @@ func (x *Backups) GetStandby() bool {
 	return false
 }
 
-// BackupReport is provisionr.v1.BackupReport.
+// BackupReport mirrors provisionr.v1.BackupReport.
 type BackupReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Snapshot      string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
@@ -8055,7 +8062,7 @@ type File struct {
 	Owner     string `protobuf:"bytes,6,opt,name=owner,proto3" json:"owner,omitempty"`
 	Group     string `protobuf:"bytes,7,opt,name=group,proto3" json:"group,omitempty"`
 	IfMissing bool   `protobuf:"varint,12,opt,name=if_missing,json=ifMissing,proto3" json:"if_missing,omitempty"`
-	// The file's own command, if any. Those of its services are in Service.validate.
+	// The file's own validation command, if any. The validation commands of its services are in Service.validate.
 	Validate string `protobuf:"bytes,13,opt,name=validate,proto3" json:"validate,omitempty"`
 	// True if validate is a template.
 	Render        bool `protobuf:"varint,14,opt,name=render,proto3" json:"render,omitempty"`
@@ -8767,7 +8774,8 @@ type Service struct {
 	Running   bool     `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
 	Enabled   bool     `protobuf:"varint,3,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
-	// The paths that restartOn and reloadOn cover only since 0.4.0. In the other lists, an older agent would take them for changed.
+	// The paths that restartOn and reloadOn cover only since 0.4.0. They are listed separately because an older agent would treat them as
+	// changed if they were in restart_on or reload_on.
 	AlsoRestartOn []string `protobuf:"bytes,14,rep,name=also_restart_on,json=alsoRestartOn,proto3" json:"also_restart_on,omitempty"`
 	AlsoReloadOn  []string `protobuf:"bytes,15,rep,name=also_reload_on,json=alsoReloadOn,proto3" json:"also_reload_on,omitempty"`
 	// The complete unit file. If unset, the system's unit is used.
@@ -9417,10 +9425,10 @@ func (x *Report) GetCopy() *CopyProgress {
 	return nil
 }
 
-// Reclaim is the announced end of a spot machine.
+// Reclaim is the provider's announcement that it will reclaim a spot machine.
 type Reclaim struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// When, in seconds since 1970. 0 for any moment.
+	// The scheduled time, in seconds since 1970. If 0, it can happen at any moment.
 	At            int64  `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`
 	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -9575,7 +9583,7 @@ type Facts struct {
 	Filesystems []*FilesystemUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
 	// Set if the machine is to be backed up.
 	Backup *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
-	// The port of sshd, if the machine's own configuration keeps it off its pool's.
+	// The port of sshd, if the machine's own configuration overrides the pool's SSH port.
 	SshPort uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
 	// The digest of the machine's VersionList. Empty if that is empty or unknown.
 	PackagesDigest string `protobuf:"bytes,70,opt,name=packages_digest,json=packagesDigest,proto3" json:"packages_digest,omitempty"`
@@ -9700,8 +9708,8 @@ func (x *Facts) GetPackagesDigest() string {
 type ReportAck struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// With a session's first committed report, a digest of the agent's proofs as they are stored. Unless it is that of the agent's own,
-	// the agent reports them all again. It may be empty.
+	// A digest of the agent's proofs as the servers have stored them, sent for the first committed report of a session. If it differs
+	// from the agent's own digest, the agent reports all proofs again. It may be empty.
 	ProofsDigest  []byte `protobuf:"bytes,2,opt,name=proofs_digest,json=proofsDigest,proto3" json:"proofs_digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9763,10 +9771,10 @@ type Proof struct {
 	Remedy   string     `protobuf:"bytes,6,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	// Details of a failed proof, if there is more to say than what was found.
 	Failure *Failure `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
-	// For a check that must pass on any machine or on one: whether it passes on this one. For an endpoint: whether its port is open at
-	// the machine's address.
+	// For a check whose `on` field is any or one: whether it passes on this machine. For an endpoint: whether its port is open at the
+	// machine's address.
 	Holds *bool `protobuf:"varint,8,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
-	// For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, all the same.
+	// For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, despite the failure.
 	StillServes   bool `protobuf:"varint,9,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9881,7 +9889,7 @@ type ResourceChange struct {
 	Audit bool `protobuf:"varint,6,opt,name=audit,proto3" json:"audit,omitempty"`
 	// The disruption that the change would cause, if any.
 	Interrupts string `protobuf:"bytes,7,opt,name=interrupts,proto3" json:"interrupts,omitempty"`
-	// The error as a value.
+	// The error in structured form.
 	Failure       *Failure `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

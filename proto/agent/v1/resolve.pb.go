@@ -21,15 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Which newer versions to take. Pinned and held packages never move.
+// Upgrade selects which newer versions to use. Packages with a pin or an apt hold are never upgraded.
 type ResolvePackages_Upgrade int32
 
 const (
-	// Only those that the pool's packages need.
+	// Only the upgrades that the pool's packages require.
 	ResolvePackages_UPGRADE_UNSPECIFIED ResolvePackages_Upgrade = 0
 	// Security fixes.
 	ResolvePackages_UPGRADE_SECURITY ResolvePackages_Upgrade = 1
-	// All of them.
+	// All available upgrades.
 	ResolvePackages_UPGRADE_ALL ResolvePackages_Upgrade = 2
 )
 
@@ -246,7 +246,7 @@ type ResolvedPackage struct {
 	Version      string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	// The digest of its file. Empty if the servers are not to keep one.
 	Sha256 []byte `protobuf:"bytes,4,opt,name=sha256,proto3" json:"sha256,omitempty"`
-	// The pool lists it, or needs it.
+	// True if the pool lists the package or depends on it.
 	Required bool `protobuf:"varint,5,opt,name=required,proto3" json:"required,omitempty"`
 	// The version brings a security fix.
 	Security      bool `protobuf:"varint,6,opt,name=security,proto3" json:"security,omitempty"`

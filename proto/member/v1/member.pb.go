@@ -395,7 +395,7 @@ type SessionsResponse struct {
 	Revision  uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Unchanged bool                   `protobuf:"varint,2,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	Machines  []string               `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
-	// Set while the member is behind, so that agents may have no session through no fault of their own.
+	// Set while the member is too slow to serve its agents, so that even healthy agents may have no session.
 	Behind        bool `protobuf:"varint,4,opt,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3151,7 +3151,7 @@ type OpenRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Provider  *v11.Provider          `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
-	// A directory for data that can be made again.
+	// A directory for data that can be regenerated.
 	CacheDir      string `protobuf:"bytes,3,opt,name=cache_dir,json=cacheDir,proto3" json:"cache_dir,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3541,7 +3541,8 @@ type AuditFile struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The UTC day, as 2006-01-02.
 	Day string `protobuf:"bytes,1,opt,name=day,proto3" json:"day,omitempty"`
-	// The first 16 hex digits of the SHA-256 of the first line. They tell it from the file of an earlier server with the same name.
+	// The first 16 hex digits of the SHA-256 of the first line. They distinguish this file from the file of an earlier server with the
+	// same name.
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Size          int64  `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -1601,7 +1601,7 @@ const (
 //
 // PluginService is what a plugin serves beside ProviderService.
 type PluginServiceClient interface {
-	// Open creates the plugin's provider. It is the first call to each process, and reaches no cloud.
+	// Open creates the plugin's provider. It is the first call to each process, and does not contact the cloud.
 	Open(ctx context.Context, in *OpenRequest, opts ...grpc.CallOption) (*OpenResponse, error)
 }
 
@@ -1629,7 +1629,7 @@ func (c *pluginServiceClient) Open(ctx context.Context, in *OpenRequest, opts ..
 //
 // PluginService is what a plugin serves beside ProviderService.
 type PluginServiceServer interface {
-	// Open creates the plugin's provider. It is the first call to each process, and reaches no cloud.
+	// Open creates the plugin's provider. It is the first call to each process, and does not contact the cloud.
 	Open(context.Context, *OpenRequest) (*OpenResponse, error)
 	mustEmbedUnimplementedPluginServiceServer()
 }

@@ -86,25 +86,26 @@ type MethodScope int32
 const (
 	// The method needs its role on the whole cluster. This is the default, so that a new method fails closed.
 	MethodScope_METHOD_SCOPE_UNSPECIFIED MethodScope = 0
-	// It reveals nothing about any pool, or its handler looks only at the caller's pools.
+	// The method reveals nothing about any pool, or its handler looks only at the caller's pools.
 	MethodScope_METHOD_SCOPE_NO_POOL MethodScope = 1
-	// It is also open to the owner of any pool. Its handler admits only the workflows and runs that stay within the caller's grants.
+	// The owner of any pool may also call the method. Its handler admits only the workflows and runs that stay within the caller's
+	// grants.
 	MethodScope_METHOD_SCOPE_WORKFLOW MethodScope = 310
-	// It reads many pools. The rows of those that the caller may not see are removed.
+	// The method reads many pools. Results for pools that the caller may not see are removed.
 	MethodScope_METHOD_SCOPE_FILTERED MethodScope = 2
-	// It acts on the pool in the request's field pool.
+	// The method acts on the pool in the request's field pool.
 	MethodScope_METHOD_SCOPE_POOL_FIELD MethodScope = 3
-	// The same, but a grant must also make the caller an owner of that pool.
+	// Like METHOD_SCOPE_POOL_FIELD, but a grant must also make the caller an owner of the pool.
 	MethodScope_METHOD_SCOPE_OWNER_OF_POOL MethodScope = 350
-	// It acts on the secret in the request's field name, which a grant must list.
+	// The method acts on the secret in the request's field name, which a grant must list.
 	MethodScope_METHOD_SCOPE_SECRET_NAME MethodScope = 351
-	// It acts on the pool in the request's field name.
+	// The method acts on the pool in the request's field name.
 	MethodScope_METHOD_SCOPE_POOL_NAME MethodScope = 4
-	// It acts on the machine in the request's field name.
+	// The method acts on the machine in the request's field name.
 	MethodScope_METHOD_SCOPE_MACHINE_NAME MethodScope = 5
-	// It acts on the request's selector or selectors: machines, or pool/NAME.
+	// The method acts on the request's selector or selectors: machines, or pool/NAME.
 	MethodScope_METHOD_SCOPE_SELECTOR MethodScope = 6
-	// It acts on the request's objects, which must all be pools.
+	// The method acts on the request's objects, which must all be pools.
 	MethodScope_METHOD_SCOPE_MANIFEST MethodScope = 7
 )
 
@@ -319,13 +320,13 @@ type Grant struct {
 	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	// Either viewer or operator.
 	Role Role `protobuf:"varint,2,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
-	// Also allow all daily work on the pool: creating it, scaling rules, baking, backups, drills and workflows that touch only it.
-	// Requires the role operator.
+	// Make the user an owner of the pool, which also allows all routine work on it: creating it, scaling rules, baking, backups, drills
+	// and workflows that touch only it. Requires the role operator.
 	Owner bool `protobuf:"varint,350,opt,name=owner,proto3" json:"owner,omitempty"`
-	// The secrets that the user may set, list, delete and use, and so read. In this list and the following ones, a final * matches
-	// any ending, as in web-*. Requires the role operator.
+	// The secrets that the user may set, list, delete and use. A user who can use a secret can also read it. In this list and the
+	// following ones, a final * matches any ending, as in web-*. Requires the role operator.
 	Secrets []string `protobuf:"bytes,351,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	// The providers at which an owner may create the pool, or to which it may move it. Default: the pool stays where it is.
+	// The providers at which an owner may create the pool, or to which the owner may move it. Default: the pool stays where it is.
 	Providers []string `protobuf:"bytes,353,rep,name=providers,proto3" json:"providers,omitempty"`
 	// The networks that an owner may choose. Default: only the default network of each of those providers.
 	Networks []string `protobuf:"bytes,354,rep,name=networks,proto3" json:"networks,omitempty"`
@@ -333,7 +334,7 @@ type Grant struct {
 	Names []string `protobuf:"bytes,355,rep,name=names,proto3" json:"names,omitempty"`
 	// The URLs that an owner may set in scaling.demand, which the servers request, for example https://ci.example.com/*.
 	DemandUrls []string `protobuf:"bytes,356,rep,name=demand_urls,json=demandUrls,proto3" json:"demand_urls,omitempty"`
-	// The size up to which the user may grow the pool. It never shrinks the pool or prevents a repair. Default: no limit.
+	// The size up to which the user may grow the pool. This limit never shrinks the pool or prevents a repair. Default: no limit.
 	MaxMachines   *uint32 `protobuf:"varint,352,opt,name=max_machines,json=maxMachines,proto3,oneof" json:"max_machines,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -510,9 +511,9 @@ type Token struct {
 	Pools []string `protobuf:"bytes,6,rep,name=pools,proto3" json:"pools,omitempty"`
 	// Set if the token was created by signing in.
 	Session *SessionOrigin `protobuf:"bytes,7,opt,name=session,proto3" json:"session,omitempty"`
-	// Set if this is the code of a sign-in link. It is no credential, and can only be exchanged for a session, once.
+	// Set if this is the code of a sign-in link. The code cannot authenticate requests. It can only be exchanged for a session, once.
 	Link *SignInLink `protobuf:"bytes,8,opt,name=link,proto3" json:"link,omitempty"`
-	// The name of the session that asked for this one's sign-in link, if a session did. This one ends with it.
+	// The name of the session that requested the sign-in link for this token, if any. This token ends when that session ends.
 	Parent        string `protobuf:"bytes,9,opt,name=parent,proto3" json:"parent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -223,10 +223,10 @@ type Download struct {
 	Owner string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The group's name or numeric ID. Default: root.
 	Group string `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
-	// Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive
-	// replaces the files of the old one, and leaves files that others have added.
-	// Entries keep their modes, without set-id bits; a zip without modes gets 0644 and 0755. Symbolic links may point anywhere and are not
-	// followed, except by a path that you list below one. An archive with an entry below a link is refused.
+	// Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces
+	// the files of the old archive and keeps other files. Entries keep their permissions, except for setuid and setgid bits. If a zip has
+	// no permissions, files get 0644 and directories 0755. Symbolic links may point anywhere. They are followed only if your manifest
+	// lists a path below the link. An archive that contains an entry below a link is rejected.
 	Extract bool `protobuf:"varint,7,opt,name=extract,proto3" json:"extract,omitempty"`
 	// How many leading path components to strip when unpacking.
 	// Files above that depth are left out and named in the proof. If no file is left, the download fails.
@@ -361,30 +361,32 @@ type File struct {
 	// The name of a Secret to use as the content. In a template, write {{ secret "NAME" }} instead. Either way, the default mode is
 	// 0600.
 	Secret string `protobuf:"bytes,10,opt,name=secret,proto3" json:"secret,omitempty"`
-	// A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is
-	// resolved when the manifest is read, and never stored.
-	// An inherited source is relative to the manifest that has the entry, and one on standard input to the working directory. An executable
-	// gets mode 0755, or 0700 as a template with a secret; with a folder's mode, whoever may read it may run it.
+	// A local file or folder that supplies the content. The client reads it together with the manifest, and the path is never stored. A
+	// folder yields an entry for each file in it. The path is relative to the manifest that defines the entry, even if another pool
+	// inherits it, or to the working directory if the manifest comes from standard input. An executable file gets mode 0755, or 0700 if
+	// it is a template that uses a secret. If you set mode for a folder, its executables can be run by everyone whom that mode lets read
+	// them.
 	Source string `protobuf:"bytes,11,opt,name=source,proto3" json:"source,omitempty"`
-	// Binary content, in base64. The client sets it for a source that is not text.
-	// It also does for one over 256 KiB. Plans show its size and hash.
+	// Binary content, in base64. The client sets this field if source is not text or is larger than 256 KiB. Plans show its size and
+	// hash.
 	Data []byte `protobuf:"bytes,12,opt,name=data,proto3" json:"data,omitempty"`
 	// One line that the file must have. The rest of the file is left alone. Several entries may give parts of the same file.
 	Line string `protobuf:"bytes,13,opt,name=line,proto3" json:"line,omitempty"`
 	// Lines that the file must have, between two comments that mark them. The rest of the file is left alone.
 	Block string `protobuf:"bytes,14,opt,name=block,proto3" json:"block,omitempty"`
-	// A regular expression for the lines that line replaces. Without a match, the line is added. With absent, the lines are removed.
+	// A regular expression that selects the lines to replace with the line field. If nothing matches, the line is added. With absent, the
+	// matching lines are removed.
 	Match string `protobuf:"bytes,15,opt,name=match,proto3" json:"match,omitempty"`
 	// A regular expression. A line or block that is added goes before the first line that matches. Default: at the end.
 	InsertBefore string `protobuf:"bytes,16,opt,name=insert_before,json=insertBefore,proto3" json:"insert_before,omitempty"`
-	// The name in a block's comments, which tells several blocks of one file apart.
+	// The name in the comments that surround a block. It distinguishes several blocks in one file.
 	Marker string `protobuf:"bytes,17,opt,name=marker,proto3" json:"marker,omitempty"`
-	// What begins a comment in the file, for the marks of a block. Default: #.
+	// The file's comment prefix, used for the comments that surround a block. Default: #.
 	Comment string `protobuf:"bytes,18,opt,name=comment,proto3" json:"comment,omitempty"`
 	// Write the content only if the file is missing or still as its package shipped it, for a program that rewrites its own file.
 	IfMissing bool `protobuf:"varint,19,opt,name=if_missing,json=ifMissing,proto3" json:"if_missing,omitempty"`
-	// A shell command that must accept the new content before it is written. It sees the pool's new files at their real paths, and %s
-	// stands for this one.
+	// A shell command that must accept the new content before it is written. It sees the pool's new files at their real paths, and %s is
+	// replaced by the path of this file.
 	Validate string `protobuf:"bytes,20,opt,name=validate,proto3" json:"validate,omitempty"`
 	// Treat source, line, block and validate as templates.
 	Render        bool `protobuf:"varint,21,opt,name=render,proto3" json:"render,omitempty"`
@@ -584,8 +586,8 @@ type UserAccount struct {
 	Shell string `protobuf:"bytes,5,opt,name=shell,proto3" json:"shell,omitempty"`
 	// Remove the account but keep its home directory.
 	Absent bool `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`
-	// The numeric user ID. A new machine also gives it to an account that a package or the image created. On a machine that has
-	// served, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.
+	// The numeric user ID. On a new machine, it also applies to an account that a package or the image created. On a machine that has
+	// already been in service, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.
 	Uid *uint32 `protobuf:"varint,7,opt,name=uid,proto3,oneof" json:"uid,omitempty"`
 	// The home directory. Default: /home/NAME for a new account; an existing account keeps its home.
 	Home string `protobuf:"bytes,8,opt,name=home,proto3" json:"home,omitempty"`
@@ -812,7 +814,7 @@ type Ssh struct {
 	Settings map[string]string `protobuf:"bytes,2,rep,name=settings,proto3" json:"settings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Do not sign host keys or accept user certificates.
 	CertificatesDisabled bool `protobuf:"varint,3,opt,name=certificates_disabled,json=certificatesDisabled,proto3" json:"certificates_disabled,omitempty"`
-	// The port that sshd listens on. The firewall and `provisionr ssh` follow it. Default: 22.
+	// The port that sshd listens on. The firewall and `provisionr ssh` use this port too. Default: 22.
 	Port          uint32 `protobuf:"varint,4,opt,name=port,proto3" json:"port,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1678,8 +1680,8 @@ type Service struct {
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// Whether the unit starts at boot. Default: true if state is running, otherwise false.
 	Enabled *bool `protobuf:"varint,3,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	// Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of
-	// them in it, links and absent paths included, and a link also matches its target.
+	// Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all such
+	// paths below it, including links and absent paths. A link also matches its target.
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
 	// The complete unit file (systemd.unit(5)). Default: the unit installed on the system.
 	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
@@ -1691,17 +1693,17 @@ type Service struct {
 	WaitFor []*ServiceDependency `protobuf:"bytes,8,rep,name=wait_for,json=waitFor,proto3" json:"wait_for,omitempty"`
 	// A command that creates the service's data before its first start.
 	Initialize *ServiceInitializer `protobuf:"bytes,9,opt,name=initialize,proto3" json:"initialize,omitempty"`
-	// Like restartOn, but reloads the unit. A reload needs no turn.
-	// If systemd passes it on to other units, it must succeed in each.
+	// Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If
+	// systemd propagates the reload to other units, it must succeed in each of them.
 	ReloadOn []string `protobuf:"bytes,10,rep,name=reload_on,json=reloadOn,proto3" json:"reload_on,omitempty"`
 	// A shell command, such as nginx -t, that must accept the new files of restartOn and reloadOn before they are written. It sees them at
 	// their real paths.
 	Validate string `protobuf:"bytes,11,opt,name=validate,proto3" json:"validate,omitempty"`
 	// Treat content, override, validate, confirm and initialize.command as templates.
 	Render bool `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
-	// A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise
-	// it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload.
-	// One attempt may take a minute.
+	// A shell command that confirms that the service has loaded its new files. It must succeed within 15 seconds after each reload, or
+	// the previous files are restored. A single attempt may run for up to a minute. The variable MAINPID contains the ID of the unit's
+	// main process, and NEW_PIDS the IDs of its processes that started since the reload.
 	Confirm       string `protobuf:"bytes,13,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1828,20 +1830,20 @@ func (x *Service) GetConfirm() string {
 	return ""
 }
 
-// Command is a shell script that brings about something that no other field can say, such as a database. It runs when its guard does
-// not hold, or when its inputs have changed. The guard, creates or test, is also its proof.
+// Command is a shell script for setup that no other field covers, such as creating a database. Its guard, the creates or test field,
+// checks whether the work is done, and also serves as its proof. The script runs when the guard fails or its inputs have changed.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name shown in plans and proofs.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The script. It runs with sh -e, or with the interpreter of its #! line.
 	Run string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
-	// A guard: the file or directory that the script fills. An empty directory counts as missing.
+	// A guard: the file or directory that the script creates or populates. An empty directory counts as missing.
 	Creates string `protobuf:"bytes,3,opt,name=creates,proto3" json:"creates,omitempty"`
 	// A guard: a script that changes nothing, and exits with 0 if the work is done.
 	Test string `protobuf:"bytes,4,opt,name=test,proto3" json:"test,omitempty"`
-	// Run again, although the guard holds, when the script or one of these paths changes, which match as in restartOn. Default:
-	// run only while the guard does not hold.
+	// Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service's restartOn.
+	// Default: run only while the guard fails.
 	RunOn []string `protobuf:"bytes,5,rep,name=run_on,json=runOn,proto3" json:"run_on,omitempty"`
 	// The account that runs the scripts. Default: root.
 	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
@@ -1984,7 +1986,7 @@ func (x *Command) GetRender() bool {
 	return false
 }
 
-// Timer is a scheduled job. It becomes a systemd timer, and a failed run is a warning of its machine.
+// Timer is a scheduled job. It becomes a systemd timer, and a failed run is reported as a warning on the machine.
 type Timer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name. The units are timer-NAME.timer and timer-NAME.service.
@@ -1999,7 +2001,7 @@ type Timer struct {
 	Environment map[string]string `protobuf:"bytes,5,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The time limit of a run. Default: none.
 	Timeout *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// Delay each machine's runs by a time of its own, up to this long.
+	// The maximum delay of a run. Each machine gets its own delay, so that the machines do not all run the job at once.
 	Spread *durationpb.Duration `protobuf:"bytes,7,opt,name=spread,proto3" json:"spread,omitempty"`
 	// Treat run and the values of environment as templates.
 	Render        bool `protobuf:"varint,8,opt,name=render,proto3" json:"render,omitempty"`
@@ -2093,8 +2095,8 @@ func (x *Timer) GetRender() bool {
 	return false
 }
 
-// ServiceCertificate is a TLS key and certificate for each machine, valid as a server and as a client under its own and its pool's
-// names. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
+// ServiceCertificate is a TLS key and certificate for each machine, valid for server and client authentication under the names of the
+// machine and its pool. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
 type ServiceCertificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The directory for key.pem, cert.pem, ca.pem (the authorities to trust) and combined.pem (key and certificate). Name it in a
@@ -2229,7 +2231,7 @@ type ServiceInitializer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The command and its arguments. Runs without a shell, after packages, files and waitFor.
 	Command []string `protobuf:"bytes,1,rep,name=command,proto3" json:"command,omitempty"`
-	// The directory or file that the command fills. The command runs only if this path is missing or an empty directory.
+	// The directory or file that the command creates or populates. The command runs only if this path is missing or an empty directory.
 	Creates string `protobuf:"bytes,2,opt,name=creates,proto3" json:"creates,omitempty"`
 	// The account that runs the command. Default: root.
 	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`

@@ -24,60 +24,62 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Backups says what restic saves of a pool's data, where and when. Its scripts run with bash -e -o pipefail, or with the interpreter of
-// their #! line.
+// Backups configures which of a pool's data is backed up with restic, where to, and when. Backups belong to a slot: a stable machine
+// name such as db-1. The scripts run with bash -e -o pipefail, or with the interpreter of their #! line.
 type Backups struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved.
-	// A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest.
-	// The other paths are still saved. Owners are restored by name.
+	// The directories or files that contain the data. They are backed up unless dump is set, and a restore replaces them. A backup fails
+	// if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest. The other paths are
+	// still saved. Owners are restored by name.
 	Paths []string `protobuf:"bytes,1,rep,name=paths,proto3" json:"paths,omitempty"`
 	// Patterns of files to leave out, as for restic backup --exclude.
 	Exclude []string `protobuf:"bytes,2,rep,name=exclude,proto3" json:"exclude,omitempty"`
-	// A script whose standard output is saved. Requires load.
-	// It must succeed and print something. In restic, it is the file /dump, and a snapshot's host is its slot.
+	// A script whose standard output is backed up. It must succeed, and its output must not be empty. Requires load. In restic, the
+	// output is stored as the file /dump, and the snapshot's host name is the slot's name.
 	Dump string `protobuf:"bytes,3,opt,name=dump,proto3" json:"dump,omitempty"`
-	// A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run.
-	// Files that it makes must belong to the service. Without paths, the present data is dumped first if possible.
+	// A script that restores a dump from standard input. If paths is set, the script populates those paths while the services are
+	// stopped. Otherwise the services keep running, and the current data is dumped first if possible. Files that the script creates must
+	// be owned by the service's account.
 	Load string `protobuf:"bytes,4,opt,name=load,proto3" json:"load,omitempty"`
-	// A script that precedes each backup. If it fails, none is made.
+	// A script that runs before each backup. If it fails, no backup is made.
 	Before string `protobuf:"bytes,5,opt,name=before,proto3" json:"before,omitempty"`
-	// A script that follows each backup, whatever has failed. It must be safe to repeat.
+	// A script that runs after each backup, even if an earlier step failed. It must be idempotent.
 	After string `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
-	// Services of the pool to stop during a backup. Each machine then waits for its turn.
+	// Services of the pool to stop during a backup. Each machine then waits for its turn, so that the pool's safety limits apply.
 	Stop []string `protobuf:"bytes,7,rep,name=stop,proto3" json:"stop,omitempty"`
 	// The account that runs the scripts. Default: root.
 	User string `protobuf:"bytes,8,opt,name=user,proto3" json:"user,omitempty"`
-	// The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template.
-	// Default: the pool's own repository below the cluster's default, if the cluster had one when the pool got its backups and secret is
-	// not set. Otherwise it is /var/backups/provisionr, which only a local provider keeps outside the machine.
-	// That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.
+	// The restic repository, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. The value is a template.
+	// Default: a repository for this pool below the cluster's default repository, if that was configured when the pool's backups were
+	// enabled and secret is not set. Otherwise the default is /var/backups/provisionr. Only a local provider stores this directory
+	// outside the machine, and only if the container was booted by 0.4.0 or later and the data directory supports ID-mapped mounts.
 	Repository string `protobuf:"bytes,9,opt,name=repository,proto3" json:"repository,omitempty"`
-	// The name of the secret with the repository's password. Required with repository.
-	// Default: a password derived for the pool in the cluster's default repository, and the password provisionr elsewhere.
+	// The name of the secret with the repository's password. Required with repository. Default: in the cluster's default repository, a
+	// password derived for the pool; elsewhere, the literal password `provisionr`.
 	Secret string `protobuf:"bytes,10,opt,name=secret,proto3" json:"secret,omitempty"`
 	// Variables for restic and the scripts, such as AWS_ACCESS_KEY_ID. The values are templates.
 	Environment map[string]string `protobuf:"bytes,11,rep,name=environment,proto3" json:"environment,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The pool may only add to the repository, so it forgets and prunes nothing.
+	// Set this if the repository is append-only. The pool then never deletes snapshots or prunes data.
 	AppendOnly bool `protobuf:"varint,12,opt,name=append_only,json=appendOnly,proto3" json:"append_only,omitempty"`
-	// When backups begin, in the pool's time zone, as in crontab(5). Default: 0 3 * * *.
-	// Slots start three seconds apart, within an hour or half the interval. Without stop, a timer runs them, which needs no server and
-	// ignores workflow suspend: see provisionr logs MACHINE timer-provisionr-backup.
+	// When backups begin, in the pool's time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour
+	// or half the interval. Without stop, a timer on each machine runs the backups. The timer works without a server and is not affected
+	// by `provisionr workflow suspend`. To read its log, run `provisionr logs MACHINE timer-provisionr-backup`.
 	Schedule string `protobuf:"bytes,13,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	// The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6.
-	// Pruning is daily. Deleting a pool deletes no snapshots.
+	// How many snapshots to keep for each slot. The repository is pruned daily. Deleting a pool does not delete its snapshots. Default:
+	// last 10, daily 7, weekly 4 and monthly 6.
 	Keep *Retention `protobuf:"bytes,14,opt,name=keep,proto3" json:"keep,omitempty"`
-	// The age of a slot's last backup at which the proof backup fails. Default: 30h.
+	// The maximum age of a slot's latest backup. Beyond it, the proof named backup fails. Default: 30h.
 	MaxAge *durationpb.Duration `protobuf:"bytes,15,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
 	// The time limit of a backup, and of each step of a restore or drill. Default: 6h.
 	Timeout *durationpb.Duration `protobuf:"bytes,16,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.
 	OncePer string `protobuf:"bytes,17,opt,name=once_per,json=oncePer,proto3" json:"once_per,omitempty"`
-	// Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot's latest snapshot
-	// before its services start, or else that of the same number in the other pool. Default: only a person starts a restore.
-	// It starts empty only if neither repository nor cluster knows a snapshot. With once_per pool, all start from the first slot's.
+	// Restore new machines automatically. The value is self or the name of another pool in the repository. A new machine that has no data
+	// in paths restores its slot's latest snapshot before its services start. If there is none, it uses the slot with the same number in
+	// the other pool. The machine starts empty only if neither the repository nor the cluster has a record of a snapshot. With oncePer:
+	// pool, all machines restore the first slot's snapshot. Default: restores are started manually.
 	StartFrom string `protobuf:"bytes,18,opt,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
-	// How restores are tried.
+	// Settings for drills, which test a backup by restoring it onto a temporary machine.
 	Drill         *Drill `protobuf:"bytes,19,opt,name=drill,proto3" json:"drill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -311,21 +313,21 @@ func (x *DefaultRepository) GetEnvironment() map[string]string {
 	return nil
 }
 
-// Retention counts the latest snapshots to keep, and the latest hours, days and so on of which the last is kept. Times without a
-// snapshot do not count, so nothing ages out while backups fail.
+// Retention sets how many snapshots to keep. For example, daily: 7 keeps the last snapshot of each of the 7 most recent days that have
+// one. Periods without a snapshot are not counted, so old snapshots do not expire while backups are failing.
 type Retention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of latest snapshots.
+	// How many of the most recent snapshots to keep.
 	Last uint32 `protobuf:"varint,1,opt,name=last,proto3" json:"last,omitempty"`
-	// The number of hours.
+	// How many hourly snapshots to keep.
 	Hourly uint32 `protobuf:"varint,2,opt,name=hourly,proto3" json:"hourly,omitempty"`
-	// The number of days.
+	// How many daily snapshots to keep.
 	Daily uint32 `protobuf:"varint,3,opt,name=daily,proto3" json:"daily,omitempty"`
-	// The number of weeks.
+	// How many weekly snapshots to keep.
 	Weekly uint32 `protobuf:"varint,4,opt,name=weekly,proto3" json:"weekly,omitempty"`
-	// The number of months.
+	// How many monthly snapshots to keep.
 	Monthly uint32 `protobuf:"varint,5,opt,name=monthly,proto3" json:"monthly,omitempty"`
-	// The number of years.
+	// How many yearly snapshots to keep.
 	Yearly        uint32 `protobuf:"varint,6,opt,name=yearly,proto3" json:"yearly,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -403,18 +405,18 @@ func (x *Retention) GetYearly() uint32 {
 	return 0
 }
 
-// Drill is a restore onto a temporary machine.
+// Drill tests a backup by restoring it onto a temporary machine.
 type Drill struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. With it, the
+	// A script that succeeds if the restored data is good. It is retried for a minute after the services have started. If it is set, the
 	// pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
 	Check string `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
-	// When drills begin, as in crontab(5). The slots take turns. Default: only by command.
+	// When drills begin, as in crontab(5). Successive drills rotate through the slots. Default: drills are started manually.
 	Schedule string `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	// The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
+	// The slot whose backup the temporary machine restores. A drill sets this field in the temporary pool that it creates.
 	Of string `protobuf:"bytes,3,opt,name=of,proto3" json:"of,omitempty"`
 	// Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs
-	// can call out until then too. Default: it is cut off before it gets the pool's files and commands.
+	// can also make outbound connections until then. Default: the machine is isolated before it gets the pool's files and commands.
 	OnlineSetup   bool `protobuf:"varint,4,opt,name=online_setup,json=onlineSetup,proto3" json:"online_setup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -486,11 +488,12 @@ type Snapshot struct {
 	Slot string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	// When the backup began.
 	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
-	// True if a pool of the same name has made it that was deleted or is in another cluster, or the pool of startFrom. It never ages out.
+	// True if another pool made the snapshot: a deleted pool of the same name, a pool of the same name in another cluster, or the pool
+	// named in startFrom. Such a snapshot never expires.
 	Inherited bool `protobuf:"varint,4,opt,name=inherited,proto3" json:"inherited,omitempty"`
 	// If set, the snapshot is suspect: it has far less data than the earlier one with this ID. It is restored only if a person chooses it.
 	SmallerThan string `protobuf:"bytes,220,opt,name=smaller_than,json=smallerThan,proto3" json:"smaller_than,omitempty"`
-	// Why and for how long the snapshot is kept whatever backups.keep says. Empty for most snapshots.
+	// Why and for how long the snapshot is kept regardless of backups.keep. Empty for most snapshots.
 	Kept string `protobuf:"bytes,221,opt,name=kept,proto3" json:"kept,omitempty"`
 	// The entries of backups.paths that could not be saved. A restore leaves them as they are.
 	Lacks         []string `protobuf:"bytes,222,rep,name=lacks,proto3" json:"lacks,omitempty"`
@@ -577,7 +580,7 @@ func (x *Snapshot) GetLacks() []string {
 	return nil
 }
 
-// BackupReport is what is known of a slot's backups.
+// BackupReport is the state of a slot's backups.
 type BackupReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the last snapshot. The next field is its time, unless it is in an earlier repository.
@@ -585,9 +588,9 @@ type BackupReport struct {
 	Time     *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	// Why the latest attempt failed. Empty if it did not.
 	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	// Since when the slot is to be backed up. Set only in a Slot.
+	// When backups were enabled for the slot. Set only in a Slot.
 	Since *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	// A hash that changes with the repository, and when that is lost.
+	// A hash that identifies the repository. It changes when the repository is changed or lost.
 	Repository string `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
 	// Why the last snapshot is suspect. Empty if it is not. Set only in a machine's facts, as is the next field.
 	Suspect string `protobuf:"bytes,220,opt,name=suspect,proto3" json:"suspect,omitempty"`
@@ -679,23 +682,24 @@ func (x *BackupReport) GetNotes() []string {
 // BackupStatus sums up a pool's backups.
 type BackupStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The number of slots that are to be backed up, and of those that have no backup yet.
-	Slots   uint32 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`
+	// The number of slots that should be backed up.
+	Slots uint32 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`
+	// The number of slots that should be backed up but have no backup yet.
 	Without uint32 `protobuf:"varint,2,opt,name=without,proto3" json:"without,omitempty"`
 	// True if the repository is a directory that is not known to be outside the machines, so that the backups may be lost with them.
 	OnOwnDisk bool `protobuf:"varint,250,opt,name=on_own_disk,json=onOwnDisk,proto3" json:"on_own_disk,omitempty"`
 	// Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved. A large pool shows the first few.
 	Notes []string `protobuf:"bytes,220,rep,name=notes,proto3" json:"notes,omitempty"`
-	// The time of the oldest of the other slots' last backups.
+	// The time of the latest backup of the slot that was backed up least recently. Slots without a backup are ignored.
 	Oldest *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	// When the last successful drill ended. The next field is how long it took, from the launch of its machine.
 	Restored *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=restored,proto3" json:"restored,omitempty"`
 	Took     *durationpb.Duration   `protobuf:"bytes,5,opt,name=took,proto3" json:"took,omitempty"`
-	// What that drill showed, such as that a service stayed up. Empty if its agent was too old to say.
+	// What the last successful drill verified, for example that a service stayed up. Empty if the agent was too old to report it.
 	Shown []string `protobuf:"bytes,240,rep,name=shown,proto3" json:"shown,omitempty"`
-	// What that drill did not show, such as that a check passes which needs other machines.
+	// What the last successful drill could not verify, for example a check that needs other machines.
 	NotShown []string `protobuf:"bytes,241,rep,name=not_shown,json=notShown,proto3" json:"not_shown,omitempty"`
-	// The run of a drill that has failed, until one of the same slot succeeds.
+	// The workflow run of a failed drill. It is cleared when a drill of the same slot succeeds.
 	FailedDrill   string `protobuf:"bytes,6,opt,name=failed_drill,json=failedDrill,proto3" json:"failed_drill,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -24,16 +24,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// TargetChange is what is done to a machine in a group.
+// TargetChange is an operation on a machine in a target group.
 type TargetChange int32
 
 const (
 	TargetChange_TARGET_CHANGE_UNSPECIFIED TargetChange = 0
-	// Send it requests once it is healthy, also if it is draining now.
+	// Send requests to the machine once it is healthy, even if it is currently draining.
 	TargetChange_TARGET_CHANGE_ADD TargetChange = 1
-	// Send it no new requests, and let it finish those that it has. Most clouds do that when a target is removed.
+	// Send no new requests to the machine, and let requests in flight finish. Most clouds do this when a target is removed.
 	TargetChange_TARGET_CHANGE_DRAIN TargetChange = 2
-	// Take it out of the group.
+	// Remove the machine from the group.
 	TargetChange_TARGET_CHANGE_REMOVE TargetChange = 3
 )
 
@@ -80,20 +80,20 @@ func (TargetChange) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_balancer_proto_rawDescGZIP(), []int{0}
 }
 
-// State is where the machine stands.
+// State is the machine's state in the group.
 type Membership_State int32
 
 const (
 	Membership_STATE_UNSPECIFIED Membership_State = 0
-	// It is being added, and has not passed the balancer's health check yet.
+	// The machine is being added, and has not passed the balancer's health check yet.
 	Membership_STATE_JOINING Membership_State = 1
-	// The balancer sends it requests.
+	// The balancer sends requests to the machine.
 	Membership_STATE_HEALTHY Membership_State = 2
-	// It is in the group, and fails the balancer's health check.
+	// The machine is in the group, and fails the balancer's health check.
 	Membership_STATE_UNHEALTHY Membership_State = 3
-	// It gets no new requests, and may still have some.
+	// The machine gets no new requests, but may still have requests in flight.
 	Membership_STATE_DRAINING Membership_State = 4
-	// It is not in the group.
+	// The machine is not in the group.
 	Membership_STATE_OUT Membership_State = 5
 	// The group does not exist.
 	Membership_STATE_NO_GROUP Membership_State = 6
@@ -154,11 +154,11 @@ type LoadBalancer struct {
 	// The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack).
 	// AWS_ENDPOINT_URL_ELASTIC_LOAD_BALANCING_V2 on the servers sets AWS's endpoint, which defaults to ec2.url if that is outside AWS.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The port on the machines, where the provider has one for each target. Default: that of the group.
-	// It applies to AWS, GCE_VM_IP_PORT endpoints and OpenStack, which requires it.
+	// The port on the machines, for providers that set a port per target: AWS, GCE_VM_IP_PORT endpoints on Google Cloud, and OpenStack.
+	// Required on OpenStack. Default: the group's port.
 	Port uint32 `protobuf:"varint,2,opt,name=port,proto3" json:"port,omitempty"`
-	// How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that it has.
-	// Default: 60s.
+	// How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that draining is
+	// complete. Default: 60s.
 	DrainTimeout  *durationpb.Duration `protobuf:"bytes,3,opt,name=drain_timeout,json=drainTimeout,proto3" json:"drain_timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -215,14 +215,14 @@ func (x *LoadBalancer) GetDrainTimeout() *durationpb.Duration {
 	return nil
 }
 
-// Membership is a machine's standing in one group, as the leader last saw it.
+// Membership is a machine's state in one target group of a load balancer, as the leader last observed it.
 type Membership struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group *LoadBalancer          `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	State Membership_State       `protobuf:"varint,2,opt,name=state,proto3,enum=provisionr.v1.Membership_State" json:"state,omitempty"`
 	// When the state began.
 	Since *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
-	// The balancer's own words, if any.
+	// The balancer's description of the state, if any.
 	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	// Why the provider's last call failed. The state is then the last one known.
 	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
@@ -374,12 +374,13 @@ func (x *BalancerTarget) GetSubnet() string {
 	return ""
 }
 
-// BalancerReport is what a group says of some machines.
+// BalancerReport is the state of machines in a target group, as the load balancer reports it.
 type BalancerReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The machines that are in the group, by ID.
 	Targets map[string]*BalancerReport_Target `protobuf:"bytes,1,rep,name=targets,proto3" json:"targets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// True if a machine is listed as draining for as long as it may have requests. Otherwise the whole drainTimeout is waited for.
+	// True if the balancer lists a machine as draining for as long as it may have requests in flight. Otherwise Provisionr waits for the
+	// whole drainTimeout.
 	ShowsDraining bool `protobuf:"varint,2,opt,name=shows_draining,json=showsDraining,proto3" json:"shows_draining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -429,7 +430,7 @@ func (x *BalancerReport) GetShowsDraining() bool {
 	return false
 }
 
-// Target is what it says of one.
+// Target is the state of one machine.
 type BalancerReport_Target struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Healthy, unhealthy or draining. A target that has not been checked yet is unhealthy.

@@ -37,23 +37,23 @@ type Change struct {
 	Provider []string `protobuf:"bytes,7,rep,name=provider,proto3" json:"provider,omitempty"`
 	// Why the provider cannot carry out the change. Apply fails if there are any errors.
 	Errors []string `protobuf:"bytes,8,rep,name=errors,proto3" json:"errors,omitempty"`
-	// What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of
-	// these next to the question.
+	// What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of these
+	// next to the confirmation prompt.
 	Losses []string `protobuf:"bytes,9,rep,name=losses,proto3" json:"losses,omitempty"`
 	// The service interruptions that the machines predict, one per line, with the number of machines affected in total and at a
 	// time; or why no prediction is available.
 	Interrupts []string `protobuf:"bytes,10,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
 	// What the pool's lifetimes, jobs and automatic scaling will do later, one sentence each.
 	Outlook []string `protobuf:"bytes,15,rep,name=outlook,proto3" json:"outlook,omitempty"`
-	// For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.
+	// For a pool that was applied: the generation that has this spec. GetRollout reports its outcome.
 	Generation uint64 `protobuf:"varint,16,opt,name=generation,proto3" json:"generation,omitempty"`
 	// What changes on machines although their own spec does not, such as a file of another pool that lists this one's members.
 	Effects []string `protobuf:"bytes,30,rep,name=effects,proto3" json:"effects,omitempty"`
 	// How machines move to another provider or network: from where to where, in which order, what is copied and what stays behind.
 	Moves []string `protobuf:"bytes,35,rep,name=moves,proto3" json:"moves,omitempty"`
-	// For a planned deletion: identifies its effects, for the request that deletes the object.
+	// For a planned deletion: a fingerprint of its effects, to pass in the delete request.
 	Fingerprint string `protobuf:"bytes,36,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// What a person needs besides the other fields to judge the change quickly. Older servers do not send it.
+	// A summary for reviewing the change quickly. Older servers do not send it.
 	Overview      *Overview `protobuf:"bytes,37,opt,name=overview,proto3" json:"overview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -201,7 +201,7 @@ func (x *Change) GetOverview() *Overview {
 	return nil
 }
 
-// Overview helps clients to show a change briefly. It never stands in for a loss or an error.
+// Overview helps clients to show a change briefly. Clients must still show all losses and errors.
 type Overview struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For a new pool: its main settings and the names of what it contains, to show in place of all its fields.
@@ -210,8 +210,8 @@ type Overview struct {
 	Defaults []string `protobuf:"bytes,2,rep,name=defaults,proto3" json:"defaults,omitempty"`
 	// The type, image and price class of the machines that the change launches, in one sentence for each provider.
 	Offers []string `protobuf:"bytes,3,rep,name=offers,proto3" json:"offers,omitempty"`
-	// Which services are interrupted, that none is, or why that is unknown, in whole sentences. They cover all that the change's
-	// interrupts say, and also the machines that are replaced or deleted.
+	// Sentences that say which services are interrupted, that none is, or why this is unknown. They cover everything in
+	// Change.interrupts, and also the machines that are replaced or deleted.
 	Interruptions []string `protobuf:"bytes,4,rep,name=interruptions,proto3" json:"interruptions,omitempty"`
 	// The state of the backups of the data that is lost, to show with the losses. The change's warnings may repeat these sentences.
 	Backups []string `protobuf:"bytes,5,rep,name=backups,proto3" json:"backups,omitempty"`

@@ -27,13 +27,15 @@ type Cluster struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Where pools that get backups from now on keep them, unless they name a repository. Shown to those with a role on the whole cluster.
+	// The backup repository for pools that enable backups from now on without naming a repository. Visible to users with a role on the
+	// whole cluster.
 	DefaultRepository *DefaultRepository `protobuf:"bytes,250,opt,name=default_repository,json=defaultRepository,proto3" json:"default_repository,omitempty"`
 	// The latest deleted pools that had backups, oldest first, with only what is needed to find their snapshots. The API leaves it out.
 	DeletedPools []*Pool `protobuf:"bytes,251,rep,name=deleted_pools,json=deletedPools,proto3" json:"deleted_pools,omitempty"`
 	// Starts at 1 and increases with every snapshot restore.
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Set from the restore of a snapshot until the cluster resumes. Meanwhile it serves names and agents, and changes nothing by itself.
+	// Set from the restore of a snapshot until the cluster resumes. Meanwhile the cluster serves DNS and agents, but makes no automatic
+	// changes.
 	Recovery *Recovery `protobuf:"bytes,200,opt,name=recovery,proto3" json:"recovery,omitempty"`
 	// The latest recovery that has ended.
 	LastRecovery *Recovery `protobuf:"bytes,201,opt,name=last_recovery,json=lastRecovery,proto3" json:"last_recovery,omitempty"`
@@ -347,7 +349,8 @@ type Recovery struct {
 	Omitted uint32 `protobuf:"varint,5,opt,name=omitted,proto3" json:"omitted,omitempty"`
 	// The users, tokens and keys that a running cluster had deleted or restricted, and that the restore brought back.
 	Revived []*RecoveryDifference `protobuf:"bytes,6,rep,name=revived,proto3" json:"revived,omitempty"`
-	// The users, tokens and keys that are valid after all servers were lost. Nobody knows which of them had been deleted since the snapshot.
+	// The users, tokens and keys to review after a restore that followed the loss of all servers. They are valid, but may have been
+	// deleted after the snapshot was taken.
 	Review        []*RecoveryDifference `protobuf:"bytes,7,rep,name=review,proto3" json:"review,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -533,7 +536,7 @@ type LastRestore struct {
 	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	// The providers that have listed all their instances since the restore.
 	Listed []string `protobuf:"bytes,4,rep,name=listed,proto3" json:"listed,omitempty"`
-	// The instances that no machine's record accounts for, in order of ID.
+	// The instances that have no machine record, sorted by ID.
 	Unknown       []*UnknownInstance `protobuf:"bytes,5,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -51,11 +51,12 @@ type Event struct {
 	Count uint32 `protobuf:"varint,13,opt,name=count,proto3" json:"count,omitempty"`
 	// When it last occurred, if more than once.
 	LastTime *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
-	// The resource or workflow that the event concerns, as KIND/NAME. Set in what agents report, and where a workflow's failure ends.
+	// The resource or workflow that the event concerns, as KIND/NAME. Set in events that agents report, and in events that clear a
+	// workflow's failure.
 	Subject string `protobuf:"bytes,15,opt,name=subject,proto3" json:"subject,omitempty"`
-	// In NoticeSent and NoticeFailed: the target of the notice.
+	// In NoticeSent and NoticeFailed: the target of the notification.
 	NoticeTarget string `protobuf:"bytes,16,opt,name=notice_target,json=noticeTarget,proto3" json:"notice_target,omitempty"`
-	// In NoticeSent and NoticeFailed: an opaque key that repetitions of the notice share.
+	// In NoticeSent and NoticeFailed: an opaque key that repetitions of the notification share.
 	NoticeKey     string `protobuf:"bytes,17,opt,name=notice_key,json=noticeKey,proto3" json:"notice_key,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -39,7 +39,7 @@ const (
 	FailureKind_FAILURE_KIND_STARTING FailureKind = 5
 	// The last job of a timer has failed, or a backup has failed or is overdue. The machine stays in service.
 	FailureKind_FAILURE_KIND_JOB FailureKind = 6
-	// A built-in proof does not hold.
+	// A built-in proof fails.
 	FailureKind_FAILURE_KIND_PROOF FailureKind = 7
 	// One of the pool's checks does not pass.
 	FailureKind_FAILURE_KIND_CHECK FailureKind = 8
@@ -140,11 +140,11 @@ type Failure struct {
 	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
 	// What happens next if nobody acts.
 	Next string `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`
-	// A command that shows more or mends it.
+	// A command that shows details or fixes the problem.
 	Command string `protobuf:"bytes,7,opt,name=command,proto3" json:"command,omitempty"`
 	// The pool generation that the machine had applied when it was last observed. 0 if unknown.
 	Generation uint64 `protobuf:"varint,8,opt,name=generation,proto3" json:"generation,omitempty"`
-	// For a silent agent whose machine is not running, what the provider says of the machine: stopped or unlisted. Otherwise empty.
+	// If the agent is disconnected and the machine is not running: its state at the provider, stopped or unlisted. Otherwise empty.
 	InstanceState string `protobuf:"bytes,9,opt,name=instance_state,json=instanceState,proto3" json:"instance_state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

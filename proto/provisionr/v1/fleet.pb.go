@@ -31,7 +31,7 @@ type Jobs struct {
 	// A command that exits with 0 while the machine runs a job, and with 1 while it is idle. Any other result counts as busy. A busy
 	// machine finishes its job before it is removed or replaced.
 	Busy []string `protobuf:"bytes,1,rep,name=busy,proto3" json:"busy,omitempty"`
-	// A command that exits with 0 once the machine has served its job, and with 1 until then. The machine is then replaced with a
+	// A command that exits with 0 once the machine has finished its only job, and with 1 until then. The machine is then replaced with a
 	// clean one. Default: machines serve any number of jobs.
 	Done []string `protobuf:"bytes,2,rep,name=done,proto3" json:"done,omitempty"`
 	// How often the commands run. Default: 10s.
@@ -109,8 +109,8 @@ type Scaling struct {
 	Max uint32 `protobuf:"varint,2,opt,name=max,proto3" json:"max,omitempty"`
 	// Minimum sizes for recurring times, such as office hours.
 	Schedule []*ScheduledSize `protobuf:"bytes,3,rep,name=schedule,proto3" json:"schedule,omitempty"`
-	// Where to read the number of waiting jobs. The pool does not shrink while it cannot be read.
-	// A missing field or an empty answer is not zero. schedule and spare can still grow the pool.
+	// Where to read the number of waiting jobs. While the number cannot be read, the pool does not shrink, but schedule and spare can
+	// still grow it. A missing field or an empty response counts as unreadable, not as zero.
 	Demand *Demand `protobuf:"bytes,4,opt,name=demand,proto3" json:"demand,omitempty"`
 	// How many idle machines to keep in addition to those that are needed. Default: 0.
 	Spare uint32 `protobuf:"varint,5,opt,name=spare,proto3" json:"spare,omitempty"`
@@ -275,7 +275,8 @@ type Demand struct {
 	Pool string `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`
 	// How many jobs one machine handles at a time. Default: 1.
 	PerMachine uint32 `protobuf:"varint,7,opt,name=per_machine,json=perMachine,proto3" json:"per_machine,omitempty"`
-	// Set if the number counts running jobs as well as waiting ones. Otherwise busy machines are added to those it asks for.
+	// Set if the number counts running jobs as well as waiting ones. Otherwise the number of busy machines is added to the machines
+	// needed for the waiting jobs.
 	IncludesRunning bool `protobuf:"varint,8,opt,name=includes_running,json=includesRunning,proto3" json:"includes_running,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -433,7 +434,7 @@ func (x *FleetStatus) GetScaling() *ScalingStatus {
 // ScalingStatus is the latest decision about a pool's size.
 type ScalingStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The size that the pool needs now. It may be larger until scaling.shrinkAfter has passed.
+	// The size that the pool needs now. The pool may stay larger until scaling.shrinkAfter has passed.
 	Needed uint32 `protobuf:"varint,1,opt,name=needed,proto3" json:"needed,omitempty"`
 	// Why it needs that size.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`

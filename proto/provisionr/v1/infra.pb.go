@@ -28,13 +28,13 @@ const (
 type ProviderFinding_Outcome int32
 
 const (
-	// Not an outcome.
+	// The outcome is not set.
 	ProviderFinding_OUTCOME_UNSPECIFIED ProviderFinding_Outcome = 0
-	// All is as it must be.
+	// The check passed.
 	ProviderFinding_OUTCOME_OK ProviderFinding_Outcome = 1
-	// Something is missing that every pool, or the checked one, needs.
+	// A requirement of every pool, or of the checked pool, is not met.
 	ProviderFinding_OUTCOME_MISSING ProviderFinding_Outcome = 2
-	// Something is missing that only some pools need, or will be soon.
+	// A requirement of only some pools is not met, or a requirement will soon not be met.
 	ProviderFinding_OUTCOME_WARNING ProviderFinding_Outcome = 3
 	// The provider cannot tell, or did not answer.
 	ProviderFinding_OUTCOME_UNKNOWN ProviderFinding_Outcome = 4
@@ -98,7 +98,7 @@ type Provider struct {
 	Spec *ProviderSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	// The cloud account that holds the provider's machines. Output only.
 	Status *ProviderStatus `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
-	// The present or last time that the provider did not answer. Output only.
+	// The provider's current or most recent outage. Output only.
 	Outage        *ProviderOutage `protobuf:"bytes,6,opt,name=outage,proto3" json:"outage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -179,7 +179,7 @@ func (x *Provider) GetOutage() *ProviderOutage {
 // ProviderOutage is a time in which the leader failed to list a provider's machines for at least 30 seconds.
 type ProviderOutage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The error. It is renewed at most every five minutes.
+	// The error. It is updated at most every five minutes.
 	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
 	// When it began.
 	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
@@ -246,7 +246,7 @@ type ProviderStatus struct {
 	// The account or project and its region, for example 123456789012/eu-central-1. An endpoint that is not the vendor's follows
 	// after an @.
 	Account string `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
-	// Set while the leader's credentials reach this account instead. Nothing is launched or deleted then.
+	// The account that the leader's credentials access, if it differs from account. While this is set, nothing is launched or deleted.
 	OtherAccount  string `protobuf:"bytes,2,opt,name=other_account,json=otherAccount,proto3" json:"other_account,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -315,7 +315,8 @@ type ProviderSpec struct {
 	Type isProviderSpec_Type `protobuf_oneof:"type"`
 	// The rate limit for calls to the provider's API. Default: depends on the provider type.
 	CallsPerSecond float64 `protobuf:"fixed64,20,opt,name=calls_per_second,json=callsPerSecond,proto3" json:"calls_per_second,omitempty"`
-	// Whether pools that do not set bake get a baked image. Default: true for local and qemu, otherwise false, because it costs money.
+	// Whether pools that do not set bake get a baked image. Default: true for local and qemu, otherwise false, because baking costs
+	// money.
 	Bake *bool `protobuf:"varint,25,opt,name=bake,proto3,oneof" json:"bake,omitempty"`
 	// Tags to put on newly created cloud resources, as tags, labels or metadata depending on the cloud. A pool label with the same
 	// key takes precedence.
@@ -1003,7 +1004,7 @@ type VsphereProvider struct {
 	Folder string `protobuf:"bytes,3,opt,name=folder,proto3" json:"folder,omitempty"`
 	// The datastore of the machines and their kept disks. Default: the only one.
 	Datastore string `protobuf:"bytes,4,opt,name=datastore,proto3" json:"datastore,omitempty"`
-	// A resource pool, as a path below that of each compute cluster. Default: the cluster's own.
+	// The path of a resource pool, relative to each compute cluster's root resource pool. Default: the root resource pool.
 	ResourcePool string `protobuf:"bytes,5,opt,name=resource_pool,json=resourcePool,proto3" json:"resource_pool,omitempty"`
 	// Selects among several accounts: with LAB, the variables are VSPHERE_USER_LAB and VSPHERE_PASSWORD_LAB. Default: VSPHERE_USER
 	// and VSPHERE_PASSWORD.
@@ -1148,7 +1149,7 @@ func (x *HetznerProvider) GetApi() *Endpoint {
 	return nil
 }
 
-// PluginProvider is a provider in a program of its own. The plugin rejects what it does not support when a pool is planned.
+// PluginProvider is a provider that runs as a separate program. The plugin rejects what it does not support when a pool is planned.
 type PluginProvider struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name under which every server is configured with the plugin.
@@ -1210,11 +1211,11 @@ type ProviderFinding struct {
 	Topic string `protobuf:"bytes,1,opt,name=topic,proto3" json:"topic,omitempty"`
 	// What was checked, for example ec2:RunInstances.
 	Subject string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	// The verdict.
+	// The result of the check.
 	Outcome ProviderFinding_Outcome `protobuf:"varint,3,opt,name=outcome,proto3,enum=provisionr.v1.ProviderFinding_Outcome" json:"outcome,omitempty"`
 	// What was found.
 	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	// How to mend it.
+	// How to fix the problem.
 	Remedy        string `protobuf:"bytes,5,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1517,8 +1518,8 @@ type Network struct {
 	Spec *NetworkSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	// The spec as the user wrote it, before the provider filled in missing values. Unset if unknown. Output only.
 	Written *NetworkSpec `protobuf:"bytes,5,opt,name=written,proto3" json:"written,omitempty"`
-	// True if this network is on a host, which routes between it and the cluster's other networks there. That is so unless it was
-	// created by 0.2.0 or earlier and has never had spec.routedTo. Output only.
+	// True if this network is on a host that routes traffic between it and the cluster's other networks on that host. False for a network
+	// that was created by 0.2.0 or earlier and has never had spec.routedTo. Output only.
 	HostRoutes    bool `protobuf:"varint,6,opt,name=host_routes,json=hostRoutes,proto3" json:"host_routes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1623,12 +1624,12 @@ type NetworkSpec struct {
 	PackageMirrors map[string]string `protobuf:"bytes,10,rep,name=package_mirrors,json=packageMirrors,proto3" json:"package_mirrors,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Also set httpProxy in the environment of services and login sessions.
 	ProxyEnvironment bool `protobuf:"varint,11,opt,name=proxy_environment,json=proxyEnvironment,proto3" json:"proxy_environment,omitempty"`
-	// How reverse DNS zones are cut. With octet, whole zones are served on octet boundaries. With classless (RFC 2317), only this
+	// How reverse DNS zones are divided. With octet, whole zones are served on octet boundaries. With classless (RFC 2317), only this
 	// range's zone is served, for example 64/26.0.0.10.in-addr.arpa; use it when you own only part of a /24. Default: octet.
 	Reverse string `protobuf:"bytes,13,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	// Hosts, domains and address ranges that bypass the proxy.
 	NoProxy []string `protobuf:"bytes,12,rep,name=no_proxy,json=noProxy,proto3" json:"no_proxy,omitempty"`
-	// The Networks that routes connect with this one in both directions and without address translation, for example by peering or a
+	// The Networks that are routed to this network in both directions and without address translation, for example by peering or a
 	// transit gateway. It is enough that one of two networks names the other. A pool can then move between them, or be in both.
 	RoutedTo []string `protobuf:"bytes,14,rep,name=routed_to,json=routedTo,proto3" json:"routed_to,omitempty"`
 	// Blocks all traffic between this network and the others on its host that are not routed to it. Only networks that were created by

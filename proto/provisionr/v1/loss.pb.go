@@ -27,11 +27,11 @@ type Permission int32
 
 const (
 	Permission_PERMISSION_UNSPECIFIED Permission = 0
-	// A plan named the loss, and was applied.
+	// A plan that listed the deletion was applied.
 	Permission_PERMISSION_PLAN Permission = 1
 	// A person asked for it, for example with delete, scale or machine replace.
 	Permission_PERMISSION_COMMAND Permission = 2
-	// The machine has never been ready, so it holds nobody's data.
+	// The machine has never been ready, so it contains no user data.
 	Permission_PERMISSION_UNUSED Permission = 3
 	// The machine cannot be reached, and its pool does not set safety.repairDisabled.
 	Permission_PERMISSION_REPAIR Permission = 4
@@ -41,7 +41,7 @@ const (
 	Permission_PERMISSION_LIFETIME Permission = 6
 	// The machine has finished its job, as the pool's jobs.done reports.
 	Permission_PERMISSION_JOB Permission = 7
-	// The provider has announced that it takes the machine away.
+	// The provider has announced that it will reclaim the machine.
 	Permission_PERMISSION_NOTICE Permission = 8
 	// The pool's spot.returnAfter has passed.
 	Permission_PERMISSION_SPOT Permission = 9
@@ -49,7 +49,7 @@ const (
 	Permission_PERMISSION_WORKFLOW Permission = 10
 	// The pool's rollout.onFailure has undone a change.
 	Permission_PERMISSION_UNDO Permission = 11
-	// The instance has this cluster's tags, but no record accounts for it.
+	// The instance has this cluster's tags, but has no machine record.
 	Permission_PERMISSION_STRAY Permission = 12
 )
 
@@ -119,11 +119,11 @@ type Consent_Kind int32
 
 const (
 	Consent_KIND_UNSPECIFIED Consent_Kind = 0
-	// Its machine is deleted, and it gets no other.
+	// The slot's machine is deleted without a replacement.
 	Consent_KIND_REMOVE Consent_Kind = 1
-	// Its machine is replaced.
+	// The slot's machine is replaced.
 	Consent_KIND_REPLACE Consent_Kind = 2
-	// Its next machine starts without the data on a kept disk.
+	// The slot's next machine starts without the data on a kept disk.
 	Consent_KIND_LEAVE_DISK Consent_Kind = 3
 )
 
@@ -170,7 +170,7 @@ func (Consent_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_loss_proto_rawDescGZIP(), []int{1, 0}
 }
 
-// Consents are the losses that may follow from a generation of a pool.
+// Consents lists the losses of machines and data that were approved for one generation of a pool.
 type Consents struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Given         []*Consent             `protobuf:"bytes,1,rep,name=given,proto3" json:"given,omitempty"`
@@ -215,7 +215,7 @@ func (x *Consents) GetGiven() []*Consent {
 	return nil
 }
 
-// Consent allows one kind of loss in some slots of a pool.
+// Consent allows one kind of loss in some slots of a pool. A slot is a stable machine name, such as db-1.
 type Consent struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Kind       Consent_Kind           `protobuf:"varint,1,opt,name=kind,proto3,enum=provisionr.v1.Consent_Kind" json:"kind,omitempty"`
@@ -286,15 +286,15 @@ func (x *Consent) GetGeneration() uint64 {
 	return 0
 }
 
-// AutomaticDeletion sums up the machines that one standing setting has deleted from one pool.
+// AutomaticDeletion summarizes the machines that were deleted from one pool because of one setting, such as scaling or ttl.
 type AutomaticDeletion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Empty for instances that belonged to no pool.
 	Pool       string     `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Permission Permission `protobuf:"varint,2,opt,name=permission,proto3,enum=provisionr.v1.Permission" json:"permission,omitempty"`
-	// The names of the latest machines, at most ten, with the last one at the end.
+	// The names of up to ten most recently deleted machines, oldest first.
 	Machines []string `protobuf:"bytes,3,rep,name=machines,proto3" json:"machines,omitempty"`
-	// How many machines were deleted from first to last.
+	// How many machines were deleted between the times in first and last.
 	Count uint32                 `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
 	First *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=first,proto3" json:"first,omitempty"`
 	Last  *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`

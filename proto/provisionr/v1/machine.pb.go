@@ -174,9 +174,9 @@ type Turn_Stage int32
 const (
 	// The machine may interrupt its services.
 	Turn_STAGE_UNSPECIFIED Turn_Stage = 0
-	// It leaves its load balancers first.
+	// The machine is being removed from its load balancers, before it interrupts its services.
 	Turn_STAGE_LEAVING Turn_Stage = 1
-	// It is proven again, and waits until they call it healthy.
+	// The machine is proven again, and is waiting for its load balancers to report it as healthy.
 	Turn_STAGE_RETURNING Turn_Stage = 2
 )
 
@@ -442,12 +442,14 @@ type Slot struct {
 	Fqdn string `protobuf:"bytes,6,opt,name=fqdn,proto3" json:"fqdn,omitempty"`
 	// True once the slot has had a ready machine. From then on, it counts as unavailable whenever it has none.
 	Served bool `protobuf:"varint,7,opt,name=served,proto3" json:"served,omitempty"`
-	// The provider of the slot's next machine, because the last one found no capacity at its own. Empty once that machine is recorded.
+	// The provider for the slot's next machine, set when the previous machine's provider had no capacity. It is cleared once the next
+	// machine is recorded.
 	Fallback string `protobuf:"bytes,15,opt,name=fallback,proto3" json:"fallback,omitempty"`
-	// The last machine that served with kept disks, from when it is gone until the next one is ready. If the pool has left that machine's
-	// provider, the next one is made like it all the same, so that the data can be copied from there.
+	// The spec of the last machine that was in service with the slot's kept disks. Set from when that machine is gone until the next is
+	// ready. Even if the pool has left that provider, the next machine is created from this spec, so that the data can be copied from
+	// there.
 	DisksWith *MachineSpec `protobuf:"bytes,20,opt,name=disks_with,json=disksWith,proto3" json:"disks_with,omitempty"`
-	// Its last backup, by any of its machines.
+	// The slot's latest backup, made by any of its machines.
 	Backup        *BackupReport `protobuf:"bytes,21,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -634,13 +636,13 @@ type MachineStatus struct {
 	// The size in GiB to which the provider has grown each kept disk since the launch, in the order of hardware.disks. 0 for a disk
 	// that has not grown.
 	GrownDisks []uint32 `protobuf:"varint,70,rep,packed,name=grown_disks,json=grownDisks,proto3" json:"grown_disks,omitempty"`
-	// Since when the machine keeps its pool's services stopped, because during a move only one machine of its slot may run them.
+	// When the machine began to keep its pool's services stopped. During a move, only one machine of a slot may run them.
 	Standby *timestamppb.Timestamp `protobuf:"bytes,60,opt,name=standby,proto3" json:"standby,omitempty"`
 	// The public IPv4 address that the provider lists for the machine, if any. It has no DNS records.
 	PublicAddress string `protobuf:"bytes,61,opt,name=public_address,json=publicAddress,proto3" json:"public_address,omitempty"`
-	// How often rollout resume has asked the machine to try files again that one of its services had rejected.
+	// How many times `provisionr rollout resume` has asked the machine to retry files that one of its services rejected.
 	Retries uint32 `protobuf:"varint,71,opt,name=retries,proto3" json:"retries,omitempty"`
-	// Its standing in each of its pool's load balancers, and in those that it has yet to leave.
+	// The machine's state in each of its pool's load balancers, and in load balancers from which it must still be removed.
 	LoadBalancers []*Membership `protobuf:"bytes,72,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	// What allowed the deletion of the machine. Set from when it begins to leave.
 	DeletedBy Permission `protobuf:"varint,91,opt,name=deleted_by,json=deletedBy,proto3,enum=provisionr.v1.Permission" json:"deleted_by,omitempty"`
@@ -995,14 +997,15 @@ func (x *MachineStatus) GetComparison() *Comparison {
 	return nil
 }
 
-// Comparison says whether a machine has a newer configuration than a restored state has for it.
+// Comparison reports whether a machine's configuration is newer than the cluster state that was restored from a snapshot.
 type Comparison struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the restore.
 	Restore int64 `protobuf:"varint,1,opt,name=restore,proto3" json:"restore,omitempty"`
-	// What differs, for example "its spec" or "the secret db-password". While anything does, the machine keeps what it has.
+	// What differs, for example "its spec" or "the secret db-password". While there are differences, the machine keeps its current
+	// configuration.
 	Differs []string `protobuf:"bytes,2,rep,name=differs,proto3" json:"differs,omitempty"`
-	// True if a person has resumed the cluster in spite of differences, so that the machine gets what the servers have.
+	// True if a person has resumed the cluster in spite of differences, so that the machine gets the restored configuration.
 	Overruled     bool `protobuf:"varint,3,opt,name=overruled,proto3" json:"overruled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1065,7 +1068,7 @@ type Hold struct {
 	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
 	Since  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
-	// When it ends by itself.
+	// When the hold expires.
 	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1291,7 +1294,7 @@ type Facts struct {
 	Filesystems []*DiskUsage `protobuf:"bytes,9,rep,name=filesystems,proto3" json:"filesystems,omitempty"`
 	// Set if the machine is to be backed up.
 	Backup *BackupReport `protobuf:"bytes,10,opt,name=backup,proto3" json:"backup,omitempty"`
-	// The port of sshd, if the machine's own configuration keeps it off its pool's.
+	// The port of sshd, if the machine's own configuration overrides the pool's SSH port.
 	SshPort uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
 	// A digest of the installed versions of the pool's listed packages and their dependencies. Empty if there are none, or they are unknown.
 	PackagesDigest string `protobuf:"bytes,70,opt,name=packages_digest,json=packagesDigest,proto3" json:"packages_digest,omitempty"`
@@ -1724,7 +1727,8 @@ func (x *LastBackup) GetDraining() bool {
 // Notice is a provider's warning that it will reclaim or disrupt a machine.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The machine is taken away for spot and maintenance, and keeps its disks through a reboot or a migration.
+	// The kind of disruption. With spot and maintenance, the provider reclaims the machine. With a reboot or a migration, the machine
+	// keeps its disks.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	// The scheduled time. If unset, it can happen at any moment.
 	At      *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
@@ -1972,10 +1976,11 @@ func (x *AgentStatus) GetCopy() *CopyProgress {
 	return nil
 }
 
-// CopyProgress is how far one pass over a slot's kept disks has got.
+// CopyProgress is the progress of one pass of copying a slot's kept disks to another provider.
 type CopyProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 0 for the pass that is made while the services run. For the final pass, the old machine's standby in nanoseconds since 1970.
+	// 0 for the pass that is made while the services run. For the final pass, the time at which the old machine went into standby, in
+	// nanoseconds since 1970.
 	Final int64 `protobuf:"varint,1,opt,name=final,proto3" json:"final,omitempty"`
 	// True once checksums are being compared.
 	Verifying bool `protobuf:"varint,2,opt,name=verifying,proto3" json:"verifying,omitempty"`
@@ -2761,7 +2766,7 @@ type Wish struct {
 	Count uint32 `protobuf:"varint,9,opt,name=count,proto3" json:"count,omitempty"`
 	// True if an image will be baked from the base image. The provider refuses a base that it cannot capture, and checks the permissions.
 	Bakes bool `protobuf:"varint,20,opt,name=bakes,proto3" json:"bakes,omitempty"`
-	// The groups that the machines join, for the check of permissions.
+	// The load balancer groups that the machines join, so that the provider can check its permissions.
 	LoadBalancers []*LoadBalancer `protobuf:"bytes,21,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3102,12 +3107,12 @@ type Proof struct {
 	DesiredHash string `protobuf:"bytes,9,opt,name=desired_hash,json=desiredHash,proto3" json:"desired_hash,omitempty"`
 	// Details of a failed proof, if the agent knows more than what it found.
 	Failure *Failure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
-	// For a check that must pass on any machine or on one: whether it passes on this one. For an endpoint: whether its port is open at
-	// the machine's address.
+	// For a check whose `on` field is any or one: whether it passes on this machine. For an endpoint: whether its port is open at the
+	// machine's address.
 	Holds *bool `protobuf:"varint,11,opt,name=holds,proto3,oneof" json:"holds,omitempty"`
 	// Set if the observer cannot repeat the proof now. The state is then unspecified, and found describes the past. Never stored.
 	Missing *MissingProof `protobuf:"bytes,12,opt,name=missing,proto3" json:"missing,omitempty"`
-	// For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, all the same.
+	// For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, despite the failure.
 	StillServes   bool `protobuf:"varint,13,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

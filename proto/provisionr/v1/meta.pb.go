@@ -85,11 +85,12 @@ func (Consistency) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_meta_proto_rawDescGZIP(), []int{0}
 }
 
-// AssumptionOptions says what follows from setting a field of a pool's spec.
+// AssumptionOptions describes an assumption: a field of a pool's spec that states what must be true of every machine.
 type AssumptionOptions struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The proof without which a machine is not ready, so that an older agent that ignores the field does not count. It is a value of
-	// agent.v1.Proof.Name, spelled as users see it. Proofs that are always reported together are represented by their first.
+	// The proof that a machine must report to be ready when the field is set. This keeps a machine from becoming ready if its agent is
+	// too old to know the field. It is a value of agent.v1.Proof.Name, spelled as users see it. For proofs that are always reported
+	// together, name the first.
 	Proof string `protobuf:"bytes,1,opt,name=proof,proto3" json:"proof,omitempty"`
 	// A field of the same message that switches this one off.
 	Unless string `protobuf:"bytes,2,opt,name=unless,proto3" json:"unless,omitempty"`
@@ -97,7 +98,8 @@ type AssumptionOptions struct {
 	Copied bool `protobuf:"varint,3,opt,name=copied,proto3" json:"copied,omitempty"`
 	// The paths that the agent writes for the field, which the pool's files must leave alone.
 	Owns []string `protobuf:"bytes,4,rep,name=owns,proto3" json:"owns,omitempty"`
-	// Set if the field needs a kernel of the machine's own. It completes "machines share ... with their host".
+	// Set if the field cannot work in a container, which shares the host's kernel. The value completes the message "machines share ...
+	// with their host".
 	Shared string `protobuf:"bytes,5,opt,name=shared,proto3" json:"shared,omitempty"`
 	// The pool's skipInContainers ignores the field.
 	Skippable bool `protobuf:"varint,6,opt,name=skippable,proto3" json:"skippable,omitempty"`
@@ -395,12 +397,12 @@ var (
 	//
 	// optional uint32 since_level = 50902;
 	E_SinceLevel = &file_provisionr_v1_meta_proto_extTypes[0]
-	// On a field of PoolSpec: a grant on the pool may change it. Leave it out if the field reaches beyond the pool, as by joining a
-	// network, passing other pools' firewalls, claiming DNS names or attaching a cloud identity.
+	// On a field of PoolSpec: a user with a grant on the pool may change the field. Omit this option if the field has effects outside the
+	// pool, such as joining a network, passing other pools' firewalls, claiming DNS names or attaching a cloud identity.
 	//
 	// optional bool grantable = 50970;
 	E_Grantable = &file_provisionr_v1_meta_proto_extTypes[1]
-	// On a field of PoolSpec, or of a message within it.
+	// On a field of PoolSpec, or of a message within it: describes how the field is applied and proven.
 	//
 	// optional provisionr.v1.AssumptionOptions assumption = 50971;
 	E_Assumption = &file_provisionr_v1_meta_proto_extTypes[2]

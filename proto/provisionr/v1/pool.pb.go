@@ -29,7 +29,7 @@ type WaitKind int32
 
 const (
 	WaitKind_WAIT_KIND_UNSPECIFIED WaitKind = 0
-	// Machines that have the change are being watched: rollout.healthyFor.
+	// The updated machines must stay healthy for rollout.healthyFor.
 	WaitKind_WAIT_KIND_WATCH WaitKind = 1
 	// The first wave is proven, and rollout.pause asks for approval.
 	WaitKind_WAIT_KIND_APPROVAL WaitKind = 2
@@ -103,8 +103,8 @@ const (
 	ConditionType_CONDITION_TYPE_UNSPECIFIED ConditionType = 0
 	// The pool is usable: at least minSize machines are ready, whichever generation they run, and the pool's checks pass.
 	ConditionType_CONDITION_TYPE_AVAILABLE ConditionType = 1
-	// The pool is available and its machines have proven the generation. minSize excuses machines that have not come up, but never one
-	// that is behind.
+	// The pool is available and its machines have proven the generation. With minSize, some machines may still be missing, but none may
+	// be out of date.
 	ConditionType_CONDITION_TYPE_UP_TO_DATE ConditionType = 2
 	// The pool is up to date, and the old machines of a shrink, a replacement or a move are gone. This is what "done" means.
 	ConditionType_CONDITION_TYPE_SETTLED ConditionType = 3
@@ -162,7 +162,7 @@ type ConditionReason int32
 
 const (
 	ConditionReason_CONDITION_REASON_UNSPECIFIED ConditionReason = 0
-	// Nothing is in the way: Available, UpToDate or Settled holds, or Stalled does not.
+	// The normal state: Available, UpToDate or Settled is true, or Stalled is false.
 	ConditionReason_CONDITION_REASON_AS_EXPECTED ConditionReason = 1
 	// The pool is being deleted.
 	ConditionReason_CONDITION_REASON_DELETING ConditionReason = 2
@@ -178,11 +178,11 @@ const (
 	ConditionReason_CONDITION_REASON_AGENT_SILENT ConditionReason = 7
 	// Machines have yet to be replaced, moved or deleted.
 	ConditionReason_CONDITION_REASON_OLD_MACHINES_REMAIN ConditionReason = 8
-	// The rollout is paused, or waits for approval after its first wave. A wait continues.
+	// The rollout is paused, or waits for approval after its first wave. This does not end a call to Wait.
 	ConditionReason_CONDITION_REASON_PAUSED ConditionReason = 9
 	// A failure or an operator has halted the rollout.
 	ConditionReason_CONDITION_REASON_HALTED ConditionReason = 10
-	// Machines fail, none is still within its deadline, and nothing has progressed for a minute. The servers keep trying.
+	// Machines are failing, no machine is still within its deadline, and nothing has progressed for a minute. The servers keep trying.
 	ConditionReason_CONDITION_REASON_MACHINES_FAILING ConditionReason = 11
 	// A machine cannot be deleted until somebody approves the loss or ends the pool's protection.
 	ConditionReason_CONDITION_REASON_LOSS_REFUSED ConditionReason = 12
@@ -257,7 +257,8 @@ func (ConditionReason) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_pool_proto_rawDescGZIP(), []int{2}
 }
 
-// Pool is a set of machines that all match one set of assumptions.
+// Pool is a set of machines with one desired state. Each requirement in that state is an assumption, and a proof is an observation that
+// an assumption is true. Each machine occupies a slot: a stable name, such as web-1, that passes to its replacement.
 type Pool struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Always provisionr/v1.
@@ -278,15 +279,16 @@ type Pool struct {
 	Fleet *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
 	// True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
 	StartsByDefault bool `protobuf:"varint,30,opt,name=starts_by_default,json=startsByDefault,proto3" json:"starts_by_default,omitempty"`
-	// The cluster's default repository from when the pool got its backups, or was last moved. It applies while spec.backups names neither
-	// a repository nor a secret. Output only.
+	// The cluster's default repository as it was when the pool's backups were enabled or last moved. It applies while spec.backups names
+	// neither a repository nor a secret. Output only.
 	DefaultRepository *DefaultRepository `protobuf:"bytes,250,opt,name=default_repository,json=defaultRepository,proto3" json:"default_repository,omitempty"`
 	// The images that new machines boot from, one for each of the pool's recent selectors. Output only.
 	Images []*PinnedImage `protobuf:"bytes,20,rep,name=images,proto3" json:"images,omitempty"`
-	// The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
+	// The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, do not update this field. Output
+	// only.
 	Origin *Origin `protobuf:"bytes,21,opt,name=origin,proto3" json:"origin,omitempty"`
 	// The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list
-	// changes, so that machines can stay where they are. Slots beyond its end take the providers in turn. Output only.
+	// changes, so that machines can stay where they are. Slots beyond its end are assigned to the providers round-robin. Output only.
 	SlotProviders []uint32 `protobuf:"varint,29,rep,packed,name=slot_providers,json=slotProviders,proto3" json:"slot_providers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -502,7 +504,7 @@ type PinnedImage struct {
 	// The provider's image ID. The next field is its display name.
 	Id   string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// The image that the selector resolves to now, if that is another. The next field is its display name.
+	// The image that the selector resolves to now, if it differs from the pinned image. The next field is its display name.
 	NewerId       string `protobuf:"bytes,4,opt,name=newer_id,json=newerId,proto3" json:"newer_id,omitempty"`
 	NewerName     string `protobuf:"bytes,5,opt,name=newer_name,json=newerName,proto3" json:"newer_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -670,9 +672,10 @@ type Rollout struct {
 	Top uint32 `protobuf:"varint,10,opt,name=top,proto3" json:"top,omitempty"`
 	// The failure that halted the rollout. Unset if an operator did.
 	Failure *Failure `protobuf:"bytes,11,opt,name=failure,proto3" json:"failure,omitempty"`
-	// Why the leader holds the next step back. Unset while nothing waits, or while machines are at work.
+	// Why the leader is delaying the next step. Unset if no step is waiting, or while machines are applying the change.
 	Wait *RolloutWait `protobuf:"bytes,12,opt,name=wait,proto3" json:"wait,omitempty"`
-	// The domains of the zones that were added during a pause. Until it ends, the pool's machines resolve them as before.
+	// The domains of the zones that were added during a pause. Until the pause ends, the pool's machines resolve these domains as they
+	// did before.
 	HeldDomains   []string `protobuf:"bytes,20,rep,name=held_domains,json=heldDomains,proto3" json:"held_domains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -799,13 +802,13 @@ func (x *Rollout) GetHeldDomains() []string {
 	return nil
 }
 
-// RolloutWait is the leader's reason for holding a change back.
+// RolloutWait explains why the leader is delaying a rollout.
 type RolloutWait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  WaitKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=provisionr.v1.WaitKind" json:"kind,omitempty"`
 	// The slot that is waited for, if any.
 	Slot string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	// One sentence for people.
+	// A human-readable explanation in one sentence.
 	Message string                 `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	Since   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	// When the wait ends by itself, if that is known.
@@ -964,19 +967,23 @@ type Revision struct {
 	Proven bool `protobuf:"varint,6,opt,name=proven,proto3" json:"proven,omitempty"`
 	// Set if this generation rolls the previous one back.
 	Undo *Undo `protobuf:"bytes,7,opt,name=undo,proto3" json:"undo,omitempty"`
-	// The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
+	// The secrets for which this generation uses an earlier value, as a map from name to revision. All other secrets have their current
+	// value.
 	Secrets map[string]uint64 `protobuf:"bytes,20,rep,name=secrets,proto3" json:"secrets,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// How many of the generations that follow only changed the size, and are not kept.
+	// The number of following generations that changed only the size. Those generations are not stored.
 	Resizes uint64 `protobuf:"varint,21,opt,name=resizes,proto3" json:"resizes,omitempty"`
 	// The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
 	Network *NetworkSpec `protobuf:"bytes,22,opt,name=network,proto3" json:"network,omitempty"`
 	// The pool's slotProviders at this generation.
 	SlotProviders []uint32 `protobuf:"varint,29,rep,packed,name=slot_providers,json=slotProviders,proto3" json:"slot_providers,omitempty"`
-	// The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.
+	// The losses of machines and disks that were approved for this generation. Unset if an earlier release stored the generation, in
+	// which case every loss that it causes is allowed.
 	Consents *Consents `protobuf:"bytes,30,opt,name=consents,proto3" json:"consents,omitempty"`
-	// The proofs of the endpoints that were open on all serving machines before this change. They must be open after it too.
+	// The proof names of the endpoints that were open on all serving machines before this change. These endpoints must still be open
+	// after it.
 	OpenEndpoints []string `protobuf:"bytes,40,rep,name=open_endpoints,json=openEndpoints,proto3" json:"open_endpoints,omitempty"`
-	// The proofs of the endpoints that must not listen only on wrong addresses: all but those that may have done so before this change.
+	// The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may
+	// already have had this problem before the change are exempt.
 	EnforcedEndpoints []string `protobuf:"bytes,41,rep,name=enforced_endpoints,json=enforcedEndpoints,proto3" json:"enforced_endpoints,omitempty"`
 	// The ID of the generation's package lock. Empty if the pool has none, or if its packages have yet to be resolved.
 	PackageLock string `protobuf:"bytes,50,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
@@ -1133,7 +1140,7 @@ type Undo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The generation that the pool returned to.
 	To uint64 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
-	// One sentence for people.
+	// A human-readable explanation in one sentence.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The slot that failed, and its failure. Both are unset if an operator asked for the undo.
 	Slot          string   `protobuf:"bytes,3,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -1212,21 +1219,21 @@ type PoolSpec struct {
 	Extends string `protobuf:"bytes,72,opt,name=extends,proto3" json:"extends,omitempty"`
 	// The name of the Provider that supplies the machines. Changing it moves them, slot by slot. Default: local.
 	Provider string `protobuf:"bytes,3,opt,name=provider,proto3" json:"provider,omitempty"`
-	// The names of several Providers, instead of provider. No other is ever used.
+	// The names of several Providers that supply the machines. Set either this or provider. Providers outside the list are never used.
 	Providers []string `protobuf:"bytes,73,rep,name=providers,proto3" json:"providers,omitempty"`
-	// How slots are assigned to providers. With spread, they take turns: db-1 goes to the first, db-2 to the second. Adding a provider
-	// moves only its share of the machines, and removing one moves only its own. With fallback, a new machine goes to the first that has
-	// capacity, and none moves while its provider is in the list. Default: spread.
+	// How slots are assigned to providers: spread or fallback. With spread, they are assigned round-robin: db-1 goes to the first
+	// provider, db-2 to the second. Adding or removing a provider moves only that provider's share of the machines. With fallback, a new
+	// machine goes to the first provider that has capacity, and stays there as long as the provider is in the list. Default: spread.
 	ProviderPolicy string `protobuf:"bytes,74,opt,name=provider_policy,json=providerPolicy,proto3" json:"provider_policy,omitempty"`
-	// The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use
-	// have no effect, so a move changes one line. With extends, this map is merged, while a pool's own provider or providers overrides
-	// either inherited field.
+	// The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no
+	// effect, so you can prepare them in advance and then move the pool by changing only provider. With extends, this map is merged,
+	// while a pool's own provider or providers overrides either inherited field.
 	PerProvider map[string]*ProviderSettings `protobuf:"bytes,75,rep,name=per_provider,json=perProvider,proto3" json:"per_provider,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The name of the DNS Zone that contains the machines' names. Default: the zone named default.
 	Zone string `protobuf:"bytes,4,opt,name=zone,proto3" json:"zone,omitempty"`
-	// The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the
-	// provider, or else the provider's first. A Network's new settings roll out in waves only at the pool's first provider; at its
-	// others, and in a network that it is leaving, they apply at once.
+	// The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the provider, or else
+	// the provider's first. A Network's new settings roll out in waves only at the pool's first provider. At the pool's other providers,
+	// and in a network that the pool is leaving, they apply at once.
 	Network string `protobuf:"bytes,5,opt,name=network,proto3" json:"network,omitempty"`
 	// The operating system of every machine.
 	Os *OperatingSystem `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
@@ -1234,14 +1241,15 @@ type PoolSpec struct {
 	Hardware *Hardware `protobuf:"bytes,7,opt,name=hardware,proto3" json:"hardware,omitempty"`
 	// The image that machines boot from. Default: the provider's image for the operating system.
 	Image *Image `protobuf:"bytes,8,opt,name=image,proto3" json:"image,omitempty"`
-	// Install the packages and downloads once, into an image that later machines boot from. Changing it replaces and restarts nothing.
-	// Default: the provider's bake.
+	// Build (bake) an image with the pool's packages and downloads installed, and boot later machines from it. Changing this field does
+	// not replace or restart machines. Default: the Provider's bake setting.
 	Bake *bool `protobuf:"varint,85,opt,name=bake,proto3,oneof" json:"bake,omitempty"`
-	// The age at which that image is baked again, to pick up newer packages. Default: 168h.
+	// The age at which the baked image is rebuilt, to pick up newer packages. Default: 168h.
 	RebakeAfter *durationpb.Duration `protobuf:"bytes,86,opt,name=rebake_after,json=rebakeAfter,proto3" json:"rebake_after,omitempty"`
 	// Availability zones, public addresses and other cloud placement options.
 	Placement *Placement `protobuf:"bytes,9,opt,name=placement,proto3" json:"placement,omitempty"`
-	// Existing groups of the provider's load balancers. The machines that serve are their members, and leave them for every turn.
+	// Existing target groups of the provider's load balancers. Machines that are in service are added to these groups. A machine is taken
+	// out of them during each of its turns, the periods in which it may interrupt its services.
 	LoadBalancers []*LoadBalancer `protobuf:"bytes,87,rep,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	// Package repositories to add to the operating system's own.
 	Repositories []*Repository `protobuf:"bytes,10,rep,name=repositories,proto3" json:"repositories,omitempty"`
@@ -1264,11 +1272,10 @@ type PoolSpec struct {
 	Firewall *Firewall `protobuf:"bytes,15,opt,name=firewall,proto3" json:"firewall,omitempty"`
 	// The systemd units to keep running or stopped.
 	Services []*Service `protobuf:"bytes,16,rep,name=services,proto3" json:"services,omitempty"`
-	// Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in
-	// structuredVariables.
-	// No digit is lost: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.
+	// Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in
+	// structuredVariables. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.
 	Variables map[string]string `protobuf:"bytes,17,rep,name=variables,proto3" json:"variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Additional DNS names that resolve to the pool's machines that serve. The pool's own name always does.
+	// Additional DNS names that resolve to the pool's in-service machines, as the pool's own name always does.
 	Aliases []string `protobuf:"bytes,18,rep,name=aliases,proto3" json:"aliases,omitempty"`
 	// The roles of the pool's machines, for example datanode. Firewall rules and DNS names can refer to all pools that share a
 	// role.
@@ -1276,12 +1283,13 @@ type PoolSpec struct {
 	// Use spot capacity, which costs less but which the provider can reclaim.
 	Spot *Spot `protobuf:"bytes,20,opt,name=spot,proto3" json:"spot,omitempty"`
 	// The pool's lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so
-	// applying the same value again does not extend it. PoolExpiring warns for the last hour, or the last quarter if that is shorter.
-	// After a restore, a pool that had not expired has at least an hour left. Default: no limit.
+	// applying the same value again does not extend it. The PoolExpiring event warns you in the last hour, or in the last quarter of the
+	// lifetime if that is shorter. After a restore, a pool that had not expired has at least an hour left. Default: no limit.
 	Ttl *durationpb.Duration `protobuf:"bytes,21,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// Each machine's lifetime, counted from its launch. An older machine is replaced in its turn. Default: no limit.
+	// Each machine's lifetime, counted from its launch. An older machine is replaced when the pool's safety limits allow it. Default: no
+	// limit.
 	MachineTtl *durationpb.Duration `protobuf:"bytes,22,opt,name=machine_ttl,json=machineTtl,proto3" json:"machine_ttl,omitempty"`
-	// How to tell that a machine is running a job, or has served its only one.
+	// Commands that detect whether a machine is running a job, and whether a single-use machine has finished its job.
 	Jobs *Jobs `protobuf:"bytes,23,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	// Sets the size automatically, by schedule or demand. The size field then applies only when the pool is created.
 	Scaling *Scaling `protobuf:"bytes,24,opt,name=scaling,proto3" json:"scaling,omitempty"`
@@ -1324,8 +1332,8 @@ type PoolSpec struct {
 	OsPolicy *OsPolicy `protobuf:"bytes,51,opt,name=os_policy,json=osPolicy,proto3" json:"os_policy,omitempty"`
 	// Additional DNS records in the pool's zone. They are deleted with the pool.
 	Records []*StaticRecord `protobuf:"bytes,52,rep,name=records,proto3" json:"records,omitempty"`
-	// Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk.
-	// Each port is proven at the machine's address, as endpoint.PORT, and a change that breaks it halts.
+	// Services to publish as SRV records (RFC 2782) that point to the in-service machines, for example _zookeeper._tcp.zk. The proof
+	// endpoint.PORT checks each port at the machine's address. A rollout halts if it breaks that proof.
 	Endpoints []*PoolEndpoint `protobuf:"bytes,53,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
 	// Set in a gRPC request to keep the pool's current size, because gRPC cannot tell an omitted size from 0. It is set for you when
 	// YAML or JSON omits size. It is never stored.
@@ -2529,15 +2537,16 @@ func (x *Spot) GetReturnAfter() *durationpb.Duration {
 	return nil
 }
 
-// Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits.
+// Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits. A machine must wait for its turn, a
+// permission granted within these limits, before it interrupts a working service.
 type Safety struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How many machines may be out of service before Provisionr stops interrupting healthy ones. Default: a quarter of size, at
 	// least 1.
 	MaxUnavailable *uint32 `protobuf:"varint,1,opt,name=max_unavailable,json=maxUnavailable,proto3,oneof" json:"max_unavailable,omitempty"`
 	// Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic
-	// scaling only adds machines. Repair and the replacements that you approve go on. Lifting the protection must be a change of its own,
-	// such as `provisionr unprotect POOL`, and the ttl then counts from the start.
+	// scaling only adds machines. Repairs and approved replacements continue. You must remove the protection in a separate change, for
+	// example with `provisionr unprotect POOL`. The full ttl then starts again.
 	Protect bool `protobuf:"varint,18,opt,name=protect,proto3" json:"protect,omitempty"`
 	// Refuse to shrink the pool below this many machines, for example the replication factor of its data.
 	KeepAtLeast uint32 `protobuf:"varint,17,opt,name=keep_at_least,json=keepAtLeast,proto3" json:"keep_at_least,omitempty"`
@@ -2555,9 +2564,9 @@ type Safety struct {
 	// How long a machine has from joining until it is ready. Default: 1800s.
 	ConvergeDeadline *durationpb.Duration `protobuf:"bytes,5,opt,name=converge_deadline,json=convergeDeadline,proto3" json:"converge_deadline,omitempty"`
 	// How many extra machines may run so that replacements start before the old machines are deleted. A machine with kept disks is
-	// deleted first, unless it moves to another provider: then its replacement always starts first. Default: 0, except that a replacement
-	// starts early when the provider announces that it will reclaim a machine, and that a move to another provider or network uses as many
-	// as maxUnavailable, at least 1.
+	// deleted first, unless it moves to another provider: then its replacement always starts first. Default: 0, with two exceptions. A
+	// replacement starts early when the provider announces that it will reclaim a machine. A move to another provider or network uses
+	// maxUnavailable extra machines, and at least 1.
 	MaxSurge      *uint32 `protobuf:"varint,6,opt,name=max_surge,json=maxSurge,proto3,oneof" json:"max_surge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2741,9 +2750,9 @@ type PoolStatus struct {
 	// The number of ready machines on which the current generation is proven, and on which no change fails or waits for a turn or for
 	// the end of a hold.
 	UpToDate uint32 `protobuf:"varint,13,opt,name=up_to_date,json=upToDate,proto3" json:"up_to_date,omitempty"`
-	// The first machines that fail, then those with a warning; at most ten.
+	// Up to ten machines with problems. Failures are listed before warnings.
 	Failures []*SlotFailure `protobuf:"bytes,14,rep,name=failures,proto3" json:"failures,omitempty"`
-	// Where the pool has or may get machines, sorted.
+	// The providers and networks in which the pool has or may launch machines, sorted.
 	Places []*PoolPlace `protobuf:"bytes,20,rep,name=places,proto3" json:"places,omitempty"`
 	// The state of the pool's baked image at each provider where it bakes, one sentence each. Set only when a single pool is requested.
 	Baking []string `protobuf:"bytes,25,rep,name=baking,proto3" json:"baking,omitempty"`
@@ -2894,7 +2903,7 @@ func (x *PoolStatus) GetDifferences() []*VersionDifference {
 	return nil
 }
 
-// VersionDifference says that the machines of a pool have different versions of something. It fails no proof.
+// VersionDifference reports that a pool's machines have different package or kernel versions. It does not cause a proof to fail.
 type VersionDifference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Either packages or kernel.
@@ -2903,7 +2912,7 @@ type VersionDifference struct {
 	Summary string `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
 	// Which machines have which version, one line for each package or kernel. Long lists are shortened.
 	Details []string `protobuf:"bytes,3,rep,name=details,proto3" json:"details,omitempty"`
-	// The command that gives the machines the same versions, or else shows more.
+	// A command that aligns the versions or, if there is none, a command that shows details.
 	Command string `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
 	// True if the difference comes with the providers' images, so that there is nothing to do.
 	Expected      bool `protobuf:"varint,5,opt,name=expected,proto3" json:"expected,omitempty"`
@@ -2980,14 +2989,14 @@ func (x *VersionDifference) GetExpected() bool {
 type Condition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Type  ConditionType          `protobuf:"varint,1,opt,name=type,proto3,enum=provisionr.v1.ConditionType" json:"type,omitempty"`
-	// Whether the condition holds.
+	// Whether the condition is true.
 	Status bool            `protobuf:"varint,2,opt,name=status,proto3" json:"status,omitempty"`
 	Reason ConditionReason `protobuf:"varint,3,opt,name=reason,proto3,enum=provisionr.v1.ConditionReason" json:"reason,omitempty"`
-	// One sentence for people.
+	// A human-readable explanation in one sentence.
 	Message string `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`
 	// The generation of the pool that the answer is about.
 	ObservedGeneration uint64 `protobuf:"varint,5,opt,name=observed_generation,json=observedGeneration,proto3" json:"observed_generation,omitempty"`
-	// A command that lets the pool continue or shows more, if there is one.
+	// A command that lets the pool continue or shows details, if there is one.
 	Command       string `protobuf:"bytes,6,opt,name=command,proto3" json:"command,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -35,8 +35,8 @@ type RolloutPolicy struct {
 	// How long a wave's machines must stay proven before the next wave starts. By default, only a first wave that started or
 	// restarted a service is watched, for 10s. A value below that shortens this watch, and 0s turns it off.
 	HealthyFor *durationpb.Duration `protobuf:"bytes,3,opt,name=healthy_for,json=healthyFor,proto3" json:"healthy_for,omitempty"`
-	// How long a machine has, from the start of its turn, to be proven again: for its services to start and its checks to pass. A
-	// failed unit or a crash loop halts the rollout sooner. Default: 600s.
+	// How long a machine has, from the start of its turn (its permission to interrupt services), to start its services and pass its
+	// proofs and checks again. A failed unit or a crash loop halts the rollout sooner. Default: 600s.
 	Deadline *durationpb.Duration `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
 	// What to do when a change fails on a machine: halt leaves the other machines unchanged and waits for an operator; undo returns
 	// all machines to the last proven spec. Default: halt.
@@ -45,17 +45,18 @@ type RolloutPolicy struct {
 	Windows []*Window `protobuf:"bytes,6,rep,name=windows,proto3" json:"windows,omitempty"`
 	// A command that exits with 0 on the machines to interrupt last, such as the leader of an ensemble. Runs without a shell.
 	Last []string `protobuf:"bytes,7,rep,name=last,proto3" json:"last,omitempty"`
-	// How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set
-	// it to 1 for quorum-based services. A new member is ready before the others restart with it, and a departing one stays until
-	// they have restarted without it. Default: no limit.
+	// How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1
+	// for quorum-based services. A new machine becomes ready before the other machines restart with the new member list. A departing
+	// machine stays until they have restarted with a list that omits it. Default: no limit.
 	MembersAtOnce uint32 `protobuf:"varint,8,opt,name=members_at_once,json=membersAtOnce,proto3" json:"members_at_once,omitempty"`
 	// A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's
 	// aliases and SRV records. Runs without a shell.
 	BeforeLeaving []string `protobuf:"bytes,9,rep,name=before_leaving,json=beforeLeaving,proto3" json:"before_leaving,omitempty"`
 	// Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes.
 	MustDrain bool `protobuf:"varint,17,opt,name=must_drain,json=mustDrain,proto3" json:"must_drain,omitempty"`
-	// What becomes of the data on kept disks when a slot moves to another provider: copy brings their file systems along; with drain, the
-	// new machine starts with empty disks, for services that replicate their data themselves. The old disks stay either way. Default: copy.
+	// What becomes of the data on kept disks when a slot moves to another provider. With copy, the file systems are copied to the new
+	// machine. With drain, the new machine starts with empty disks, for services that replicate their data themselves. The old disks stay
+	// either way. Default: copy.
 	MoveData string `protobuf:"bytes,18,opt,name=move_data,json=moveData,proto3" json:"move_data,omitempty"`
 	// The time limit for beforeLeaving and for workflows that run before a machine is removed or replaced. When it expires, the
 	// operation proceeds anyway, unless mustDrain is set. Default: 300s.

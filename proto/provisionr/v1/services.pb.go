@@ -96,9 +96,9 @@ type OutcomeState int32
 
 const (
 	OutcomeState_OUTCOME_STATE_UNSPECIFIED OutcomeState = 0
-	// It is still being rolled out.
+	// The generation is still being rolled out.
 	OutcomeState_OUTCOME_STATE_PENDING OutcomeState = 1
-	// It was proven on all machines.
+	// The generation was proven on all machines.
 	OutcomeState_OUTCOME_STATE_PROVEN      OutcomeState = 2
 	OutcomeState_OUTCOME_STATE_HALTED      OutcomeState = 3
 	OutcomeState_OUTCOME_STATE_ROLLED_BACK OutcomeState = 4
@@ -280,7 +280,7 @@ type MachinePlan struct {
 	Checked uint32 `protobuf:"varint,4,opt,name=checked,proto3" json:"checked,omitempty"`
 	// Why the machine could not be queried. Empty on success.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	// For a machine in audit mode: the listening ports and the logins that enforcing would cost it, one sentence each.
+	// For a machine in audit mode: the listening ports and the logins that it would lose in enforce mode, one sentence each.
 	Losses        []string `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -435,7 +435,7 @@ type PlanRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Objects   []*Object              `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
 	Deletions []*Deletion            `protobuf:"bytes,2,rep,name=deletions,proto3" json:"deletions,omitempty"`
-	// Plan ScalePool to this size instead of Apply. The only object names the pool.
+	// If set, plan a call to ScalePool with this size instead of a call to Apply. The request must have one object, which names the pool.
 	ScaleTo       *uint32 `protobuf:"varint,3,opt,name=scale_to,json=scaleTo,proto3,oneof" json:"scale_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -551,9 +551,11 @@ type PlanResponse struct {
 	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	// The state version that the plan is based on.
 	Version *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	// Identifies the plan's effects, for Apply or ScalePool. Deletions are separate requests, so each of their changes has its own.
+	// Identifies the plan's effects, for Apply or ScalePool. Deletions are separate requests, so each of their changes has its own
+	// fingerprint.
 	Fingerprint string `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// True from feature level 7: every server honours fingerprints, in one step with the write. Before, older servers may ignore them.
+	// True if every server checks the fingerprint atomically with the write, which is the case from feature level 7. Below that level,
+	// older servers may ignore fingerprints.
 	Binding       bool `protobuf:"varint,4,opt,name=binding,proto3" json:"binding,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -624,8 +626,8 @@ type ApplyRequest struct {
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.
 	Wait *durationpb.Duration `protobuf:"bytes,10,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before.
-	// An empty entry removes the origin. A pool without an entry keeps it.
+	// Where the manifest of each pool comes from, keyed by pool name. It is stored as the pool's origin from feature level 6, and ignored
+	// below that level. An empty entry removes the origin. A pool without an entry keeps its origin.
 	Origins map[string]*Origin `protobuf:"bytes,11,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
 	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
@@ -1062,7 +1064,7 @@ type Reach struct {
 	Open bool `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`
 	// The host firewall rule that matches. Empty if no rule allows the connection.
 	Rule string `protobuf:"bytes,7,opt,name=rule,proto3" json:"rule,omitempty"`
-	// The cloud firewall's verdict, open or shut. Empty if there is no cloud firewall or it does not see this traffic.
+	// The cloud firewall's decision, open or shut. Empty if there is no cloud firewall or it does not see this traffic.
 	Cloud         string `protobuf:"bytes,8,opt,name=cloud,proto3" json:"cloud,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1525,14 +1527,15 @@ type WaitRequest struct {
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	// The pool's metadata.uid. If it is set and no such pool exists, the result is deleted. Without it, an unknown pool is an error.
 	Uid string `protobuf:"bytes,2,opt,name=uid,proto3" json:"uid,omitempty"`
-	// The generation to wait for, as Apply returns it. Later generations that only resize the pool continue it. Default: the current one.
+	// The generation to wait for, as Apply returns it. Later generations that only resize the pool count as the same generation. Default:
+	// the current one.
 	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
 	// Available, UpToDate or Settled. Default: Settled.
 	Condition ConditionType `protobuf:"varint,4,opt,name=condition,proto3,enum=provisionr.v1.ConditionType" json:"condition,omitempty"`
-	// How long to wait. Maximum: 3600s. Default: 0s, which returns the present verdict at once.
+	// How long to wait. Maximum: 3600s. Default: 0s, which returns the current result at once.
 	Timeout *durationpb.Duration `protobuf:"bytes,5,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// To continue a wait that timed out, send the uid, generation and started of its response. Failing machines end a wait only once it has
-	// lasted for a minute. Default: now.
+	// To continue a wait that timed out, send the uid, generation and started of its response. Failing machines end a wait only once the
+	// wait has lasted for a minute. Default: now.
 	Started       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1613,7 +1616,7 @@ func (x *WaitRequest) GetStarted() *timestamppb.Timestamp {
 type WaitResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Result WaitResult             `protobuf:"varint,1,opt,name=result,proto3,enum=provisionr.v1.WaitResult" json:"result,omitempty"`
-	// One sentence for people, which names the pool: how the wait ended, or what the pool still waits for.
+	// A human-readable sentence that names the pool and says how the wait ended, or what the pool is still waiting for.
 	Message string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// The pool that was waited for. The next two fields are the generation, and when the wait began.
 	Uid        string                 `protobuf:"bytes,3,opt,name=uid,proto3" json:"uid,omitempty"`
@@ -1621,9 +1624,9 @@ type WaitResponse struct {
 	Started    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=started,proto3" json:"started,omitempty"`
 	// The pool's conditions at the end of the call. Empty if the pool no longer exists.
 	Conditions []*Condition `protobuf:"bytes,6,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	// The failure that halted the generation, rolled it back or holds it up, if any.
+	// The failure that halted the generation, rolled it back or is delaying it, if any.
 	Failure *SlotFailure `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
-	// The generation that rolled it back or superseded it. Wait for that one to follow a rollback.
+	// The generation that rolled back or superseded the requested generation. To follow a rollback, wait for this generation.
 	EndedBy uint64 `protobuf:"varint,8,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
 	// Commands that let a halted pool continue, or that show what happened.
 	Remedies      []*Remedy `protobuf:"bytes,9,rep,name=remedies,proto3" json:"remedies,omitempty"`
@@ -1730,8 +1733,8 @@ type WriteResponse struct {
 	Version *Version               `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	// After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.
 	Rollouts []*RolloutStatus `protobuf:"bytes,10,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
-	// After DeleteInfra: a sentence for people if a slot's data was given up and its disks were not deleted.
-	// After DeleteUser: what stays in force without the user, one item per line.
+	// After DeleteInfra: a human-readable message if a slot's data was abandoned without deleting its disks. After DeleteUser: the items
+	// that remain valid although the user is deleted, one per line.
 	Note          string `protobuf:"bytes,15,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2204,11 +2207,11 @@ type RolloutStatus struct {
 	StateSince *timestamppb.Timestamp `protobuf:"bytes,15,opt,name=state_since,json=stateSince,proto3" json:"state_since,omitempty"`
 	// True if the rollout is waiting for approval through ResumeRollout.
 	Asks bool `protobuf:"varint,16,opt,name=asks,proto3" json:"asks,omitempty"`
-	// What has become of the requested generation.
+	// The outcome of the requested generation.
 	Outcome *GenerationOutcome `protobuf:"bytes,17,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// Set if the current generation rolls the previous one back.
 	Undo *Undo `protobuf:"bytes,18,opt,name=undo,proto3" json:"undo,omitempty"`
-	// The failure that halts or holds the rollout, if any.
+	// The failure that halts or delays the rollout, if any.
 	Failure *SlotFailure `protobuf:"bytes,19,opt,name=failure,proto3" json:"failure,omitempty"`
 	// The number of machines that are ready, whichever generation they run.
 	Available uint32 `protobuf:"varint,20,opt,name=available,proto3" json:"available,omitempty"`
@@ -2404,13 +2407,13 @@ func (x *RolloutStatus) GetMove() string {
 	return ""
 }
 
-// GenerationOutcome is what has become of one generation. Later generations that change nothing on machines, such as a resize,
-// continue it.
+// GenerationOutcome is the result of rolling out one generation. Later generations that change nothing on machines, such as a resize,
+// count as the same generation.
 type GenerationOutcome struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Generation uint64                 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
 	State      OutcomeState           `protobuf:"varint,2,opt,name=state,proto3,enum=provisionr.v1.OutcomeState" json:"state,omitempty"`
-	// One sentence for people.
+	// A human-readable explanation in one sentence.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// The generation that rolled it back or superseded it.
 	EndedBy uint64 `protobuf:"varint,4,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`
@@ -2556,7 +2559,7 @@ type RolloutMachine struct {
 	Reason   string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
 	Since    *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	Deadline *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	// Why it fails or, while it still has time, why it is not proven yet.
+	// Why the machine is failing or, before its deadline, why it is not proven yet.
 	Failure       *Failure `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3687,7 +3690,7 @@ type UpdateLockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The ID of the new lock.
 	Lock string `protobuf:"bytes,1,opt,name=lock,proto3" json:"lock,omitempty"`
-	// Its action is none if there is nothing to update.
+	// The change to the pool. Its action is none if there is nothing to update.
 	Change *Change `protobuf:"bytes,2,opt,name=change,proto3" json:"change,omitempty"`
 	// The new generation or, if the pool was not changed, the current one.
 	Generation uint64   `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
@@ -4074,7 +4077,7 @@ type ListSnapshotsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Oldest first.
 	Snapshots []*Snapshot `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
-	// The ID that a restore of this machine takes by default. Empty if there is none.
+	// The ID of the snapshot that a restore of this machine uses by default. Empty if there is none.
 	Latest        string `protobuf:"bytes,2,opt,name=latest,proto3" json:"latest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4352,7 +4355,8 @@ type AdoptMachineRequest struct {
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// The machine only reports differences until EnforceMachine, whatever its pool's mode.
 	Audit bool `protobuf:"varint,4,opt,name=audit,proto3" json:"audit,omitempty"`
-	// Enforce the pool even if that locks people out. Otherwise such a machine only reports differences until EnforceMachine.
+	// Enforce the pool's spec even if that locks people out of the machine. Otherwise such a machine only reports differences until
+	// EnforceMachine is called.
 	AllowLockout  bool `protobuf:"varint,5,opt,name=allow_lockout,json=allowLockout,proto3" json:"allow_lockout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4428,7 +4432,7 @@ type AdoptMachineResponse struct {
 	// A command line to run as root on the machine. It contains the machine's one-time join token.
 	Command string   `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
 	Machine *Machine `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
-	// Confirms the request's audit, which servers before 0.4.0 ignore.
+	// True if the server honored the request's audit field. Servers before 0.4.0 ignore that field.
 	Audit         bool `protobuf:"varint,3,opt,name=audit,proto3" json:"audit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4490,7 +4494,7 @@ type EnforceMachineRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Report what would be lost without changing anything.
 	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The losses that a dry run reported. The request fails if there is any other.
+	// The losses that a dry run reported. The request fails if it would cause any other loss.
 	AcceptedLosses []string `protobuf:"bytes,3,rep,name=accepted_losses,json=acceptedLosses,proto3" json:"accepted_losses,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -4646,7 +4650,7 @@ func (x *LeaveMachineRequest) GetRequestId() string {
 
 type LeaveMachineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What could not be given back exactly, one sentence each.
+	// The original settings that could not be restored exactly, one sentence each.
 	Notes         []string `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
 	Version       *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4933,7 +4937,7 @@ func (x *GetMachineRequest) GetConsistency() Consistency {
 	return Consistency_CONSISTENCY_UNSPECIFIED
 }
 
-// MachineUsage is what a machine uses now. What its agent cannot measure is unset.
+// MachineUsage is a machine's current resource usage. Values that the agent cannot measure are unset.
 type MachineUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The share of all CPUs that is in use, from 0 to 1.
@@ -6320,7 +6324,7 @@ func (x *CheckProviderRequest) GetPublicAddress() bool {
 type CheckProviderResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Findings []*ProviderFinding     `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
-	// The machines that were checked for.
+	// The machine requirements that the account was checked against.
 	Wish *Wish `protobuf:"bytes,2,opt,name=wish,proto3" json:"wish,omitempty"`
 	// What the provider would launch first, if it offers anything.
 	Choice *Choice `protobuf:"bytes,3,opt,name=choice,proto3" json:"choice,omitempty"`
@@ -6525,8 +6529,8 @@ type AuditEntry struct {
 	// The recorded phase. Unset if there is no record.
 	Phase Phase `protobuf:"varint,6,opt,name=phase,proto3,enum=provisionr.v1.Phase" json:"phase,omitempty"`
 	// One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch
-	// during launch or deletion), kept (a kept disk) or altered (a rule that a pool's firewall group has or lacks, unlike its
-	// manifest). A baked image is cached (in use, or being made) or garbage (about to be deleted).
+	// during launch or deletion), kept (a kept disk) or altered (a rule in which a pool's firewall group differs from the manifest). A
+	// baked image is cached (in use, or being made) or garbage (about to be deleted).
 	Verdict string `protobuf:"bytes,7,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	// Set if the entry is a baked image.
 	Image *BakedImage `protobuf:"bytes,10,opt,name=image,proto3" json:"image,omitempty"`
@@ -8951,8 +8955,8 @@ func (x *GetWorkflowOutputRequest) GetOffsets() map[string]uint64 {
 	return nil
 }
 
-// WorkflowOutput is a piece of a command's output. A command's pieces arrive in order; the first has command set, and ended marks the
-// last of a command that is over.
+// WorkflowOutput is a chunk of a command's output. A command's chunks arrive in order. The first has command set, and the last chunk of
+// a finished command has ended set.
 type WorkflowOutput struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Step  string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`
@@ -8965,7 +8969,7 @@ type WorkflowOutput struct {
 	Data    []byte `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
 	// True if data is from standard error.
 	Stderr bool `protobuf:"varint,7,opt,name=stderr,proto3" json:"stderr,omitempty"`
-	// Where to continue after this piece.
+	// The offset at which to resume after this chunk.
 	Offset uint64 `protobuf:"varint,8,opt,name=offset,proto3" json:"offset,omitempty"`
 	// Why output is missing here, if it is.
 	Missing       string `protobuf:"bytes,9,opt,name=missing,proto3" json:"missing,omitempty"`
@@ -10038,7 +10042,7 @@ func (x *SendTestNoticeResponse) GetDeliveries() []*NoticeDelivery {
 	return nil
 }
 
-// NoticeDelivery is what became of a notice at one target.
+// NoticeDelivery is the result of sending a notification to one target.
 type NoticeDelivery struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The target, without its credentials.
@@ -10047,7 +10051,7 @@ type NoticeDelivery struct {
 	Format string `protobuf:"bytes,2,opt,name=format,proto3" json:"format,omitempty"`
 	// Why the target did not accept it. Empty if it did.
 	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	// What to do about the error, or what acceptance does not prove.
+	// How to fix the error or, if the target accepted the notification, a caveat about its delivery.
 	Hint          string `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10857,7 +10861,8 @@ type SetDefaultRepositoryRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If it is not set, the cluster no longer has a default.
 	Repository *DefaultRepository `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// The pools that make their next backups there. Their snapshots stay in the earlier repository, where restores no longer look.
+	// The pools to switch to the new repository. Their existing snapshots stay in the previous repository, which restores then do not
+	// search.
 	Move          []string `protobuf:"bytes,2,rep,name=move,proto3" json:"move,omitempty"`
 	RequestId     string   `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -11197,9 +11202,9 @@ type UnusedJoinToken struct {
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The slot that a machine can join. Empty for a server's token.
 	Slot string `protobuf:"bytes,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	// The users who were given the token. It ends when one of them is no longer an admin.
+	// The users who were given the token. It becomes invalid when one of them is no longer an admin.
 	Holders []string `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`
-	// Not set for a machine's token, which is valid while its slot waits.
+	// When the token expires. Not set for a machine's token, which is valid while its slot is waiting for a machine to join.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -12159,7 +12164,7 @@ func (x *GetSshStatusResponse) GetLogins() []*SshLogin {
 type UnconfirmedMachine struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Machine string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
-	// Why not, and what to do about it.
+	// Why the machine has not confirmed, and how to fix that.
 	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -12663,15 +12668,15 @@ func (x *ListLeftoversResponse) GetLeftovers() []*Leftover {
 	return nil
 }
 
-// Leftover is something that a user has made or learned, and that does not end with the user's access.
+// Leftover is an item that a user created or read, such as a token or a secret, and that remains valid after the user loses access.
 type Leftover struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// For example token, certificate, vpn-peer or secret.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// What stays, in words.
+	// A human-readable description of the item.
 	Description string `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// How to end it, usually with a command.
+	// How to revoke the item, usually with a command.
 	Remedy string `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`
 	// When the user last made, changed or read it. Not set if that is unknown.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`

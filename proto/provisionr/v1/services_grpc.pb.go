@@ -32,8 +32,8 @@ const (
 type ManifestServiceClient interface {
 	// Plan reports what Apply would do with the same objects, without changing anything.
 	Plan(ctx context.Context, in *PlanRequest, opts ...grpc.CallOption) (*PlanResponse, error)
-	// Apply creates or updates the objects atomically.
-	// Repeated with the same key, it returns the original version but recomputes changes.
+	// Apply creates or updates the objects atomically. If it is repeated with the same idempotency key, it returns the original version
+	// but recomputes changes.
 	Apply(ctx context.Context, in *ApplyRequest, opts ...grpc.CallOption) (*ApplyResponse, error)
 	// PlanMachines asks connected machines what they would change if the objects were applied. Without objects, machines compare
 	// themselves with their current desired state. Nothing is changed.
@@ -86,8 +86,8 @@ func (c *manifestServiceClient) PlanMachines(ctx context.Context, in *PlanMachin
 type ManifestServiceServer interface {
 	// Plan reports what Apply would do with the same objects, without changing anything.
 	Plan(context.Context, *PlanRequest) (*PlanResponse, error)
-	// Apply creates or updates the objects atomically.
-	// Repeated with the same key, it returns the original version but recomputes changes.
+	// Apply creates or updates the objects atomically. If it is repeated with the same idempotency key, it returns the original version
+	// but recomputes changes.
 	Apply(context.Context, *ApplyRequest) (*ApplyResponse, error)
 	// PlanMachines asks connected machines what they would change if the objects were applied. Without objects, machines compare
 	// themselves with their current desired state. Nothing is changed.
@@ -233,10 +233,11 @@ type PoolServiceClient interface {
 	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(ctx context.Context, in *DeletePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	ScalePool(ctx context.Context, in *ScalePoolRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// Wait returns when a pool has reached a condition with a generation, when it cannot reach it, or when the timeout has passed. Each of
-	// these is a successful call, so check the result.
+	// Wait blocks until a generation of a pool reaches a condition, can no longer reach it, or the timeout expires. The call succeeds in
+	// all three cases, so check the result.
 	Wait(ctx context.Context, in *WaitRequest, opts ...grpc.CallOption) (*WaitResponse, error)
-	// ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
+	// ListProofs returns the last reported result for each machine and assumption. Results from a disconnected agent are marked as
+	// missing.
 	ListProofs(ctx context.Context, in *ListProofsRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
 	// VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
 	VerifyPool(ctx context.Context, in *VerifyPoolRequest, opts ...grpc.CallOption) (*ListProofsResponse, error)
@@ -356,10 +357,11 @@ type PoolServiceServer interface {
 	// DeletePool marks a pool for deletion. The pool disappears once its last machine is gone.
 	DeletePool(context.Context, *DeletePoolRequest) (*WriteResponse, error)
 	ScalePool(context.Context, *ScalePoolRequest) (*WriteResponse, error)
-	// Wait returns when a pool has reached a condition with a generation, when it cannot reach it, or when the timeout has passed. Each of
-	// these is a successful call, so check the result.
+	// Wait blocks until a generation of a pool reaches a condition, can no longer reach it, or the timeout expires. The call succeeds in
+	// all three cases, so check the result.
 	Wait(context.Context, *WaitRequest) (*WaitResponse, error)
-	// ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
+	// ListProofs returns the last reported result for each machine and assumption. Results from a disconnected agent are marked as
+	// missing.
 	ListProofs(context.Context, *ListProofsRequest) (*ListProofsResponse, error)
 	// VerifyPool reruns all proofs on the pool's machines and returns the results. Those that cannot be rerun are marked as missing.
 	VerifyPool(context.Context, *VerifyPoolRequest) (*ListProofsResponse, error)
@@ -657,7 +659,7 @@ type RolloutServiceClient interface {
 	// ListRollouts returns the rollout status of every pool.
 	ListRollouts(ctx context.Context, in *ListRolloutsRequest, opts ...grpc.CallOption) (*ListRolloutsResponse, error)
 	GetRollout(ctx context.Context, in *GetRolloutRequest, opts ...grpc.CallOption) (*RolloutStatus, error)
-	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent
+	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and unreachable
 	// machines are neither started nor replaced.
 	PauseRollout(ctx context.Context, in *PauseRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// ResumeRollout ends a pause, retries a halted generation, or approves a generation that is waiting after its first wave.
@@ -666,7 +668,7 @@ type RolloutServiceClient interface {
 	AbortRollout(ctx context.Context, in *AbortRolloutRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// UndoRollout reapplies an earlier spec as a new generation, keeping the pool's current size.
 	UndoRollout(ctx context.Context, in *UndoRolloutRequest, opts ...grpc.CallOption) (*UndoRolloutResponse, error)
-	// AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and none is replaced.
+	// AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and existing machines are not replaced.
 	AdoptImage(ctx context.Context, in *AdoptImageRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
 	// ListRevisions returns a pool's generations, newest first.
 	ListRevisions(ctx context.Context, in *ListRevisionsRequest, opts ...grpc.CallOption) (*ListRevisionsResponse, error)
@@ -781,7 +783,7 @@ type RolloutServiceServer interface {
 	// ListRollouts returns the rollout status of every pool.
 	ListRollouts(context.Context, *ListRolloutsRequest) (*ListRolloutsResponse, error)
 	GetRollout(context.Context, *GetRolloutRequest) (*RolloutStatus, error)
-	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent
+	// PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and unreachable
 	// machines are neither started nor replaced.
 	PauseRollout(context.Context, *PauseRolloutRequest) (*SteerRolloutResponse, error)
 	// ResumeRollout ends a pause, retries a halted generation, or approves a generation that is waiting after its first wave.
@@ -790,7 +792,7 @@ type RolloutServiceServer interface {
 	AbortRollout(context.Context, *AbortRolloutRequest) (*SteerRolloutResponse, error)
 	// UndoRollout reapplies an earlier spec as a new generation, keeping the pool's current size.
 	UndoRollout(context.Context, *UndoRolloutRequest) (*UndoRolloutResponse, error)
-	// AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and none is replaced.
+	// AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and existing machines are not replaced.
 	AdoptImage(context.Context, *AdoptImageRequest) (*SteerRolloutResponse, error)
 	// ListRevisions returns a pool's generations, newest first.
 	ListRevisions(context.Context, *ListRevisionsRequest) (*ListRevisionsResponse, error)
@@ -1322,7 +1324,7 @@ type MachineServiceClient interface {
 	GetMachine(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*Machine, error)
 	// ListResources asks a machine's agent which resources it manages, and how it last changed each.
 	ListResources(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*ListResourcesResponse, error)
-	// GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
+	// GetMachineUsage queries a machine's agent for its current resource usage and the state of its services. The result is not stored.
 	GetMachineUsage(ctx context.Context, in *GetMachineRequest, opts ...grpc.CallOption) (*MachineUsage, error)
 	// GetUpdates asks agents for their pending updates, or for the versions of one package. It asks only machines that the caller may
 	// see, refreshes no package lists and stores nothing.
@@ -1333,7 +1335,7 @@ type MachineServiceClient interface {
 	Exec(ctx context.Context, in *ExecRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExecResponse], error)
 	// AdoptMachine returns a shell command that joins an existing machine to a slot.
 	AdoptMachine(ctx context.Context, in *AdoptMachineRequest, opts ...grpc.CallOption) (*AdoptMachineResponse, error)
-	// EnforceMachine lets a machine that was adopted with audit correct its differences.
+	// EnforceMachine ends the audit mode of an adopted machine, so that its agent corrects differences from the desired state.
 	EnforceMachine(ctx context.Context, in *EnforceMachineRequest, opts ...grpc.CallOption) (*EnforceMachineResponse, error)
 	// LeaveMachine has an adopted machine restore its own settings and remove its agent, and frees its slot.
 	LeaveMachine(ctx context.Context, in *LeaveMachineRequest, opts ...grpc.CallOption) (*LeaveMachineResponse, error)
@@ -1587,7 +1589,7 @@ type MachineServiceServer interface {
 	GetMachine(context.Context, *GetMachineRequest) (*Machine, error)
 	// ListResources asks a machine's agent which resources it manages, and how it last changed each.
 	ListResources(context.Context, *GetMachineRequest) (*ListResourcesResponse, error)
-	// GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
+	// GetMachineUsage queries a machine's agent for its current resource usage and the state of its services. The result is not stored.
 	GetMachineUsage(context.Context, *GetMachineRequest) (*MachineUsage, error)
 	// GetUpdates asks agents for their pending updates, or for the versions of one package. It asks only machines that the caller may
 	// see, refreshes no package lists and stores nothing.
@@ -1598,7 +1600,7 @@ type MachineServiceServer interface {
 	Exec(*ExecRequest, grpc.ServerStreamingServer[ExecResponse]) error
 	// AdoptMachine returns a shell command that joins an existing machine to a slot.
 	AdoptMachine(context.Context, *AdoptMachineRequest) (*AdoptMachineResponse, error)
-	// EnforceMachine lets a machine that was adopted with audit correct its differences.
+	// EnforceMachine ends the audit mode of an adopted machine, so that its agent corrects differences from the desired state.
 	EnforceMachine(context.Context, *EnforceMachineRequest) (*EnforceMachineResponse, error)
 	// LeaveMachine has an adopted machine restore its own settings and remove its agent, and frees its slot.
 	LeaveMachine(context.Context, *LeaveMachineRequest) (*LeaveMachineResponse, error)
@@ -2166,7 +2168,8 @@ type InfraServiceClient interface {
 	DeleteInfra(ctx context.Context, in *DeleteInfraRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// AuditProvider compares the instances at a provider with the cluster's records.
 	AuditProvider(ctx context.Context, in *AuditProviderRequest, opts ...grpc.CallOption) (*AuditProviderResponse, error)
-	// CheckProvider asks a provider's account, without changing it, for the permissions, quotas and routes that machines need.
+	// CheckProvider checks that a provider's account has the permissions, quotas and routes that machines need. It does not change the
+	// account.
 	CheckProvider(ctx context.Context, in *CheckProviderRequest, opts ...grpc.CallOption) (*CheckProviderResponse, error)
 	// LoseProvider declares all machines of a permanently unreachable provider lost, so that their pools replace them. It fails
 	// while the provider still responds.
@@ -2372,7 +2375,8 @@ type InfraServiceServer interface {
 	DeleteInfra(context.Context, *DeleteInfraRequest) (*WriteResponse, error)
 	// AuditProvider compares the instances at a provider with the cluster's records.
 	AuditProvider(context.Context, *AuditProviderRequest) (*AuditProviderResponse, error)
-	// CheckProvider asks a provider's account, without changing it, for the permissions, quotas and routes that machines need.
+	// CheckProvider checks that a provider's account has the permissions, quotas and routes that machines need. It does not change the
+	// account.
 	CheckProvider(context.Context, *CheckProviderRequest) (*CheckProviderResponse, error)
 	// LoseProvider declares all machines of a permanently unreachable provider lost, so that their pools replace them. It fails
 	// while the provider still responds.
@@ -4057,7 +4061,7 @@ type ClusterServiceClient interface {
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
 	// ListJoinTokens lists the unused tokens from CreateJoinToken and AdoptMachine, without their secrets.
 	ListJoinTokens(ctx context.Context, in *ListJoinTokensRequest, opts ...grpc.CallOption) (*ListJoinTokensResponse, error)
-	// DeleteJoinToken ends an unused token from CreateJoinToken or AdoptMachine.
+	// DeleteJoinToken revokes an unused token from CreateJoinToken or AdoptMachine.
 	DeleteJoinToken(ctx context.Context, in *DeleteJoinTokenRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// RemoveMember permanently removes a server from the cluster.
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*WriteResponse, error)
@@ -4074,11 +4078,11 @@ type ClusterServiceClient interface {
 	ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error)
 	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
 	SaveLockFiles(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
-	// RestoreLockFiles adds the files of such an archive to those that the servers keep. It does not change the state.
+	// RestoreLockFiles adds the files of an archive from SaveLockFiles to the servers' stored files. It does not change the state.
 	RestoreLockFiles(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error)
 	// Changes the log level of the server that answers, until it restarts.
 	SetLogLevel(ctx context.Context, in *SetLogLevelRequest, opts ...grpc.CallOption) (*SetLogLevelResponse, error)
-	// Sends a test notice to each notification target of the server that answers, once, and reports what each said.
+	// SendTestNotice sends one test notification to each notification target of the server that answers, and reports each result.
 	SendTestNotice(ctx context.Context, in *SendTestNoticeRequest, opts ...grpc.CallOption) (*SendTestNoticeResponse, error)
 	// Returns the newest audit records of the server that answers, oldest first.
 	ListAuditRecords(ctx context.Context, in *ListAuditRecordsRequest, opts ...grpc.CallOption) (*ListAuditRecordsResponse, error)
@@ -4356,7 +4360,7 @@ type ClusterServiceServer interface {
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
 	// ListJoinTokens lists the unused tokens from CreateJoinToken and AdoptMachine, without their secrets.
 	ListJoinTokens(context.Context, *ListJoinTokensRequest) (*ListJoinTokensResponse, error)
-	// DeleteJoinToken ends an unused token from CreateJoinToken or AdoptMachine.
+	// DeleteJoinToken revokes an unused token from CreateJoinToken or AdoptMachine.
 	DeleteJoinToken(context.Context, *DeleteJoinTokenRequest) (*WriteResponse, error)
 	// RemoveMember permanently removes a server from the cluster.
 	RemoveMember(context.Context, *RemoveMemberRequest) (*WriteResponse, error)
@@ -4373,11 +4377,11 @@ type ClusterServiceServer interface {
 	ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error)
 	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
 	SaveLockFiles(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
-	// RestoreLockFiles adds the files of such an archive to those that the servers keep. It does not change the state.
+	// RestoreLockFiles adds the files of an archive from SaveLockFiles to the servers' stored files. It does not change the state.
 	RestoreLockFiles(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error
 	// Changes the log level of the server that answers, until it restarts.
 	SetLogLevel(context.Context, *SetLogLevelRequest) (*SetLogLevelResponse, error)
-	// Sends a test notice to each notification target of the server that answers, once, and reports what each said.
+	// SendTestNotice sends one test notification to each notification target of the server that answers, and reports each result.
 	SendTestNotice(context.Context, *SendTestNoticeRequest) (*SendTestNoticeResponse, error)
 	// Returns the newest audit records of the server that answers, oldest first.
 	ListAuditRecords(context.Context, *ListAuditRecordsRequest) (*ListAuditRecordsResponse, error)
@@ -4911,8 +4915,8 @@ const (
 type AccessServiceClient interface {
 	ListUsers(ctx context.Context, in *ListUsersRequest, opts ...grpc.CallOption) (*ListUsersResponse, error)
 	DeleteUser(ctx context.Context, in *DeleteUserRequest, opts ...grpc.CallOption) (*WriteResponse, error)
-	// ListLeftovers returns what a user has made or learned that stays in force without the user, and how to end each. It also answers for
-	// a user who was deleted.
+	// ListLeftovers lists the items that a user created or read and that remain valid without the user, and how to revoke each. It also
+	// works for a deleted user.
 	ListLeftovers(ctx context.Context, in *ListLeftoversRequest, opts ...grpc.CallOption) (*ListLeftoversResponse, error)
 	// IssueCertificate signs a client certificate for an existing user.
 	IssueCertificate(ctx context.Context, in *IssueCertificateRequest, opts ...grpc.CallOption) (*IssueCertificateResponse, error)
@@ -5106,8 +5110,8 @@ func (c *accessServiceClient) CreateSignInLink(ctx context.Context, in *CreateSi
 type AccessServiceServer interface {
 	ListUsers(context.Context, *ListUsersRequest) (*ListUsersResponse, error)
 	DeleteUser(context.Context, *DeleteUserRequest) (*WriteResponse, error)
-	// ListLeftovers returns what a user has made or learned that stays in force without the user, and how to end each. It also answers for
-	// a user who was deleted.
+	// ListLeftovers lists the items that a user created or read and that remain valid without the user, and how to revoke each. It also
+	// works for a deleted user.
 	ListLeftovers(context.Context, *ListLeftoversRequest) (*ListLeftoversResponse, error)
 	// IssueCertificate signs a client certificate for an existing user.
 	IssueCertificate(context.Context, *IssueCertificateRequest) (*IssueCertificateResponse, error)

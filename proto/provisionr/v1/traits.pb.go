@@ -26,15 +26,16 @@ const (
 type ProviderTraits_Networks int32
 
 const (
-	// Not a provider.
+	// The message does not describe a provider.
 	ProviderTraits_NETWORKS_UNSPECIFIED ProviderTraits_Networks = 0
-	// They exist at the provider, which defines the range and assigns the addresses.
+	// Networks exist at the provider, which defines the range and assigns the addresses.
 	ProviderTraits_NETWORKS_CLOUD ProviderTraits_Networks = 1
-	// They exist at the provider, and Provisionr may assign the addresses.
+	// Networks exist at the provider, and Provisionr may assign the addresses.
 	ProviderTraits_NETWORKS_CLOUD_OR_MANAGED ProviderTraits_Networks = 2
-	// They are created on the owner's host, which is their gateway and has the images. Provisionr assigns the addresses.
+	// Networks are created on the host of the server that owns the provider. That host is their gateway and stores the images.
+	// Provisionr assigns the addresses.
 	ProviderTraits_NETWORKS_HOST ProviderTraits_Networks = 3
-	// The user manages them, and the machines too: the provider cannot create any.
+	// The user manages both the networks and the machines. The provider cannot create them.
 	ProviderTraits_NETWORKS_ADOPTED ProviderTraits_Networks = 4
 )
 
@@ -83,38 +84,39 @@ func (ProviderTraits_Networks) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_traits_proto_rawDescGZIP(), []int{0, 0}
 }
 
-// ProviderTraits are the features of a kind of provider. Manifests that use others are rejected without calling the provider.
+// ProviderTraits are the features of a kind of provider. Manifests that use unsupported features are rejected without calling the
+// provider.
 type ProviderTraits struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where its networks come from. Required.
+	// Where the provider's networks come from. Required.
 	Networks ProviderTraits_Networks `protobuf:"varint,1,opt,name=networks,proto3,enum=provisionr.v1.ProviderTraits_Networks" json:"networks,omitempty"`
 	// The fields of Image that can select an image.
 	Images []string `protobuf:"bytes,2,rep,name=images,proto3" json:"images,omitempty"`
-	// Anybody may publish an image under any name, so a name needs an owner.
+	// Anybody may publish an image under any name, so image.name requires image.owner.
 	PublicImages bool `protobuf:"varint,3,opt,name=public_images,json=publicImages,proto3" json:"public_images,omitempty"`
-	// It has machine types.
+	// The provider supports machine types.
 	Types bool `protobuf:"varint,4,opt,name=types,proto3" json:"types,omitempty"`
-	// It has data disks and disk options.
+	// The provider supports data disks and disk options.
 	Disks bool `protobuf:"varint,5,opt,name=disks,proto3" json:"disks,omitempty"`
-	// It has spot capacity.
+	// The provider supports spot capacity.
 	Spot bool `protobuf:"varint,6,opt,name=spot,proto3" json:"spot,omitempty"`
 	// The supported fields of Placement, as a manifest spells them.
 	Placement []string `protobuf:"bytes,7,rep,name=placement,proto3" json:"placement,omitempty"`
-	// Its machines are containers of one host.
+	// The machines are containers that share one host's kernel.
 	SharedKernel bool `protobuf:"varint,8,opt,name=shared_kernel,json=sharedKernel,proto3" json:"shared_kernel,omitempty"`
-	// It lives in memory, so any change to the Provider recreates it empty.
+	// The provider's state is in memory, so any change to the Provider object resets it.
 	InMemory bool `protobuf:"varint,9,opt,name=in_memory,json=inMemory,proto3" json:"in_memory,omitempty"`
-	// The Endpoint field that replaces the vendor's API. While that has a URL, regions and zones may have any name.
+	// The name of the Endpoint field that overrides the vendor's API. If that field has a URL, regions and zones may have any name.
 	Endpoint string `protobuf:"bytes,10,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
 	// A regular expression for the vendor's regions. Default: any name.
 	Regions string `protobuf:"bytes,11,opt,name=regions,proto3" json:"regions,omitempty"`
-	// What stands between the region and the letter in the name of a zone.
+	// The separator between the region and the letter in the name of a zone.
 	ZoneSeparator string `protobuf:"bytes,12,opt,name=zone_separator,json=zoneSeparator,proto3" json:"zone_separator,omitempty"`
-	// It can make an image of a machine.
+	// The provider can make an image of a machine.
 	Bakes bool `protobuf:"varint,20,opt,name=bakes,proto3" json:"bakes,omitempty"`
-	// It can enlarge a kept disk while its machine runs.
+	// The provider can enlarge a kept disk while its machine runs.
 	GrowsDisks bool `protobuf:"varint,30,opt,name=grows_disks,json=growsDisks,proto3" json:"grows_disks,omitempty"`
-	// It can put machines behind existing load balancers.
+	// The provider can put machines behind existing load balancers.
 	LoadBalancers bool `protobuf:"varint,31,opt,name=load_balancers,json=loadBalancers,proto3" json:"load_balancers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -255,18 +257,18 @@ func (x *ProviderTraits) GetLoadBalancers() bool {
 	return false
 }
 
-// ProviderSetting describes a field of a provider's message. Two names have a meaning of their own: a provider with a field owner runs
-// only on that member, and a field region is shown in lists.
+// ProviderSetting describes a field of a provider's message. Two field names are special: a provider with an `owner` field runs only on
+// the server that the field names, and a `region` field is shown in lists.
 type ProviderSetting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The field decides where machines are, so it cannot change while there are any. Every server must give the same answer, so
-	// adding this to a released field needs a feature level.
+	// The field determines where machines are located, so it cannot change while the provider has machines. All servers must validate
+	// changes identically, so adding this option to a released field requires a new feature level.
 	Locates bool `protobuf:"varint,1,opt,name=locates,proto3" json:"locates,omitempty"`
 	// The field is allowed only while ProviderTraits.endpoint has a URL.
 	NeedsEndpoint bool `protobuf:"varint,2,opt,name=needs_endpoint,json=needsEndpoint,proto3" json:"needs_endpoint,omitempty"`
-	// What to say if the value does not match its pattern, or lacks the endpoint.
+	// The error message for a value that does not match the field's pattern, or that is set without the required endpoint.
 	Fault string `protobuf:"bytes,3,opt,name=fault,proto3" json:"fault,omitempty"`
-	// The remedy for fault.
+	// The suggested fix that is shown with the error message.
 	Hint          string `protobuf:"bytes,4,opt,name=hint,proto3" json:"hint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -359,7 +361,7 @@ var (
 
 // Extension fields to descriptorpb.FieldOptions.
 var (
-	// Describes a field of such a message.
+	// Describes a field of a provider's message, such as AwsProvider.
 	//
 	// optional provisionr.v1.ProviderSetting setting = 50951;
 	E_Setting = &file_provisionr_v1_traits_proto_extTypes[1]

@@ -28,7 +28,8 @@ type GetUpdatesRequest struct {
 	Selectors []string `protobuf:"bytes,1,rep,name=selectors,proto3" json:"selectors,omitempty"`
 	// Lists the installed packages that have this name or are built from this source package, with or without an update.
 	Package string `protobuf:"bytes,2,opt,name=package,proto3" json:"package,omitempty"`
-	// Compares those packages with a version, in the order of each machine's distribution. If it has no epoch, theirs are ignored.
+	// Compares the selected packages with this version, using the version ordering of each machine's distribution. If this version has no
+	// epoch, the packages' epochs are ignored.
 	OlderThan string `protobuf:"bytes,3,opt,name=older_than,json=olderThan,proto3" json:"older_than,omitempty"`
 	// Leaves out updates that are not security updates.
 	Security      bool `protobuf:"varint,4,opt,name=security,proto3" json:"security,omitempty"`
@@ -98,7 +99,7 @@ type GetUpdatesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Every selected machine that has been launched, whether or not it answered.
 	Machines []*MachineUpdates `protobuf:"bytes,1,rep,name=machines,proto3" json:"machines,omitempty"`
-	// At most 20,000 entries with 1,000,000 names of machines, and 2,000 entries of each machine.
+	// Limited to 20,000 entries and 1,000,000 machine names in total, and to 2,000 entries per machine.
 	Packages []*PackageUpdate `protobuf:"bytes,2,rep,name=packages,proto3" json:"packages,omitempty"`
 	// True if packages lacks entries or names. The states and counts of machines are complete regardless.
 	Truncated     bool `protobuf:"varint,3,opt,name=truncated,proto3" json:"truncated,omitempty"`
@@ -167,12 +168,13 @@ type MachineUpdates struct {
 	State string `protobuf:"bytes,3,opt,name=state,proto3" json:"state,omitempty"`
 	// Why the answer is missing or may be incomplete.
 	Unknown string `protobuf:"bytes,4,opt,name=unknown,proto3" json:"unknown,omitempty"`
-	// The packages with an update, and those of them with a security update.
-	Pending  uint32 `protobuf:"varint,5,opt,name=pending,proto3" json:"pending,omitempty"`
+	// The number of packages with a pending update.
+	Pending uint32 `protobuf:"varint,5,opt,name=pending,proto3" json:"pending,omitempty"`
+	// The number of packages with a pending security update.
 	Security uint32 `protobuf:"varint,6,opt,name=security,proto3" json:"security,omitempty"`
 	// The age of the oldest package list. Absent if there is none.
 	ListsAge *durationpb.Duration `protobuf:"bytes,7,opt,name=lists_age,json=listsAge,proto3" json:"lists_age,omitempty"`
-	// The first 32 units that run a replaced program or library, of whichever package.
+	// The first 32 units that still run a program or library that was replaced on disk, regardless of its package.
 	Restarts       []*PendingRestart `protobuf:"bytes,8,rep,name=restarts,proto3" json:"restarts,omitempty"`
 	RebootRequired bool              `protobuf:"varint,9,opt,name=reboot_required,json=rebootRequired,proto3" json:"reboot_required,omitempty"`
 	// The packageLock of the pool's spec, if it has one. Updates then come with a new lock.
@@ -345,7 +347,7 @@ type PackageUpdate struct {
 	Available string `protobuf:"bytes,4,opt,name=available,proto3" json:"available,omitempty"`
 	// True if a newer version is in a security suite (apt) or a security advisory (dnf).
 	Security bool `protobuf:"varint,5,opt,name=security,proto3" json:"security,omitempty"`
-	// True if a hold or a pin keeps the update from being installed.
+	// True if a package hold or a pin keeps the update from being installed.
 	Held bool `protobuf:"varint,6,opt,name=held,proto3" json:"held,omitempty"`
 	// True if the installed version is below olderThan.
 	Older         bool     `protobuf:"varint,7,opt,name=older,proto3" json:"older,omitempty"`

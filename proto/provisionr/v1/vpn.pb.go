@@ -33,7 +33,7 @@ type Vpn struct {
 	Metadata *Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
 	// The VPN's addresses and topology.
 	Spec *VpnSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
-	// The earlier spec that machines keep while one of the VPN's pools is paused. Unset if nothing waits. Output only.
+	// The earlier spec that machines keep while one of the VPN's pools is paused. Unset if no change is pending. Output only.
 	Held          *VpnSpec `protobuf:"bytes,5,opt,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -118,8 +118,8 @@ type VpnSpec struct {
 	Routes []string `protobuf:"bytes,4,rep,name=routes,proto3" json:"routes,omitempty"`
 	// The MTU of the WireGuard interfaces. Default: 1420, or less on a machine whose network cannot carry that.
 	Mtu uint32 `protobuf:"varint,5,opt,name=mtu,proto3" json:"mtu,omitempty"`
-	// The Networks that the VPN joins. Its machines in one of them send all traffic for the others through the VPN, with their own
-	// addresses, so that a pool can move between these networks, or be in several. IPv4 only.
+	// The Networks that the VPN connects. A member machine in one of these networks sends all traffic for the other networks through the
+	// VPN, keeping its own source address. A pool can then move between the networks or span several. IPv4 only.
 	Networks      []string `protobuf:"bytes,6,rep,name=networks,proto3" json:"networks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -117,11 +117,11 @@ type WorkflowSpec struct {
 	Triggers []*WorkflowTrigger `protobuf:"bytes,4,rep,name=triggers,proto3" json:"triggers,omitempty"`
 	// The role required to start and control runs and to read their output: operator or admin. Default: operator.
 	Role Role `protobuf:"varint,5,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
-	// The release whose meaning counts for text that 0.2.0 and 0.3.0 read differently. Default: the meaning that the stored workflow has,
-	// and 0.3.0 for a new one.
+	// Selects the behavior of release 0.2.0 or 0.3.0, which interpret some workflow text differently. Default: a stored workflow keeps
+	// its behavior, and a new workflow uses 0.3.0.
 	WrittenFor string `protobuf:"bytes,6,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
-	// Limits every run to these pools and secrets, whoever starts it, and lets their owners change the workflow. Default: no limit, or
-	// for a workflow that an owner of pools applies, what it needs of that owner's grants.
+	// Limits every run to these pools and secrets, whoever starts it, and lets their owners change the workflow. Default: no limit. If a
+	// pool owner applies the workflow, the default is the part of that owner's grants that the workflow needs.
 	Scope         *WorkflowScope `protobuf:"bytes,310,opt,name=scope,proto3" json:"scope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -214,8 +214,8 @@ type WorkflowParameter struct {
 	// What the value means.
 	Description string `protobuf:"bytes,1,opt,name=description,proto3" json:"description,omitempty"`
 	// One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the
-	// environment of commands, and is deleted when the run ends. Default: text.
-	// A boolean takes the spellings of a step's if, and reaches scripts as true or false.
+	// environment of commands, and is deleted when the run ends. Default: text. A boolean accepts the same spellings as a step's `if`
+	// field, and reaches scripts as true or false.
 	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	// The value if none is given; for a secret, the name of a stored secret. A parameter without a default is required.
 	Default *string `protobuf:"bytes,3,opt,name=default,proto3,oneof" json:"default,omitempty"`
@@ -309,22 +309,22 @@ type WorkflowStep struct {
 	Call *HttpCall `protobuf:"bytes,6,opt,name=call,proto3" json:"call,omitempty"`
 	// Resizes a pool and waits until it is ready.
 	Scale *ScaleTo `protobuf:"bytes,7,opt,name=scale,proto3" json:"scale,omitempty"`
-	// Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the
-	// pool's own templates are left for the pool.
-	// A define belongs to the workflow if it is not indented.
+	// Applies this manifest (a template) and waits until its pools are ready. An inserted parameter or output remains a single YAML
+	// value. The workflow does not render the pool's own templates. A template `define` block belongs to the workflow if it is not
+	// indented.
 	Apply string `protobuf:"bytes,8,opt,name=apply,proto3" json:"apply,omitempty"`
 	// Runs another workflow and waits for it.
 	// A built-in one is installed when first called. Workflows nest at most 5 deep.
 	Workflow *Subflow `protobuf:"bytes,9,opt,name=workflow,proto3" json:"workflow,omitempty"`
-	// Runs a Rundeck job and waits for it.
-	// The extra option provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run
-	// pauses. If Rundeck retries the job, the last execution decides.
+	// Runs a Rundeck job and waits for it. An extra job option named provisionr lets a new leader find the execution instead of starting
+	// another. If the result cannot be read, the run pauses. If Rundeck retries the job, the last execution decides.
 	Rundeck *RundeckJob `protobuf:"bytes,10,opt,name=rundeck,proto3" json:"rundeck,omitempty"`
-	// Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output
-	// has the keys machine and slot. The machine is deleted when the run ends.
+	// Launches a temporary machine for a test restore of a backup. The value is a template that names a slot, or a pool from which one
+	// slot is chosen. The output has the keys machine and slot. The machine is deleted when the run ends.
 	Drill string `protobuf:"bytes,11,opt,name=drill,proto3" json:"drill,omitempty"`
-	// A template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any
-	// case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
+	// The condition for running the step, as a template. The step is skipped if it renders as empty, zero, false, f, no, n, off,
+	// disabled, null, nil, none, [] or {}, in any case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning
+	// for any other text.
 	If string `protobuf:"bytes,20,opt,name=if,proto3" json:"if,omitempty"`
 	// The time limit of the step. Default: 24h, or 72h for an approval.
 	Timeout *durationpb.Duration `protobuf:"bytes,21,opt,name=timeout,proto3" json:"timeout,omitempty"`
@@ -472,7 +472,7 @@ type MachineWork struct {
 	Role string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
 	// Selects the machines of pools with all these labels.
 	Labels map[string]string `protobuf:"bytes,3,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Adds individual machines. Templates.
+	// Additional machines to select by name. Each name is a template.
 	Names []string `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
 	// Keeps only machines in this state: ready, degraded or unreachable. Default: all that should be running; unreachable ones
 	// count as failed.
@@ -489,8 +489,8 @@ type MachineWork struct {
 	Approve *Approval `protobuf:"bytes,9,opt,name=approve,proto3" json:"approve,omitempty"`
 	// What each machine does, in order.
 	Steps []*MachineStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
-	// Steps that run on every machine that started this step, if the run ends without success.
-	// A held machine whose undo follows at once stays held, for up to an hour, and is undone first.
+	// Steps that run on every machine that started this step, if the run ends without success. If the run has a hold on a machine and the
+	// undo steps follow immediately, the hold continues for up to an hour, and that machine runs them first.
 	Undo          []*MachineStep `protobuf:"bytes,11,rep,name=undo,proto3" json:"undo,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -609,8 +609,7 @@ type MachineStep struct {
 	// A command and its arguments, each a template. Runs without a shell.
 	Run []string `protobuf:"bytes,1,rep,name=run,proto3" json:"run,omitempty"`
 	// A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the
-	// environment variables PARAM_NAME, OUTPUT_STEP and MACHINE.
-	// It gets only the outputs that its text names.
+	// environment variables PARAM_NAME, OUTPUT_STEP and MACHINE. An OUTPUT_STEP variable is set only if the script mentions it.
 	Script string `protobuf:"bytes,2,opt,name=script,proto3" json:"script,omitempty"`
 	// Waits for a condition.
 	Wait *Wait `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
@@ -623,7 +622,7 @@ type MachineStep struct {
 	// The time limit of each attempt. All processes of a command that exceeds it get SIGTERM, and SIGKILL ten seconds later.
 	// Default: 5m, or 20m for an action.
 	Timeout *durationpb.Duration `protobuf:"bytes,7,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	// How often to repeat the step after a failure. Default: 0.
+	// How many times to retry the step after a failure. Default: 0.
 	Retries       uint32 `protobuf:"varint,8,opt,name=retries,proto3" json:"retries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -883,7 +882,7 @@ func (x *Approval) GetExpires() *durationpb.Duration {
 // HttpCall is an HTTP request. A status below 400 is a success, and the response body is the step's output.
 type HttpCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A template. Parameters and outputs are escaped in it.
+	// The request URL, as a template. Inserted parameters and outputs are escaped.
 	Url string `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
 	// The HTTP method. Default: POST.
 	Method string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
@@ -1148,8 +1147,8 @@ func (x *RundeckJob) GetToken() string {
 // WorkflowTrigger starts runs. Exactly one of schedule and event is required.
 type WorkflowTrigger struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. Missed times are reported and not
-	// made up for.
+	// As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. A missed run is reported, but is not
+	// started later.
 	Schedule string `protobuf:"bytes,1,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	// The time zone of the schedule, for example Europe/Berlin. Default: UTC.
 	Timezone string `protobuf:"bytes,2,opt,name=timezone,proto3" json:"timezone,omitempty"`
@@ -1244,8 +1243,8 @@ type WorkflowStatus struct {
 	Suspension *Suspension `protobuf:"bytes,5,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	// Set from when a trigger's run fails or cannot start until the same job succeeds or a person acknowledges it.
 	Failure *TriggerFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
-	// What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0.
-	// It is unknown if the last 10,000 events do not tell which release stored the workflow.
+	// The release whose behavior applies if spec.writtenFor is not set: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last
+	// 10,000 events do not show which release stored the workflow.
 	WrittenFor    string `protobuf:"bytes,7,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1400,18 +1399,18 @@ func (x *Suspension) GetUntil() *timestamppb.Timestamp {
 	return nil
 }
 
-// TriggerFailure describes the failures of runs that nobody was watching.
+// TriggerFailure describes the failures of runs that triggers started.
 type TriggerFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The latest run that failed. Empty if none could start.
 	Run    string `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// How many failed in a row.
+	// The number of consecutive failures.
 	Count uint32 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// When the first and the latest of them failed.
+	// When the first of these failures occurred. The next field is the time of the latest.
 	Since    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	LastTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
-	// The trigger of the latest, as in WorkflowRun.cause.
+	// The trigger of the latest failure, as in WorkflowRun.cause.
 	Cause         string `protobuf:"bytes,6,opt,name=cause,proto3" json:"cause,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1585,13 +1584,13 @@ type WorkflowRun struct {
 	Selected []*StepMachines `protobuf:"bytes,17,rep,name=selected,proto3" json:"selected,omitempty"`
 	// The run whose workflow step started this one, if any.
 	Parent string `protobuf:"bytes,18,opt,name=parent,proto3" json:"parent,omitempty"`
-	// The meaning that the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.
+	// The release whose behavior the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.
 	WrittenFor string `protobuf:"bytes,19,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	// The state that the run had in a restored snapshot. While this is set, the run is paused until a person resumes or cancels it.
 	RestoredState string `protobuf:"bytes,200,opt,name=restored_state,json=restoredState,proto3" json:"restored_state,omitempty"`
 	// Whoever owns all these pools and secrets may see and control the run. Not set if that requires a role on the whole cluster.
 	Scope *WorkflowScope `protobuf:"bytes,310,opt,name=scope,proto3" json:"scope,omitempty"`
-	// When the present starter took the run over from one who had lost the right to it.
+	// When the current starter took over the run from a user who had lost permission to run it.
 	TakenOver     *timestamppb.Timestamp `protobuf:"bytes,311,opt,name=taken_over,json=takenOver,proto3" json:"taken_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1857,11 +1856,11 @@ type StepRun struct {
 	Gate *Gate  `protobuf:"bytes,14,opt,name=gate,proto3" json:"gate,omitempty"`
 	// The name of the child run or the ID of the Rundeck execution.
 	Handle string `protobuf:"bytes,15,opt,name=handle,proto3" json:"handle,omitempty"`
-	// What may not have been meant, such as a condition that is neither true nor false.
+	// Warnings about likely mistakes, such as a condition that is neither true nor false.
 	Warnings []string `protobuf:"bytes,16,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Why later steps cannot read the output whole, if they cannot.
+	// Why later steps cannot read the complete output. Empty if they can.
 	OutputProblem string `protobuf:"bytes,17,opt,name=output_problem,json=outputProblem,proto3" json:"output_problem,omitempty"`
-	// The output with its secrets, encrypted, if it has any. The API never returns it.
+	// The unmasked output, encrypted. Set only if the output contains secrets. The API never returns it.
 	SealedOutput  []byte `protobuf:"bytes,18,opt,name=sealed_output,json=sealedOutput,proto3" json:"sealed_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2163,9 +2162,9 @@ type CommandResult struct {
 	Printed uint64 `protobuf:"varint,9,opt,name=printed,proto3" json:"printed,omitempty"`
 	// The end of standard output, if a later step reads it.
 	Stdout []byte `protobuf:"bytes,10,opt,name=stdout,proto3" json:"stdout,omitempty"`
-	// How many bytes of standard output precede that end.
+	// How many bytes of standard output were dropped before stdout.
 	StdoutCut uint64 `protobuf:"varint,11,opt,name=stdout_cut,json=stdoutCut,proto3" json:"stdout_cut,omitempty"`
-	// That end with its secrets, encrypted, if it has any. The API never returns it.
+	// The unmasked end of standard output, encrypted. Set only if it contains secrets. The API never returns it.
 	SealedOutput  []byte `protobuf:"bytes,12,opt,name=sealed_output,json=sealedOutput,proto3" json:"sealed_output,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2544,7 +2543,8 @@ type StepPlan struct {
 	Steps []*StepPlan `protobuf:"bytes,9,rep,name=steps,proto3" json:"steps,omitempty"`
 	// What cannot be known before the step begins, such as the output of an earlier step, and what else approvers should know.
 	Notes []string `protobuf:"bytes,10,rep,name=notes,proto3" json:"notes,omitempty"`
-	// A hash of what is compared when the step begins. If it differs then, the run asks again. Empty if the step's effect is uncertain.
+	// A hash of the step's planned effects. If it has changed when the step begins, the run asks for approval again. Empty if the effects
+	// are uncertain.
 	Fingerprint   string `protobuf:"bytes,11,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,7 +27,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Phase only advances.
+// Phase is the stage of a bake. A bake never returns to an earlier phase.
 type Bake_Phase int32
 
 const (
@@ -301,11 +301,11 @@ type Command struct {
 	//	*Command_RecordLockFailure
 	//	*Command_ForgetLocks
 	Kind isCommand_Kind `protobuf_oneof:"kind"`
-	// If set, the command is refused unless this holds.
+	// If set, the command is refused unless this precondition is met.
 	Precondition *Precondition `protobuf:"bytes,200,opt,name=precondition,proto3" json:"precondition,omitempty"`
 	// A hash of the API request. A request is refused if its ID was used before with another fingerprint.
 	Fingerprint []byte `protobuf:"bytes,201,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// What the command's approved plan rests on. The command is refused unless all of them hold.
+	// The objects that the command's approved plan was based on. The command is refused unless all of them still match.
 	Premises []*Premise `protobuf:"bytes,202,rep,name=premises,proto3" json:"premises,omitempty"`
 	// The losses that the command's plan has named, by pool.
 	Consents      map[string]*v1.Consents `protobuf:"bytes,203,rep,name=consents,proto3" json:"consents,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
@@ -1567,15 +1567,15 @@ func (*Command_RecordLockFailure) isCommand_Kind() {}
 
 func (*Command_ForgetLocks) isCommand_Kind() {}
 
-// Premise is an object as a plan found it.
+// Premise records the state of an object at the time of a plan.
 type Premise struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The kind as in a manifest, for example Pool.
 	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Unset if the object did not exist. It has no version, because that also follows the object's status.
+	// Unset if the object did not exist. It has no version, because the version also changes with the object's status.
 	Metadata *v1.Metadata `protobuf:"bytes,3,opt,name=metadata,proto3" json:"metadata,omitempty"`
-	// For a pool: the numbers of the slots that the command gives up. Their choice depends on the machines' health.
+	// For a pool: the numbers of the slots that the command removes. Their choice depends on the machines' health.
 	Leaving       []uint32 `protobuf:"varint,4,rep,packed,name=leaving,proto3" json:"leaving,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1827,7 +1827,7 @@ func (x *InitCluster) GetObjects() []*v1.Object {
 type PutMember struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Member *v1.Member             `protobuf:"bytes,1,opt,name=member,proto3" json:"member,omitempty"`
-	// The ID of the token that the member joins with, if it does. The command fails if the member was removed since it used the token.
+	// The ID of the token that the member joins with, if any. The command fails if the member was removed since it used the token.
 	JoinToken string `protobuf:"bytes,2,opt,name=join_token,json=joinToken,proto3" json:"join_token,omitempty"`
 	// Lifts the revocation of the member's key, in a restore. Without this or a token, a removed member cannot store its record.
 	Reinstate     bool `protobuf:"varint,3,opt,name=reinstate,proto3" json:"reinstate,omitempty"`
@@ -2168,7 +2168,7 @@ type PinImage struct {
 	Image *v1.PinnedImage        `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`
 	// The ID that was pinned when this was decided, or empty. The command fails if a third image has been pinned since.
 	Replaces string `protobuf:"bytes,3,opt,name=replaces,proto3" json:"replaces,omitempty"`
-	// Why that image can no longer be used, if that is the reason.
+	// Why the replaced image can no longer be used, if that is the reason for the new pin.
 	Gone          string `protobuf:"bytes,4,opt,name=gone,proto3" json:"gone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2244,7 +2244,8 @@ type ApplyObjects struct {
 	SpentLink string `protobuf:"bytes,9,opt,name=spent_link,json=spentLink,proto3" json:"spent_link,omitempty"`
 	// The tool and file of pools among the objects, by name. Other pools keep their origin.
 	Origins map[string]*v1.Origin `protobuf:"bytes,4,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// The IDs of stored locks for pools among the objects that have packageLock: auto, by pool name. Another lock is a new generation.
+	// The IDs of stored locks for pools among the objects that have packageLock: auto, by pool name. Changing a pool's lock creates a new
+	// generation.
 	PackageLocks  map[string]string `protobuf:"bytes,10,rep,name=package_locks,json=packageLocks,proto3" json:"package_locks,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2515,7 +2516,7 @@ type HandOver struct {
 	Holder string `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	Heir   string `protobuf:"bytes,3,opt,name=heir,proto3" json:"heir,omitempty"`
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Reject the command if the pool's safety limits do not allow a machine that works to be exchanged.
+	// Reject the command if the pool's safety limits do not allow a working machine to be replaced.
 	InTurn        bool `protobuf:"varint,10,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2756,7 +2757,7 @@ func (x *DeleteDisk) GetHasTwin() bool {
 	return false
 }
 
-// DiskHome says which kept disks hold a slot's current data. Like them, it outlives the slot and its pool.
+// DiskHome records which kept disks contain a slot's current data. Like the disks, the record outlives the slot and its pool.
 type DiskHome struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Slot     string                 `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -2950,16 +2951,16 @@ func (x *CopiedDisk) GetOnto() uint32 {
 	return 0
 }
 
-// Mount says what a kept disk holds.
+// Mount describes a kept disk and its file system.
 type Mount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Its position in hardware.disks, from 1.
 	Number uint32 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	// Its mount point, if the pool lists one.
 	Path string `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	// True once the slot has served without it, so that its data is outdated.
+	// True once the slot has been in service without the disk, so that the disk's data is outdated.
 	Left bool `protobuf:"varint,3,opt,name=left,proto3" json:"left,omitempty"`
-	// The label of its file system, by which agents find that.
+	// The label by which agents find the disk's file system.
 	Label string `protobuf:"bytes,4,opt,name=label,proto3" json:"label,omitempty"`
 	// Its size, which may exceed what the pool asks for. 0 if unknown.
 	SizeGib       uint32 `protobuf:"varint,5,opt,name=size_gib,json=sizeGib,proto3" json:"size_gib,omitempty"`
@@ -3032,7 +3033,7 @@ func (x *Mount) GetSizeGib() uint32 {
 	return 0
 }
 
-// BegunSet says what a new set of kept disks was made for.
+// BegunSet records a new set of kept disks that is meant to take over from a slot's current set.
 type BegunSet struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Set   uint32                 `protobuf:"varint,1,opt,name=set,proto3" json:"set,omitempty"`
@@ -3296,9 +3297,9 @@ type RecordListing struct {
 	// The ID of the restore.
 	Restore  int64  `protobuf:"varint,1,opt,name=restore,proto3" json:"restore,omitempty"`
 	Provider string `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
-	// All its instances that have no record.
+	// All of the provider's instances that have no machine record.
 	Unknown []*v1.UnknownInstance `protobuf:"bytes,3,rep,name=unknown,proto3" json:"unknown,omitempty"`
-	// The IDs of the recorded machines that it no longer has.
+	// The IDs of the recorded machines that the provider no longer has.
 	Gone          []string `protobuf:"bytes,4,rep,name=gone,proto3" json:"gone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3856,7 +3857,8 @@ type SteerRollout struct {
 	Failed string `protobuf:"bytes,9,opt,name=failed,proto3" json:"failed,omitempty"`
 	// That slot's failure.
 	Failure *v1.Failure `protobuf:"bytes,10,opt,name=failure,proto3" json:"failure,omitempty"`
-	// Why the leader holds the change back. One without a kind clears it. A command with this field changes nothing else.
+	// Why the leader is delaying the rollout. A value without a kind clears the stored reason. A command with this field changes nothing
+	// else.
 	Wait *v1.RolloutWait `protobuf:"bytes,11,opt,name=wait,proto3" json:"wait,omitempty"`
 	// Have the pool's machines try files again that a service has rejected.
 	Retry         bool `protobuf:"varint,12,opt,name=retry,proto3" json:"retry,omitempty"`
@@ -4039,9 +4041,9 @@ type HoldMachine struct {
 	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Unset to end the hold.
 	Until *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=until,proto3" json:"until,omitempty"`
-	// Begin it even if that exceeds the pool's safety limits.
+	// Begin the hold even if that exceeds the pool's safety limits.
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
-	// End it only if its time is up.
+	// End the hold only if it has expired.
 	Expired       bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4718,7 +4720,7 @@ type SteerRun struct {
 	Run    string                 `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
 	Action string                 `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	Reason string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Makes the caller the starter of the run and of those that it has started, where the starter has lost the right to them.
+	// Makes the caller the starter of the run and of its child runs, for each run whose starter has lost permission to run it.
 	TakeOver      bool `protobuf:"varint,310,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4857,7 +4859,7 @@ type SetPhase struct {
 	Failure     *v1.Failure   `protobuf:"bytes,13,opt,name=failure,proto3" json:"failure,omitempty"`
 	Warnings    []*v1.Failure `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	StillServes bool          `protobuf:"varint,15,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
-	// The machine is given up for lack of capacity, and its slot's next one goes to this provider.
+	// If set, the machine is abandoned for lack of capacity, and the slot's next machine is launched at this provider.
 	FallBackTo string `protobuf:"bytes,25,opt,name=fall_back_to,json=fallBackTo,proto3" json:"fall_back_to,omitempty"`
 	// Make the machine stop its pool's services for good.
 	StandBy bool `protobuf:"varint,30,opt,name=stand_by,json=standBy,proto3" json:"stand_by,omitempty"`
@@ -5367,7 +5369,7 @@ type ReportMachine struct {
 	Events []*v1.Event `protobuf:"bytes,4,rep,name=events,proto3" json:"events,omitempty"`
 	// Set only if the facts changed.
 	Facts *v1.Facts `protobuf:"bytes,5,opt,name=facts,proto3" json:"facts,omitempty"`
-	// The time in the status that this report follows. If it is set and the machine has another status, the report is refused.
+	// The timestamp of the agent status that this report is based on. If it is set and the stored status differs, the report is refused.
 	Follows       *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=follows,proto3" json:"follows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6158,7 +6160,7 @@ func (x *JoinToken) GetRevoked() bool {
 	return false
 }
 
-// DeleteJoinToken ends a token that a server or an adopted machine could join with.
+// DeleteJoinToken revokes a token that a server or an adopted machine could join with.
 type DeleteJoinToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -6849,7 +6851,7 @@ type Bake struct {
 	Recipe []byte `protobuf:"bytes,11,opt,name=recipe,proto3" json:"recipe,omitempty"`
 	// The provider's ID for the image, once it is ready.
 	Image string `protobuf:"bytes,12,opt,name=image,proto3" json:"image,omitempty"`
-	// What the image leaves to each machine or, once it is discarded, why.
+	// What was left out of the image for each machine to install or, for a discarded image, why it was discarded.
 	Reason string `protobuf:"bytes,13,opt,name=reason,proto3" json:"reason,omitempty"`
 	// How many attempts for this key have failed in a row, including this one if it has.
 	Failures uint32 `protobuf:"varint,14,opt,name=failures,proto3" json:"failures,omitempty"`
@@ -6994,7 +6996,7 @@ func (x *Bake) GetFailed() bool {
 	return false
 }
 
-// RecordBake stores a bake, unless its revision is not the stored one. A new one claims an address if its network is managed.
+// RecordBake stores a bake if its revision matches the stored revision. A new bake claims an address if its network is managed.
 type RecordBake struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Bake  *Bake                  `protobuf:"bytes,1,opt,name=bake,proto3" json:"bake,omitempty"`
@@ -7377,7 +7379,8 @@ func (*SnapshotRecord_PackageLock) isSnapshotRecord_Row() {}
 
 func (*SnapshotRecord_End) isSnapshotRecord_Row() {}
 
-// Attribution records that a user made or learned something that can outlive the user's access. It outlives the user too.
+// Attribution records that a user created or read an item, such as a certificate or a secret, that can outlive the user's access. The
+// record remains after the user is deleted.
 type Attribution struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The state machine sets the user and the time from the request.
@@ -7386,11 +7389,11 @@ type Attribution struct {
 	// One of the kinds in package lasting.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
 	Name string `protobuf:"bytes,4,opt,name=name,proto3" json:"name,omitempty"`
-	// What it belongs to, if its name does not say: for a certificate, the user that it was issued for.
+	// What the item belongs to, if its name does not show that. For a certificate, it is the user that it was issued for.
 	Subject string `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Tells it from a later thing of the same name, for example by its uid or revision.
+	// Distinguishes the item from a later item of the same name, for example by its UID or revision.
 	Identity string `protobuf:"bytes,6,opt,name=identity,proto3" json:"identity,omitempty"`
-	// When it ends by itself, if no other row says so.
+	// When the item expires, if no other record stores that time.
 	Expires *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires,proto3" json:"expires,omitempty"`
 	// For a certificate: the ID of the authority that signed it.
 	Authority     string `protobuf:"bytes,8,opt,name=authority,proto3" json:"authority,omitempty"`
@@ -7622,7 +7625,7 @@ func (x *AppliedRequest) GetFingerprint() []byte {
 	return nil
 }
 
-// RecordMemberships stores a machine's standing in its load balancers.
+// RecordMemberships stores a machine's state in its load balancers.
 type RecordMemberships struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -7675,7 +7678,7 @@ func (x *RecordMemberships) GetMemberships() []*v1.Membership {
 	return nil
 }
 
-// StageTurn takes the turn that began at since to another stage.
+// StageTurn moves a machine's turn to another stage. The field since identifies the turn by its start time.
 type StageTurn struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -7736,8 +7739,8 @@ func (x *StageTurn) GetStage() v1.Turn_Stage {
 	return v1.Turn_Stage(0)
 }
 
-// DeleteInstance commits the deletion of an instance that is no machine of a pool: one without a record, a duplicate, or one that
-// has baked an image.
+// DeleteInstance commits the deletion of an instance that is not a pool's machine: one without a record, a duplicate, or one that has
+// baked an image.
 type DeleteInstance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The machine ID in the instance's tags.
@@ -7845,7 +7848,8 @@ func (x *StoreLock) GetLock() *v1.PackageLock {
 	return nil
 }
 
-// SetLock gives a stored lock to all generations of a pool that wait for one with its inputs. It makes no new generation.
+// SetLock assigns a stored package lock to all generations of a pool that are waiting for a lock with the same inputs. It does not
+// create a generation.
 type SetLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -7903,7 +7907,7 @@ type RecordLockFailure struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Pool       string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
 	Generation uint64                 `protobuf:"varint,2,opt,name=generation,proto3" json:"generation,omitempty"`
-	// One sentence for people. An empty one clears the record.
+	// A human-readable sentence. An empty reason clears the record.
 	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
