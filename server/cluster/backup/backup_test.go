@@ -53,6 +53,7 @@ func runFor(t *testing.T, s *Scheduler, d time.Duration) string {
 	return strings.Join(times, " ")
 }
 
+// A scheduler that is restarted every 50 minutes still backs up on the hour, and retains the two newest backups.
 func TestScheduleSurvivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
@@ -87,6 +88,8 @@ func TestDamagedBackupsDisplaceNoGoodOnes(t *testing.T) {
 	})
 }
 
+// The backup of 01:00 is corrupted in the store. At 01:30 the scheduler writes a replacement, and deletes the corrupt backup instead of
+// the intact one of 00:00.
 func TestBackupThatRotsDisplacesNoGoodOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := newHourlyScheduler(t.TempDir())
@@ -132,8 +135,11 @@ func TestOnlyOwnSurplusBackupsAreDeleted(t *testing.T) {
 	})
 }
 
+// checkRetention fills the destination with files, makes a backup as server s1 of cluster c, and checks that only that server's oldest
+// backup, of 2001, is deleted.
 func checkRetention(t *testing.T, destination string) {
 	const tail = "0101T000000Z_2d711642b726b044.tar.gz.age" // the checksum of "x"
+	// These must remain: the second newest backup, one dated in the future, another server's, another cluster's, and an unrelated file.
 	kept := []string{"c_s1_2002" + tail, "c_s1_2999" + tail, "c_s10_2000" + tail, "d_s1_2000" + tail, "c_s1_notes"}
 	s, key := newHourlyScheduler(destination)
 	for _, name := range append(kept, "c_s1_2001"+tail) {
@@ -198,6 +204,7 @@ func TestS3TrustsTheConfiguredAuthority(t *testing.T) {
 	}
 }
 
+// Each step adds a setting that takes precedence over the earlier ones.
 func TestS3EndpointsInTheirOrder(t *testing.T) {
 	setCredentials(t)
 	expect := func(endpoint, host string) {

@@ -20,7 +20,8 @@ const (
 	IdentityDir  = "identity"
 )
 
-// Files lays out a backup: a snapshot, and the files of the identity that decrypts its secrets, by name.
+// Files returns the contents of a backup by path: a snapshot of the cluster's state, and the server's identity (its key and certificate
+// files), which is needed to decrypt the secrets in the snapshot.
 func Files(snapshot []byte, identity map[string][]byte) map[string][]byte {
 	files := map[string][]byte{SnapshotFile: snapshot}
 	for name, data := range identity {
@@ -29,13 +30,15 @@ func Files(snapshot []byte, identity map[string][]byte) map[string][]byte {
 	return files
 }
 
-// Unpacked describes a backup whose snapshot loads.
+// Unpacked is the result of [Unpack]. It describes a backup whose snapshot is valid.
 type Unpacked struct {
 	Cluster *provisionrv1.Cluster
 	Taken   time.Time
-	// Incomplete says which files of package locks could not be unpacked, or is nil. The state can be restored without them.
+	// Incomplete is non-nil if some files of package locks (the exact package files to which pools are pinned) could not be unpacked.
+	// The state can be restored without those files.
 	Incomplete error
-	// Trails are the audit trails beside the backup, and TrailGaps are sentences about records that they lack.
+	// Trails are the servers' audit logs, which are stored beside the backup. TrailGaps are messages that describe missing audit
+	// records.
 	Trails    []UnpackedTrail
 	TrailGaps []string
 }

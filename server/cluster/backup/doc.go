@@ -4,8 +4,9 @@
 // identity of the server that wrote it, which is needed to decrypt the secrets in the snapshot. A backup and one age private
 // key are therefore enough to rebuild the cluster. Servers only know the public keys.
 //
-// The files of package locks are too large for every archive. Each is encrypted and stored once, in a folder beside the archives.
-// The audit trails of all servers are in another folder, to which each backup adds the new records.
+// A package lock pins a pool to exact package files, which the servers store. Those files are too large to include in every archive, so
+// each is encrypted and stored once, in a folder beside the archives. The audit trails of all servers are in another folder, to which
+// each backup adds the new records.
 //
 // Invariants:
 //   - A backup is complete only after it has been read back from the store and its SHA-256 matches.

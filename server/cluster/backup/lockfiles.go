@@ -52,8 +52,9 @@ type lockedFile struct {
 	Parts  []string `json:"parts"`
 }
 
-// catalog returns the files that the source needs now. The IDs of their parts depend on the recipients, so that a key which decrypts an
-// archive also decrypts all of its files.
+// catalog lists the files that the server's current state refers to, with the IDs of their parts. The IDs depend on the recipients (the
+// age public keys), so after a change of keys every part is stored again. A key that decrypts an archive therefore also decrypts its
+// files.
 func (s *Scheduler) catalog(source Source) (files []lockedFile) {
 	if source.LockFiles == nil {
 		return nil

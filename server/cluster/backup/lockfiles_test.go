@@ -17,7 +17,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// oneFile is a server whose locks name a single file.
+// oneFile is a fake LockFiles with a single file. Lock files are the package files to which pools are pinned. They are backed up as
+// encrypted parts beside the archives, and shared between archives.
 type oneFile struct {
 	path   string
 	locked *provisionrv1.LockedFile
@@ -68,7 +69,13 @@ func TestLockFilesAreStoredOnceAndPruned(t *testing.T) {
 		for _, step := range []struct {
 			content, want string
 			parts         int
-		}{{"old", "old", 1}, {"old", "old old", 1}, {"new", "old new", 2}, {"new", "new new", 1}} {
+		}{
+			// The scheduler retains two backups. want is the file's content in each of them, and parts the number of stored parts.
+			{content: "old", want: "old", parts: 1},
+			{content: "old", want: "old old", parts: 1}, // Both backups share the part.
+			{content: "new", want: "old new", parts: 2},
+			{content: "new", want: "new new", parts: 1}, // No backup needs the old part any more.
+		} {
 			must(s.backUpIfDue(t.Context(), sourceWith(t, step.content)))
 			if got, parts := restorable(dir, key), storedPartNames(t, s); got != step.want || len(parts) != step.parts {
 				t.Errorf("the backups give %q from %q, want %v", got, parts, step)

@@ -16,8 +16,11 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/filestore"
 )
 
-// unpackLockFiles decrypts the files in an archive's catalog from the objects in a directory, and writes them in the form that
-// [filestore.Disk.Load] reads. It returns how many are missing or damaged, and leaves those out.
+// unpackLockFiles recovers the package files to which a backup's pools are pinned. The archive contains only a catalog of these files.
+// Their contents are stored as encrypted parts in objectsDir.
+//
+// It writes the files to w as the tar stream that [filestore.Disk.Load] reads. It skips files that are missing or damaged, and returns
+// their number.
 func unpackLockFiles(archive Archive, objectsDir string, w io.Writer) (missing int, err error) {
 	var files []lockedFile
 	if err := json.Unmarshal(archive.Files[catalogFile], &files); err != nil {

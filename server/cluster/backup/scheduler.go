@@ -53,12 +53,14 @@ type Source struct {
 	Cluster, Server string
 	// Files returns the content of a backup. It must fail rather than return stale state.
 	Files func() (map[string][]byte, error)
-	// LockFiles are saved beside the backups. Default: there are none.
+	// LockFiles are the package files to which pools are pinned. They are saved beside the backups. Default: there are none.
 	LockFiles LockFiles
-	// Trails are saved beside the backups too, and kept for at least TrailDays. Default: there are none.
+	// Trails are the servers' audit logs. They are saved beside the backups, and retained for at least TrailDays. Default: there are
+	// none.
 	Trails    Trails
 	TrailDays int
-	// Recovering reports whether the cluster waits after a restore. No backup is deleted then, since another may be needed. Default: never.
+	// Recovering reports whether the cluster is paused after a restore. No backup is deleted during that time, because the operator may
+	// still need to restore a different one. Default: never.
 	Recovering func() bool
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/aws/aws-sdk-go-v2/config"
 )
 
-// send makes one request. It reloads the AWS configuration, so that rotated credentials need no restart.
+// send signs and sends one S3 request. It reloads the AWS configuration each time, so that rotated credentials need no restart.
 func (b bucket) send(ctx context.Context, method, resource string, body []byte) (*http.Response, error) {
 	c, err := b.configuration(ctx)
 	if err != nil {
@@ -33,8 +33,8 @@ func (b bucket) send(ctx context.Context, method, resource string, body []byte) 
 	}
 	transport := http.DefaultTransport
 	if client, ok := c.HTTPClient.(*awshttp.BuildableClient); ok {
-		transport = client.GetTransport() // It trusts AWS_CA_BUNDLE.
-		r.Close = true                    // It is not used again.
+		transport = client.GetTransport() // This transport trusts AWS_CA_BUNDLE.
+		r.Close = true                    // The transport is not reused, so leave no idle connection.
 	}
 	return transport.RoundTrip(r)
 }
@@ -81,7 +81,8 @@ func (b bucket) sign(ctx context.Context, c aws.Config, method, resource string,
 	return r, v4.NewSigner().SignHTTP(ctx, credentials, r, hash, "s3", c.Region, time.Now())
 }
 
-// domain returns the DNS suffix of a region's partition (partitions.json of the AWS SDK). The isolated ones need an endpoint.
+// domain returns the DNS suffix of a region's partition (partitions.json of the AWS SDK). AWS's isolated partitions are not covered:
+// their users must configure an endpoint.
 func domain(region string) string {
 	switch {
 	case strings.HasPrefix(region, "cn-"):

@@ -19,8 +19,10 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
 
-// Audit trails are stored as encrypted pieces of their daily files, named trails/CLUSTER_WRITER_SERVER_DAY_ID_RECIPIENTS_START_END_CHECKSUM.
-// They belong to no single archive, so the trail of a lost server outlives the backups that were made in its time.
+// Each server writes an audit trail: an append-only log with one file per day. A backup uploads the bytes that are not saved yet as
+// encrypted pieces, named trails/CLUSTER_WRITER_SERVER_DAY_ID_RECIPIENTS_START_END_CHECKSUM. WRITER is the server that makes the
+// backup, SERVER owns the trail, and START and END are byte offsets. Pieces belong to no single archive, so the trail of a lost server
+// remains after the archives from that time are deleted.
 const (
 	trailsDir = "trails/"
 	// trailCatalogFile is the file in an archive that holds its trailCatalog as JSON.
@@ -37,7 +39,8 @@ type Trails interface {
 	Read(ctx context.Context, server, day string, offset int64) ([]byte, error)
 }
 
-// trailCatalog has the files of each server at the time of a backup. They are nil, and not empty, if the server did not list them.
+// trailCatalog maps each server to its audit files at the time of a backup. A nil slice means that listing them failed, and an empty
+// slice that the server has none.
 type trailCatalog map[string][]*memberv1.AuditFile
 
 // trailFile identifies one day of one trail.
@@ -177,8 +180,12 @@ func (s *Scheduler) saveTrailFile(ctx context.Context, source Source, server str
 	return nil
 }
 
-// pruneTrail deletes the days of a server's trail that had expired before the oldest backup. Like the server, it counts days with
-// records instead of comparing dates, so that neither a wrong clock nor an emptied disk erases the copy.
+// pruneTrail deletes the saved days of a server's trail that had already expired when the oldest retained backup was made. present
+// lists the files that the server still has. Retention counts days that have records instead of comparing dates, so that neither a
+// wrong clock nor an emptied disk erases the copy.
+//
+// For example, if TrailDays is 30, the server has 31 files and daysOfBackups is 8, then the 8 saved days before the server's first file
+// are retained. If the server has only one file, 38 are.
 func (s *Scheduler) pruneTrail(ctx context.Context, source Source, server string, present []*memberv1.AuditFile, saved map[trailFile][]piece) error {
 	if source.Recovering != nil && source.Recovering() {
 		return nil

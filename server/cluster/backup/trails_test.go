@@ -18,8 +18,10 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
 
-// oneTrail is the trail of the server s2.
+// oneTrail is a fake Trails with the audit trail of a single server, s2. A trail has one file per day, and each record contains the
+// hash of the previous record, forming a chain.
 type oneTrail struct {
+	// days maps a date to the content of its file, head is the hash of the last record, and err is the error that List returns.
 	days map[string]string
 	head string
 	err  error
@@ -52,7 +54,8 @@ func (o *oneTrail) recordAndBackUp(t *testing.T, s *Scheduler, after time.Durati
 	must(s.backUpIfDue(t.Context(), audited))
 }
 
-// expectTrails checks the number of records in each chain of the newest backup, and the number of gaps.
+// expectTrails unpacks the audit trails of the newest backup and compares a summary with want. For example, "s2=3 gaps=1" means that
+// the chain named s2 has three records, and that there is one warning about missing records.
 func expectTrails(t *testing.T, dir, key, want string) {
 	t.Helper()
 	newest := must(os.ReadFile(slices.Max(must(filepath.Glob(filepath.Join(dir, "*.age"))))))
@@ -76,13 +79,15 @@ func TestTrailsOutliveTheirServers(t *testing.T) {
 		for range 3 {
 			successor.recordAndBackUp(t, s, 24*time.Hour)
 		}
-		// The lost server's chain is s2, and its successor's is s2.2. A day later, the first day has expired.
+		// The first server named s2 wrote one record. Its successor of the same name started a second chain, s2.2. A day later, the
+		// first day's records have expired, so only the successor's chain remains and is named s2.
 		expectTrails(t, dir, key, "s2=1 s2.2=4 gaps=0")
 		successor.recordAndBackUp(t, s, 24*time.Hour)
 		expectTrails(t, dir, key, "s2=4 gaps=0")
 	})
 }
 
+// A backup that cannot reach a server reports a gap. The next backup fills it, without reading any byte twice.
 func TestTrailCatchesUpAndIsSentOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, trail := t.TempDir(), new(oneTrail)

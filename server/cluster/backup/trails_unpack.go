@@ -38,8 +38,9 @@ type savedTrails struct {
 	pieces map[trailFile][]piece
 }
 
-// unpackTrails verifies all audit records of a cluster that are beside an archive in the directory from, also those that are newer than
-// the archive. Unless out is empty, it writes them below that directory. Each gap is a sentence about records that are missing.
+// unpackTrails verifies all of a cluster's audit records in the backup directory from, including records that are newer than the
+// archive. Unless out is empty, it also writes them below the directory out. gaps are messages for the operator that describe missing
+// records.
 func unpackTrails(archive Archive, cluster, from, out string) (trails []UnpackedTrail, gaps []string) {
 	var catalog trailCatalog
 	names, err := directory(from).list(context.Background(), trailsDir+cluster+"_")
@@ -89,7 +90,8 @@ func (s savedTrails) content(file trailFile) (data []byte) {
 	return data
 }
 
-// chains returns the files of each chain in order, and how many bytes of each file can be read.
+// chains groups the daily files into hash chains, oldest file first. A file whose first record has no previous hash starts a new chain.
+// sizes has the number of readable bytes of each file.
 func (s savedTrails) chains() (chains map[string][]trailFile, sizes map[trailFile]int64) {
 	type record struct {
 		Time     time.Time
