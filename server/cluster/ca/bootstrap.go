@@ -51,7 +51,7 @@ type Material struct {
 // Admin is the name of a cluster's initial user.
 const Admin = "admin"
 
-// Bootstrap makes the material of a new cluster. Nothing is written anywhere.
+// Bootstrap generates the keys, certificates and first Raft commands of a new cluster. It stores nothing.
 func Bootstrap(c BootstrapConfig) (*Material, error) {
 	if c.Cluster == nil || c.Member.GetMetadata().GetName() == "" || len(c.Member.GetSealingKey()) == 0 || c.Now.IsZero() {
 		return nil, errs.New(errs.Internal, "cannot bootstrap: cluster, member with name and sealing key, and time are required")
@@ -119,6 +119,8 @@ func withAdmin(objects []*provisionrv1.Object) []*provisionrv1.Object {
 	}}})
 }
 
+// firstSealedKey returns the cluster's first key record. It contains ring, the data keys that encrypt all secrets, encrypted for the
+// first member. It also contains a new random key for deriving tokens, encrypted with ring.
 func firstSealedKey(ring *seal.Ring, cluster string, member *provisionrv1.Member) (*raftlogv1.SealedKey, error) {
 	tokenKey := make([]byte, 32)
 	rand.Read(tokenKey)
@@ -139,6 +141,7 @@ func firstSealedKey(ring *seal.Ring, cluster string, member *provisionrv1.Member
 	}, nil
 }
 
+// sealAuthority returns the stored form of a certificate authority, in which its private key is encrypted with ring.
 func sealAuthority(ring *seal.Ring, authority *pki.Authority, state string) (*raftlogv1.Authority, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(authority.Key)
 	if err != nil {

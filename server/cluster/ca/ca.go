@@ -25,7 +25,8 @@ const (
 	Retired  = "retired"
 )
 
-// purposeAuthority and purposeTokens bind sealed values to their place in the state.
+// purposeAuthority and purposeTokens are associated data for encryption, so that one kind of encrypted key cannot be substituted for
+// another.
 const (
 	purposeAuthority = "authority "
 	purposeTokens    = "token key"
@@ -140,7 +141,8 @@ func (a *CA) Roots() []*x509.Certificate {
 // RootsPEM returns Roots in PEM.
 func (a *CA) RootsPEM() []byte { return pki.EncodeCerts(a.Roots()...) }
 
-// Pins returns the pins of the trusted authorities. If user-data cannot hold all, it keeps the oldest, which certify the servers next.
+// Pins returns the public key hashes of the trusted authorities, which a new machine gets in its user-data to authenticate the servers.
+// If there are too many, it returns those of the oldest authorities, because the oldest signs the servers' certificates.
 func (a *CA) Pins() []string {
 	roots := a.Roots()
 	if len(roots) > cloudinit.MaxPins {
@@ -154,7 +156,7 @@ func (a *CA) Pins() []string {
 	return pins
 }
 
-// signer opens the active authority that certifies a kind.
+// signer returns the authority that signs certificates for a kind of holder (server, agent or user), with its key decrypted.
 func (a *CA) signer(records Records, kind pki.Kind) (*pki.Authority, error) {
 	row, cert, err := a.active(records, kind)
 	if err != nil {

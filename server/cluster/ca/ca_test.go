@@ -282,8 +282,10 @@ func TestServersKeepTheirAuthorityWhenTheClockIsBehind(t *testing.T) {
 	}
 }
 
-// After any prefix of an eviction's commands the remaining members work, and calling it again completes it.
+// Evict returns the commands that replace the cluster's data key with one that b does not get. The test interrupts them at every point.
+// Member a must keep working, and a second Evict must complete the change.
 func TestEvict(t *testing.T) {
+	// count is the number of commands, which is known after the first iteration.
 	count := 1
 	for done := 0; done <= count; done++ {
 		c, _ := newCluster(t)

@@ -19,6 +19,6 @@
 //
 // Secrets of users are encrypted with the same data key, each bound to its name and revision.
 //
-// Tokens are derived, never stored: any member computes the same token for a machine and attempt, and a machine's
-// beacon token follows from its join token but does not reveal it. All comparisons are in constant time.
+// Tokens are derived, never stored: every server computes the same token for a machine and launch attempt. A machine's beacon token, with
+// which it reports its boot progress, is derived from its join token but does not reveal it. All comparisons are in constant time.
 package ca

@@ -75,7 +75,8 @@ func TestRenewer(t *testing.T) {
 			t.Error("not renewed at half of its life")
 		}
 
-		// A new authority is a new root; it signs for servers when the one before is retired.
+		// A rotation adds a trusted root at once, but the server's certificate is replaced only when the old authority is retired. step
+		// applies commands and wakes the renewer.
 		step := func(commands []*raftlogv1.Command) {
 			c.apply(t, commands...)
 			signal := changed

@@ -135,7 +135,8 @@ func putSealedKey(row *raftlogv1.SealedKey) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: row}}}
 }
 
-// Admit wraps the data key for a new member.
+// Admit returns the command that gives a new member the data key, which encrypts (seals) all secrets and private keys of the cluster.
+// The data key is stored wrapped, that is, encrypted with the member's public sealingKey.
 func (a *CA) Admit(member string, sealingKey []byte) (*raftlogv1.Command, error) {
 	records := a.config.State()
 	ring, _, err := a.open(records)
@@ -153,13 +154,15 @@ func (a *CA) Admit(member string, sealingKey []byte) (*raftlogv1.Command, error)
 	return putSealedKey(row), nil
 }
 
-// Evict returns the commands that give the remaining members a new data key and reseal everything with it. An empty name evicts all key
-// holders that are not members. The commands must be committed in order. If one is refused, call Evict again.
+// Evict returns the commands that replace the data key with one that member does not get. With an empty name, only servers that are not
+// members lose access. The commands must be committed in order. If one is refused, call Evict again.
 //
-// If a rotation is unfinished and the member does not hold its key, Evict only completes it. Otherwise repeated attempts would fill
-// the ring. Holders that are not members then stay listed, and the next call evicts them.
+// The commands first add a new key to the key ring, then re-encrypt everything with it, and finally drop the old keys.
 //
-// The member may have copied what it could read before. An operator who distrusts it must also rotate the authority.
+// If an earlier replacement is unfinished and member does not have its key, Evict only completes that replacement, because adding a key
+// at every attempt would fill the ring. Non-members that have the key then stay listed, and the next call evicts them.
+//
+// The member may have copied the private keys while it had access. An operator who distrusts it must also rotate the authority.
 func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	old, tokenKey, err := a.open(records)

@@ -17,7 +17,8 @@ func purposeSecret(name string, revision uint64) string {
 	return "secret " + name + " " + strconv.FormatUint(revision, 10)
 }
 
-// SealSecret encrypts a revision of a secret with the newest data key, whose version it returns.
+// SealSecret encrypts a revision of a user's secret. It uses the newest of the cluster's data keys (the versioned symmetric keys that
+// all servers share, in a key ring), and returns that key's version.
 func (a *CA) SealSecret(name string, revision uint64, value []byte) (ciphertext []byte, keyVersion uint64, err error) {
 	return a.encrypt(purposeSecret(name, revision), value)
 }

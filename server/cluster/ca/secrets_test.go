@@ -48,6 +48,8 @@ func TestSecretIsBoundToItsNameAndRevision(t *testing.T) {
 // every secret. Once it is completed, the evicted member's keys decrypt none.
 func TestEvictSealsSecretsAnew(t *testing.T) {
 	value := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, 60<<10) }
+	// count is the number of commands of an eviction, which is known after the first iteration. done of them are applied before the
+	// interruption.
 	count := 1
 	for done := 0; done <= count; done++ {
 		c, _ := newCluster(t)
@@ -83,6 +85,6 @@ func TestEvictSealsSecretsAnew(t *testing.T) {
 		}
 	}
 	if count < 4 {
-		t.Errorf("%d commands: 20 values of 60 KiB do not fit into one", count)
+		t.Errorf("got %d commands, want at least 4, because 20 values of 60 KiB must be split over several", count)
 	}
 }

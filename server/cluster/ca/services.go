@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// IssueService signs a certificate for a user's service and returns it in PEM.
+// IssueService signs a TLS certificate for a service on a user's machine, and returns it in PEM. Such certificates have their own
+// certificate authority. state.ServiceAuthorities lists the trusted ones, with the signing authority first.
 func (a *CA) IssueService(s pki.Service) ([]byte, error) {
 	records := a.config.State()
 	all := state.ServiceAuthorities(records.Authorities())
@@ -77,8 +78,9 @@ func (a *CA) RotateServices(until time.Time) ([]*raftlogv1.Command, error) {
 	return append(commands, scheduleRetirement(records, state.PurposeServices, until)...), nil
 }
 
-// DueServices returns the commands of the next step of a rotation if it is due, and when to call it again. It starts a rotation before
-// the authority expires. Commit them only while the machines have the current authorities.
+// DueServices returns the commands of the next step of a rotation if that step is due, and the time at which to call it again. It also
+// starts a rotation before the authority expires. The caller must commit the commands only once the machines have received the current
+// authorities, or they would reject each other's certificates.
 func (a *CA) DueServices() (commands []*raftlogv1.Command, next time.Time, err error) {
 	now, all := a.config.Now(), state.ServiceAuthorities(a.config.State().Authorities())
 	if len(all) == 0 {

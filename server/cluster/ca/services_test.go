@@ -62,7 +62,13 @@ func TestServicesAuthorityIsTrustedBeforeItSignsAndAfter(t *testing.T) {
 		after    time.Duration
 		trusted  int
 		oldSigns bool
-	}{{4 * time.Hour, 2, true}, {11 * time.Hour, 2, false}, {11 * time.Hour, 1, false}} { // One step at a time, however late.
+	}{
+		// The new authority is due to sign after 5 hours, and the old one to retire after 10.
+		{after: 4 * time.Hour, trusted: 2, oldSigns: true},
+		// After 11 hours both steps are overdue, but each call of DueServices takes only one.
+		{after: 11 * time.Hour, trusted: 2, oldSigns: false},
+		{after: 11 * time.Hour, trusted: 1, oldSigns: false},
+	} {
 		c.now = now.Add(want.after)
 		others, _, _, _ := a.Due()
 		commands, _, err := a.DueServices()
@@ -77,6 +83,7 @@ func TestServicesAuthorityIsTrustedBeforeItSignsAndAfter(t *testing.T) {
 	}
 }
 
+// The authority can still sign after Evict has replaced the data key, with which its private key is encrypted.
 func TestServicesAuthoritySurvivesANewDataKey(t *testing.T) {
 	c, a := withServices(t)
 	commands, err := a.Evict("")

@@ -64,7 +64,8 @@ func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 // RotateSSH returns the commands that prepare a new SSH authority. Machines trust it immediately, but it starts signing, and the
 // current one is retired, only at until. By then every machine trusts it, except those that were offline the whole time.
 //
-// It replaces an earlier rotation only if that was interrupted or would end later. That one's key may be compromised too.
+// If an earlier rotation is pending, RotateSSH fails unless that rotation was interrupted or would end after until. In those cases it
+// retires the earlier rotation's key, which may be compromised too.
 func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	retire := scheduleRetirement(records, purposeSSH, until)

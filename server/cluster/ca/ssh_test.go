@@ -18,7 +18,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// sshCluster has an authority for ssh.
+// sshCluster returns a cluster with an SSH certificate authority, and checks that creating it does not affect the TLS authorities.
 func sshCluster(t *testing.T) *cluster {
 	t.Helper()
 	c, _ := newCluster(t)
@@ -100,13 +100,16 @@ func TestSignUser(t *testing.T) {
 		at        time.Time
 		good      bool
 	}{
-		{"alice", now, true},
-		{"role:operator", now.Add(59 * time.Minute), true},
-		{"alice", now.Add(-4 * time.Minute), true},
-		{"alice", now.Add(-6 * time.Minute), false},
-		{"alice", now.Add(time.Hour), false},
-		{"root", now, false},
-		{"role:admin", now, false},
+		{principal: "alice", at: now, good: true},
+		{principal: "role:operator", at: now.Add(59 * time.Minute), good: true},
+		// Certificates are backdated by five minutes to allow for clock skew.
+		{principal: "alice", at: now.Add(-4 * time.Minute), good: true},
+		{principal: "alice", at: now.Add(-6 * time.Minute)},
+		// The certificate has expired.
+		{principal: "alice", at: now.Add(time.Hour)},
+		// These principals are not in the certificate.
+		{principal: "root", at: now},
+		{principal: "role:admin", at: now},
 	} {
 		err := c.checker(t, tt.at).CheckCert(tt.principal, cert)
 		if (err == nil) != tt.good {
@@ -114,7 +117,7 @@ func TestSignUser(t *testing.T) {
 		}
 	}
 	if _, err := c.cas["a"].SignUser(userKey(t), "nobody", nil, time.Hour); err == nil {
-		t.Error("signed for every account")
+		t.Error("signed a certificate without principals, which is valid for every account")
 	}
 	again := must[*SSHCertificate](t)(c.cas["a"].SignUser(userKey(t), "alice", []string{"alice"}, time.Hour))
 	if again.Serial == signed.Serial {
@@ -146,7 +149,7 @@ func TestSignHost(t *testing.T) {
 		t.Errorf("type %d, extensions %v, until %d", cert.CertType, cert.Extensions, cert.ValidBefore)
 	}
 	if _, err := c.cas["a"].SignHost([]byte(userKey(t)), nil, ttl); err == nil {
-		t.Error("signed for every host")
+		t.Error("signed a certificate without principals, which is valid for every host")
 	}
 	if !c.checker(t, now).IsHostAuthority(cert.SignatureKey, "web-1:22") {
 		t.Error("the signer is none of the authorities")

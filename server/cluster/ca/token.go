@@ -21,7 +21,8 @@ func (a *CA) MachineToken(machineID string, attempt uint32) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(token), err
 }
 
-// BeaconToken returns the token that authenticates a booting machine's beacons: base64url of HMAC-SHA256(join token, "beacon").
+// BeaconToken returns the token that authenticates beacons, the progress reports of a booting machine: base64url of HMAC-SHA256(join
+// token, "beacon").
 func (a *CA) BeaconToken(machineID string, attempt uint32) (string, error) {
 	token, err := a.machineToken(machineID, attempt)
 	if err != nil {
@@ -55,12 +56,15 @@ func (a *CA) MAC(purpose string, data []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The input of a join token ends in a digit, so no token is such a key.
+	// The HMAC input of a join token ends in a digit and this input ends in "|key", so a join token can never equal the derived key.
 	return mac(mac(key, purpose+"|key"), string(data)), nil
 }
 
-// machineToken derives the join key from the token key and a salt. A rotation replaces only the salt, so that [CA.MAC] keeps its key and
-// a restore can carry the new join key into a snapshot with another data key. Until the first rotation, the join key is the token key.
+// machineToken returns the raw join token of a launch attempt.
+//
+// The token key is the cluster's permanent secret. The join key is derived from it and a salt, or equals it until the join key is first
+// rotated. A rotation replaces only the salt. [CA.MAC] is therefore unaffected, and a restore can preserve the rotation by copying the
+// salt, without decrypting anything. If the attempt has its own JoinToken record, that record's salt is used.
 func (a *CA) machineToken(machineID string, attempt uint32) ([]byte, error) {
 	records := a.config.State()
 	_, key, err := a.open(records)

@@ -13,6 +13,8 @@ import (
 // decrypt every key. Once it is completed, the evicted member can decrypt none.
 func TestEvictSealsZoneKeysAnew(t *testing.T) {
 	const keys = zoneKeysPerCommand + 1
+	// count is the number of commands of an eviction, which is known after the first iteration. done of them are applied before the
+	// interruption.
 	count := 1
 	for done := 0; done <= count; done++ {
 		c, _ := newCluster(t)
@@ -54,7 +56,7 @@ func TestEvictSealsZoneKeysAnew(t *testing.T) {
 		}
 	}
 	if count < 4 {
-		t.Errorf("%d commands: %d keys do not fit into one", count, keys)
+		t.Errorf("got %d commands, want at least 4, because %d keys must be split over several", count, keys)
 	}
 }
 
