@@ -26,6 +26,7 @@ func (s *fakeLeader) votesFor(candidate string, term, lastIndex uint64) bool {
 func TestHalfStoredVoteElectsNoStaleLog(t *testing.T) {
 	withFollower(t, func(s *fakeLeader) {
 		s.votesFor("a", 1, 0)
+		// The follower gets three committed entries of term 1. Below, b's log ends at index 3 and a's at index 1.
 		s.send(history{1, 1, 1}, 0, 3, 3)
 		disk := s.node.storage.votes.(*orderedVoteStore)
 		disk.StableStore = failingCandidateStore{disk.StableStore}

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	// journalAfter is the log index at which a member takes its first snapshot, in order to start using the journal.
+	// journalAfter is the log index at which a member takes its first snapshot. The log store enables its write-ahead journal only once
+	// there is a snapshot of feature level journalLevel or higher.
 	journalAfter = 1024
 	// snapshotChecks is how often per Config.SnapshotInterval a member checks whether it needs an early snapshot.
 	snapshotChecks = 60
@@ -30,7 +31,8 @@ func (n *Node) snapshotEarly() {
 		switch index := s.Version().GetIndex(); {
 		case n.appliedBytes.Load() >= n.config.SnapshotBytes:
 			n.appliedBytes.Store(0)
-			// Keep the entries since the previous snapshot of this kind, for followers that lag.
+			// Retain the entries since the previous snapshot that was triggered by size, so that lagging followers can catch up from
+			// the log.
 			err = n.snapshot(min(index-previous, n.config.SnapshotThreshold))
 			previous = index
 		case s.RowsWritten() >= n.rowsSaved.Load()+n.config.SnapshotRows,

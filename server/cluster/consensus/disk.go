@@ -88,6 +88,7 @@ func (d *Disk) Written() time.Time { return d.written }
 // Unless saved is the directory's own state, it is a restored snapshot that may be out of date, and the cluster starts in recovery
 // mode, in which it changes no machines.
 func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *provisionrv1.Event) (*state.Snapshot, error) {
+	// d.store is the directory's own state, so any other store comes from a snapshot.
 	restores := saved != d.store
 	if restores {
 		member = proto.CloneOf(member)
@@ -103,6 +104,7 @@ func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *pro
 	if err := checkRestorable(alone.Read(), saved.Read()); err != nil {
 		return nil, err
 	}
+	// On a copy of the saved state, replace its servers with this member and record the event.
 	scratch := saved.Fork()
 	commands := append(carryOver(alone.Read(), saved.Read()), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{
 		RecordEvent: &raftlogv1.RecordEvent{Event: event},

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// probeStagger is the silence after which the first follower probes the leader. Each further follower waits that much longer, so
-// that they do not split the vote.
+// probeStagger returns how long the leader must be silent before the first follower tries to connect to it. The second follower waits
+// twice as long, and so on, so that they do not start elections together and split the vote.
 func (n *Node) probeStagger() time.Duration {
 	return max(150*time.Millisecond, 2*n.config.CommitInterval)
 }

@@ -24,6 +24,7 @@ func noTimeouts(c *consensus.Config) {
 }
 
 func TestCrashOfLeaderStartsElectionAtOnce(t *testing.T) {
+	// With these timeouts, only the followers' detection of the leader's closed port can start an election.
 	c := withoutTimeouts(t)
 	c.servers[0].stop()
 	c.eventually("an election", func() bool { return c.servers[1].node.Leader() != "s1" })
@@ -50,6 +51,7 @@ func TestNonVoterCannotConfirmLeadership(t *testing.T) {
 		Metadata: &provisionrv1.Metadata{Name: "s3"}, FeatureLevel: fsm.Level, NonVoting: true,
 	}}}})
 	c.eventually("s3 has no vote", func() bool { return !c.servers[2].node.Status().GetVoter() })
+	// The leader can now reach only the non-voter s3, so it has one of two votes.
 	c.net.isolate("s2", true)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()

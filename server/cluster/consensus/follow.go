@@ -19,7 +19,8 @@ func (n *Node) receive(rpc raft.RPC) {
 			return
 		}
 		defer n.snapshotting.Release(1)
-		// Raft may still be reading the request of a member that closes, and a response would let the transport read the next one.
+		// Do not respond if this node is closing. Raft may then still be reading the snapshot from the connection, and a response would
+		// make the transport read the next request from that same connection.
 		if answer := n.receiveSnapshot(req, rpc.Reader); n.ctx.Err() == nil {
 			rpc.Respond(answer.Response, answer.Error)
 		}
@@ -89,8 +90,9 @@ func (n *Node) receiveSnapshot(req *raft.InstallSnapshotRequest, body io.Reader)
 	return answer
 }
 
-// rebase makes the log continue from a snapshot. It deletes the entries up to the snapshot's last one, unless the log has that very
-// entry. Raft would keep them for followers that lag, although some may never have been committed.
+// rebase records that the log continues from a snapshot that ends at the given position. Unless the log contains an entry with that
+// index and term, it deletes all entries up to that index. They may never have been committed, yet Raft would retain them and could
+// send them to lagging followers.
 func (s *storage) rebase(snapshot position) error {
 	s.base = snapshot
 	first, err := s.cache.FirstIndex()

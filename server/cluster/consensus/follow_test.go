@@ -30,7 +30,8 @@ type fakeLeader struct {
 	network *raft.NetworkTransport
 }
 
-// history is a leader's log: the term of each entry, from index 1 on. The last is the leader's term.
+// history is a leader's log, written as the term of each entry from index 1 on. For example, history{1, 1, 2} has two entries of term 1
+// and a third of term 2. The last element is also the leader's current term.
 type history []uint64
 
 func (h history) term() uint64 { return h[len(h)-1] }
@@ -77,7 +78,8 @@ func (d dialer) Dial(a raft.ServerAddress, t time.Duration) (net.Conn, error) { 
 
 func (s *fakeLeader) stop() { must(s, errors.Join(s.network.Close(), s.node.Close())) }
 
-// send sends the entries of h with indexes in (after, last], and a commit index. Only a stopped follower returns an error.
+// send sends an AppendEntries request from the leader whose log is h. For example, send(h, 3, 5, 4) sends the entries after 3 up to 5,
+// with the commit index 4. Only a stopped follower returns an error.
 func (s *fakeLeader) send(h history, after, last, commit uint64) error {
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: ownHeader, Term: h.term(), PrevLogEntry: after, Entries: h.entries(after, last), LeaderCommitIndex: commit,
@@ -148,6 +150,8 @@ func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 	for length := range uint64(4) {
 		for _, restart := range []bool{false, true} {
 			withFollower(t, func(s *fakeLeader) {
+				// The leader of term 1 sends two to five entries, but commits only the first. The leader of term 2, whose log is h, has
+				// different entries from index 2 on, and sends a snapshot up to index 3.
 				h := history{1, 2, 2, 2, 2, 2}
 				s.send(history{1, 1, 1, 1, 1}, 0, 2+length, 1)
 				if s.install(h, 3); restart {
@@ -171,6 +175,7 @@ func TestInterruptedInstallationIsFinished(t *testing.T) {
 	withFollower(t, func(s *fakeLeader) {
 		s.send(history{1, 1, 1}, 0, 3, 1)
 		req, data := s.snapshotOf(history{1, 2, 2}, 3)
+		// Passing the snapshot directly to Raft skips the node's clean-up of the log, as a crash would.
 		must(s, s.node.transport.roundTrip(s.Context(), req, data).Error)
 		s.stop()
 		s.start()
@@ -180,6 +185,8 @@ func TestInterruptedInstallationIsFinished(t *testing.T) {
 	})
 }
 
+// The follower has four uncommitted entries of term 1. A new leader, whose entries 3 and 4 differ, sends only entry 2 but the commit
+// index 4. The follower must not apply its own stale entries 3 and 4.
 func TestOnlyMatchingEntriesAreCommitted(t *testing.T) {
 	withFollower(t, func(s *fakeLeader) {
 		s.send(history{1, 1, 1, 1}, 0, 4, 0)
@@ -214,6 +221,8 @@ func TestLeaderThatDiesWithinASnapshotBlocksNoOther(t *testing.T) {
 	})
 }
 
+// A leader of term 1 restored a backup as entry 4, and reached only this follower. The next leader has a different entry 4. The
+// follower cannot undo the snapshot, so it must stop, wherever the new leader's entries begin.
 func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
 	for after := range uint64(5) {
 		withFollower(t, func(s *fakeLeader) {
@@ -225,6 +234,8 @@ func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
 	}
 }
 
+// A delayed request from the leader of term 3 contradicts the follower's snapshot. The follower must ignore it instead of stopping,
+// because it is already in term 4.
 func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
 	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 2, 4} // The leader of term 4 commits an entry of term 2, which that of term 3 lacked.

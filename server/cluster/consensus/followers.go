@@ -16,8 +16,9 @@ type progress struct {
 	replication uint64
 }
 
-// AppendEntries implements raft.Transport. It records the follower's progress, and withholds a response to replication until the
-// leader's own log is synced.
+// AppendEntries sends a request to a follower and records the follower's progress. Except for heartbeats, it returns only once the
+// leader's own log is synced to disk: the leader syncs while it replicates (see overlap.go), and Raft may commit as soon as it has the
+// response.
 func (r *relay) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	number := r.sent.Add(1)
 	heartbeat := req.PrevLogEntry == 0 && len(req.Entries) == 0
@@ -45,7 +46,8 @@ func (r *relay) progressOf(id raft.ServerID) progress {
 	return r.accepted[id]
 }
 
-// confirmedAfter reports whether a majority of the voters, counting the leader, has accepted a request with a higher number.
+// confirmedAfter reports whether a majority of the voters, counting the leader, has accepted a request whose sequence number is higher
+// than number. If so, this member was still the leader after it sent request number.
 func (r *relay) confirmedAfter(number uint64, leader string, voters []raft.Server) bool {
 	confirmed := 0
 	for _, s := range voters {

@@ -50,6 +50,7 @@ func TestAppendAfterTruncationOutlastsADiskFault(t *testing.T) {
 		must(t, err)
 		defer s.Close()
 		must(t, s.logs.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}}))
+		// The first append below fails twice and then succeeds. The second gets the last error.
 		outcomes := []error{syscall.ENOSPC, syscall.EIO, nil, syscall.EIO}
 		s.logs.fault = func() (err error) {
 			err, outcomes = outcomes[0], outcomes[1:]

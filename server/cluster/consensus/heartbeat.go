@@ -14,9 +14,11 @@ type heartbeatGate struct {
 
 func newHeartbeatGate(n *Node) heartbeatGate { return heartbeatGate{n.transport, n, make(chan any, 1)} }
 
-// SetHeartbeatHandler implements raft.Transport.
+// SetHeartbeatHandler ignores the handler that Raft supplies, and installs route instead.
 func (g heartbeatGate) SetHeartbeatHandler(func(raft.RPC)) { g.relay.SetHeartbeatHandler(g.route) }
 
+// route answers a heartbeat immediately if this member is a follower in the same term, and queues it so that the main loop also sees
+// the contact. Any other heartbeat is left for the main loop to answer.
 func (g heartbeatGate) route(rpc raft.RPC) {
 	term := rpc.Command.(*raft.AppendEntriesRequest).Term
 	if r := g.node.raft.Load(); r == nil || r.CurrentTerm() != term || r.State() != raft.Follower {

@@ -6,7 +6,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The heartbeat gate answers a heartbeat of the current term itself, but not one of a newer term. It passes both to Raft's main loop.
+// heartbeatGate answers a leader's heartbeats without waiting for Raft's main loop, but only if they change nothing. A follower in term
+// 0 therefore answers a heartbeat of term 0 at once, and leaves one of term 1 to the main loop. In both cases the main loop gets the
+// heartbeat exactly once, through g.answered or g.inbox.
 func TestOnlyTheMainLoopAnswersAHeartbeatOfANewTerm(t *testing.T) {
 	for term, wantAnswer := range []bool{true, false} {
 		g := newHeartbeatGate(&Node{ctx: t.Context(), transport: &relay{inbox: make(chan raft.RPC, 1), synced: new(overlap).wait}})

@@ -23,7 +23,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// journalImages returns the contents of a reused journal with no record, and after each of three records of one block.
+// journalImages returns four copies of a write-ahead journal file: images[n] has n records of one block each. The journal was used and
+// reset before, so its free space contains obsolete sectors.
 func journalImages(t testing.TB) (images [][]byte) {
 	path := filepath.Join(t.TempDir(), journalFile)
 	j, err := createJournal(path)
@@ -151,6 +152,8 @@ func checkLog(t *testing.T, after string, l *logStore, want map[uint64]*raft.Log
 	}
 }
 
+// Releases below journalLevel cannot read the journal. As long as the newest snapshot would let such a release start, entries must be
+// written directly to the bolt file.
 func TestJournalIsUnusedWhileAnOlderReleaseCouldStart(t *testing.T) {
 	l, err := openLogStore(t.TempDir())
 	must(t, err)

@@ -161,9 +161,11 @@ func (n *Node) notLeader() *errs.Error {
 		WithHint("a majority of the servers must be up and reach each other: provisionr cluster members; if the majority is lost permanently: provisionr server recover")
 }
 
-// LeaderLoop runs f whenever [Node.IsLeader] becomes true, and cancels f's context when leadership is lost. It returns when ctx ends, or
-// when f returns during a term. Writes under that context are never forwarded to a later leader, which may have decided otherwise. To
-// record a fact in any case, use [context.WithoutCancel].
+// LeaderLoop runs f whenever [Node.IsLeader] becomes true, and cancels f's context when leadership is lost. It returns when ctx ends,
+// or when f returns while this member still leads.
+//
+// [Node.Propose] never forwards a write made with f's context to a later leader, because that leader may have made a different
+// decision. For a write that must be committed regardless, such as the result of a finished action, use [context.WithoutCancel].
 func (n *Node) LeaderLoop(ctx context.Context, f func(ctx context.Context) error) error {
 	for {
 		term, changed := n.leading.current()

@@ -20,7 +20,7 @@ func TestDeposedLeaderForwardsNoDecision(t *testing.T) {
 	defer cancel()
 	err := consensus.DuringTerm(t.Context(), term, func(ctx context.Context) error {
 		if _, err := deposed.node.Do(ctx, caller, "", scale("p0", 2)); err == nil {
-			t.Error("the decision was committed")
+			t.Error("the write with the term's context was committed, want an error")
 		}
 		_, err := deposed.node.Do(context.WithoutCancel(ctx), caller, "", scale("p0", 3))
 		return err

@@ -25,8 +25,9 @@ type logStore struct {
 	bolt        *raftboltdb.BoltStore
 	journalPath string
 	encoding    codec.MsgpackHandle
-	// snapshotLevel is the feature level of the newest snapshot. The journal is used only from journalLevel on: such a snapshot
-	// keeps an older release, which would overlook the journal's entries, from starting.
+	// snapshotLevel is the feature level (format version) of the newest snapshot. The journal is used only once it reaches
+	// journalLevel. An older release would ignore the journal and lose its entries, but it refuses to start from a snapshot of that
+	// level.
 	snapshotLevel atomic.Uint32
 	// recent are the consecutive entries that only the journal has.
 	recent atomic.Pointer[[]*raft.Log]
@@ -88,7 +89,8 @@ func (l *logStore) removeJournal() error {
 
 func (l *logStore) usesJournal() bool { return l.snapshotLevel.Load() >= journalLevel }
 
-// StoreLogs appends consecutive entries durably, except as described at [overlap].
+// StoreLogs appends consecutive entries and syncs them to disk. On a leader, the sync may still be running when it returns; see
+// [overlap].
 func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,7 +166,7 @@ func (l *logStore) checkpoint() error {
 	return l.journal.reset()
 }
 
-// DeleteRange implements raft.LogStore.
+// DeleteRange deletes the entries from first to last, inclusive. It first moves the journal's entries to bolt.
 func (l *logStore) DeleteRange(first, last uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -174,7 +176,7 @@ func (l *logStore) DeleteRange(first, last uint64) error {
 	return l.changeBolt(func() error { return l.bolt.DeleteRange(first, last) })
 }
 
-// GetLog implements raft.LogStore.
+// GetLog reads an entry, from memory if it is still in the journal and otherwise from bolt.
 func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 	if recent := *l.recent.Load(); len(recent) > 0 && recent[0].Index <= index && index <= recent[len(recent)-1].Index {
 		*entry = *recent[index-recent[0].Index]
@@ -183,7 +185,7 @@ func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 	return l.bolt.GetLog(index, entry)
 }
 
-// FirstIndex implements raft.LogStore.
+// FirstIndex returns the index of the oldest entry in bolt or the journal, or 0 if the log is empty.
 func (l *logStore) FirstIndex() (uint64, error) {
 	recent := *l.recent.Load()
 	index, err := l.bolt.FirstIndex()
@@ -193,7 +195,7 @@ func (l *logStore) FirstIndex() (uint64, error) {
 	return index, err
 }
 
-// LastIndex implements raft.LogStore.
+// LastIndex returns the index of the newest entry in bolt or the journal, or 0 if the log is empty.
 func (l *logStore) LastIndex() (uint64, error) {
 	if recent := *l.recent.Load(); len(recent) > 0 {
 		return recent[len(recent)-1].Index, nil

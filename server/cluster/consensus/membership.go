@@ -22,8 +22,8 @@ const (
 	changeTimeout = 10 * time.Second
 )
 
-// AddMember adds a member to the Raft configuration, through the leader. It has no vote until it runs and has caught
-// up, so that a member that never starts does not endanger the majority.
+// AddMember adds a member to the Raft configuration, through the leader. The member starts as a non-voter, so that it does not endanger
+// the majority if it never starts. manageVotes promotes it once it has caught up.
 func (n *Node) AddMember(ctx context.Context, name, raftAddr string) error {
 	_, err := toLeader(ctx, n, writeTimeout, "add server "+name,
 		func(ctx context.Context) (struct{}, error) { return struct{}{}, n.AddServerLocal(ctx, name, raftAddr) },

@@ -17,6 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
+// Every member accepts writes and sees its own write at once. Here and below, the test data is the size of a pool: do commits a command
+// under an optional request ID, and size reads the member's local state.
 func TestWritesThroughEveryMember(t *testing.T) {
 	c := newCluster(t, 3)
 	for i, s := range c.servers {
@@ -120,9 +122,12 @@ func TestIsolatedLeaderServesNothingNew(t *testing.T) {
 		t.Error("the minority accepted a write")
 	}
 	c.net.isolate(old.name, false)
+	// The failed write has an unknown outcome, so either size is acceptable.
 	c.eventually("the old leader follows", func() bool { return old.size("p0") == 3 || old.size("p0") == 9 })
 }
 
+// A restore through a follower resets every member's state to the snapshot. It raises the incarnation, the number that distinguishes
+// the states before and after a restore, and DNS zone serials still increase.
 func TestSaveAndRestore(t *testing.T) {
 	c := &cluster{t: t, ca: newAuthority(t), net: newNetwork()}
 	c.tune = func(config *consensus.Config) {

@@ -7,11 +7,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// overlap lets a leader sync an entry while the followers sync theirs (Raft dissertation, section 10.2.1). Raft counts the entry as
-// durable at once, so everything that could act on that must call wait first:
-//   - returning a follower's response, without which the entry cannot be committed;
-//   - delivering another leader's request, whose response could vouch for the entry;
-//   - any other write to the log, including a configuration that leaves the leader as the only voter.
+// overlap lets a leader fsync a log entry in the background while it sends the entry to the followers (Raft dissertation, section
+// 10.2.1), so a commit waits for one disk sync instead of two in a row. The Raft library assumes that the entry is durable as soon as
+// it is stored. To make that assumption safe, the transport (relay) and the logStore call wait before they:
+//
+//   - give Raft a follower's response, which could commit the entry;
+//
+//   - give Raft another leader's request, because the response could claim that this member has the entry;
+//
+//   - write anything else to the log, including a configuration that leaves the leader as the only voter.
 type overlap struct {
 	// allowed reports whether this member leads and cannot commit alone. If it is nil, no sync is overlapped.
 	allowed func() bool

@@ -24,6 +24,8 @@ func (p pipes) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 
 // Safeguard: Responses, requests, appends and truncations wait for the log's pending sync, and a failed sync stops the member.
 func TestNothingPassesAnOverlappedSync(t *testing.T) {
+	// A leader syncs its log in the background (the "overlap"). Each action below relies on the log being durable. It is started while
+	// a sync is blocked, and must wait for the sync and return the sync's result.
 	entries := []*raft.Log{{Index: 1}}
 	for name, action := range map[string]func(*testing.T, *relay, *logStore) error{
 		"a follower's response": func(_ *testing.T, r *relay, _ *logStore) error {
@@ -72,7 +74,8 @@ func TestNothingPassesAnOverlappedSync(t *testing.T) {
 	}
 }
 
-// Only a leader may sync in the background, and only entries with commands.
+// Only a leader may sync in the background, and only entries with commands. For a follower's command and a leader's configuration
+// change, run must sync before it returns, and so return the sync's error.
 func TestOnlyALeadersCommandsAreOverlapped(t *testing.T) {
 	for leads, kind := range map[bool]raft.LogType{false: raft.LogCommand, true: raft.LogConfiguration} {
 		o := overlap{allowed: func() bool { return leads }}
@@ -82,6 +85,7 @@ func TestOnlyALeadersCommandsAreOverlapped(t *testing.T) {
 	}
 }
 
+// A failed write is fatal only if it changed the log anyway, because Raft would then be wrong about the log's contents.
 func TestFailedWriteThatTookEffectStopsTheMember(t *testing.T) {
 	l, err := openLogStore(t.TempDir())
 	must(t, err)

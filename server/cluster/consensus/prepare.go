@@ -207,7 +207,8 @@ func laterRevocations(before, saved *state.Snapshot) (commands []*raftlogv1.Comm
 	return commands
 }
 
-// orphanedSSHCertificates returns the revocations for the users, rights and tokens that a snapshot lacks.
+// orphanedSSHCertificates returns revocations for the SSH certificates that lose their basis in a restore, because the snapshot lacks
+// the user, the permission or the API token with which they were obtained.
 func orphanedSSHCertificates(before, saved *state.Snapshot) (all []*raftlogv1.Revocation) {
 	if before.FeatureLevel() < state.LevelSSHRevocations {
 		return nil

@@ -132,11 +132,11 @@ func TestRefusedSnapshots(t *testing.T) {
 		saved *state.Store
 		kind  errs.Kind
 	}{
-		"of another cluster":      {other, errs.Conflict},
-		"of nothing":              {state.New(), errs.Invalid},
-		"of a newer version":      {newer, errs.Unsupported},
-		"before all members":      {stateWithServers(t, map[string]string{"z": "key z"}, "z"), errs.Conflict},
-		"before all sealing keys": {stateWithServers(t, map[string]string{"a": "old key a"}, "a"), errs.Conflict},
+		"of another cluster":                  {other, errs.Conflict},
+		"of nothing":                          {state.New(), errs.Invalid},
+		"of a newer version":                  {newer, errs.Unsupported},
+		"encrypted only for a removed server": {stateWithServers(t, map[string]string{"z": "key z"}, "z"), errs.Conflict},
+		"encrypted only for a's former key":   {stateWithServers(t, map[string]string{"a": "old key a"}, "a"), errs.Conflict},
 	} {
 		if _, _, err := simulateRestore(t, now, test.saved); !errs.Is(err, test.kind) {
 			t.Errorf("%s: %v, want %s", name, err, test.kind)
@@ -147,6 +147,8 @@ func TestRefusedSnapshots(t *testing.T) {
 	}
 }
 
+// Server b has the DNS name ns-b, but the snapshot predates b and uses that name for a record of the zone default. The record keeps the
+// name, and the server becomes ns2-b.
 func TestRestoreRenamesClashingNameServer(t *testing.T) {
 	now := stateWithServers(t, map[string]string{"a": "key a", "b": "key b"}, "a", "b")
 	taken := stateWithServers(t, map[string]string{"a": "key a"}, "a")
@@ -192,6 +194,8 @@ func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 	}
 }
 
+// The data key was rotated after the snapshot, so a removed server may know the snapshot's key. The restore adds the placeholder
+// formerHolder to the key's holders, which makes the servers rotate it again.
 func TestRestoreMarksASinceRotatedDataKeyForRotation(t *testing.T) {
 	now, saved := stateWithServers(t, map[string]string{"a": "key"}, "a"), stateWithServers(t, map[string]string{"a": "key"}, "a")
 	rotated := &raftlogv1.PutSealedKey{Key: &raftlogv1.SealedKey{Version: 2, Oldest: 2, Newest: 2}}

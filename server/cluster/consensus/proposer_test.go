@@ -9,6 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Writes that queue up behind a blocked log entry are batched into one further entry. Each writer names a different missing pool, so
+// its error shows that it got its own result.
 func TestWaitingWritesShareAnEntry(t *testing.T) {
 	const writers = 40
 	c := newCluster(t, 1)

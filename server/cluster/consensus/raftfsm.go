@@ -35,7 +35,7 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	// Waiting would block the goroutine that the other snapshot needs.
+	// Fail instead of waiting: the snapshot that is being installed needs this goroutine, so waiting would deadlock.
 	if !f.snapshotting.TryAcquire(1) {
 		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
 	}

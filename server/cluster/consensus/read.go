@@ -26,7 +26,7 @@ func (n *Node) Sync(ctx context.Context, c provisionrv1.Consistency) error {
 			return resp.GetIndex(), err
 		})
 	if errs.Is(err, errs.Timeout) {
-		// Timeout means an unknown outcome, which a read does not have.
+		// Report Unavailable instead, because callers take Timeout to mean that a change may or may not have happened.
 		return errs.New(errs.Unavailable, "cannot read: the leader does not answer in time: %w", err).
 			WithHint("a majority of the servers must be up and reach each other; reads with consistency stale always work")
 	}

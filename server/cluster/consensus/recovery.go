@@ -20,10 +20,10 @@ const maxAccessListed = 100
 
 // BeginRecovery puts a snapshot that is about to be restored into recovery mode, in which the cluster changes no machines, because the
 // snapshot may be out of date. It also deals with the credentials that the restore would bring back: it revokes them again, or lists
-// them for review.
+// them for review. For example, a token that was deleted after the snapshot was taken is deleted again.
 //
-// scratch is a private copy of the snapshot, in which the new incarnation has already begun. before is the state that the snapshot
-// replaces, or nil if all servers were lost.
+// scratch is a private copy of the snapshot, whose incarnation (a number that rises with each restore) has already been raised. before
+// is the state that the snapshot replaces, or nil if all servers were lost.
 func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisionrv1.Caller) error {
 	saved, begin := scratch.Read(), &raftlogv1.BeginRecovery{}
 	if before == nil {
@@ -57,6 +57,7 @@ func keepAccessRevoked(scratch *state.Store, before *state.Snapshot) error {
 			tx.Put(current)
 		}
 	}
+	// If no enabled admin is left, copy the current admins so that the cluster can still be administered.
 	if !slices.ContainsFunc(slices.Collect(tx.Users()), isAdmin) {
 		for user := range before.Users() {
 			if isAdmin(user) {
@@ -70,6 +71,7 @@ func keepAccessRevoked(scratch *state.Store, before *state.Snapshot) error {
 		}
 	}
 	keepJoinTokensRevoked(tx, before)
+	// Copy the attributions that still apply. They record which user made a change that outlasts that user's access.
 	for row := range before.Attributions("") {
 		if lasting.InForce(&tx.Snapshot, row, time.Now()) {
 			tx.Put(row)

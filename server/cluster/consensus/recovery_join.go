@@ -11,19 +11,24 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// keepJoinTokensRevoked prevents a restore from reviving the tokens with which servers and machines join. It gives the restored
-// snapshot, tx, the running cluster's join key, from which machines' tokens are derived, and revokes each token that is not valid in
-// the running cluster's state, before.
+// keepJoinTokensRevoked prevents a restore from reviving the one-time tokens with which servers and machines join the cluster. tx edits
+// the snapshot that is being restored, and before is the running cluster's state.
+//
+// Machines' tokens are derived from the join key, which is rotated by replacing its salt. The snapshot therefore gets the current salt.
+// Individual tokens can also have a stored record, and those records are reconciled one by one.
 func keepJoinTokensRevoked(tx *state.Tx, before *state.Snapshot) {
 	if salt := before.SealedKey().GetJoinSalt(); len(salt) > 0 && tx.SealedKey() != nil && !bytes.Equal(salt, tx.SealedKey().GetJoinSalt()) {
 		tx.ReplaceJoinKey(salt)
 	}
+	// Copy the current records of machines' tokens, unless the snapshot has a record for a different launch attempt.
 	for token := range before.JoinTokens() {
 		saved := tx.JoinToken(token.GetId())
 		if state.IsMachineToken(token) && (saved == nil || saved.GetAttempt() == token.GetAttempt()) {
 			tx.Put(token)
 		}
 	}
+	// Revoke each token that has been used, whose record has since changed or been deleted, or whose holders lack the permission to
+	// have it.
 	for _, token := range slices.Collect(tx.JoinTokens()) {
 		used := before.Machine(token.GetId()).GetStatus().GetSessionSeen()
 		if used || !proto.Equal(token, before.JoinToken(token.GetId())) || !tx.MayHoldJoinTokens(token.GetHolders()...) {
@@ -32,8 +37,9 @@ func keepJoinTokensRevoked(tx *state.Tx, before *state.Snapshot) {
 	}
 }
 
-// renewJoinKey replaces a snapshot's join key when all servers were lost, because nothing shows whether it had been rotated since.
-// Adoption tokens stay valid, and are listed for review like other tokens.
+// renewJoinKey replaces a snapshot's join key when all servers were lost, because it is then unknown whether the key was rotated after
+// the snapshot. Unused adoption tokens, with which existing machines join a pool, stay valid. BeginRecovery lists them for the operator
+// to review.
 func renewJoinKey(scratch *state.Store) error {
 	saved := scratch.Read()
 	if saved.SealedKey() == nil {
@@ -47,7 +53,8 @@ func renewJoinKey(scratch *state.Store) error {
 		if token := saved.AdoptionToken(id); token != nil && !status.GetSessionSeen() {
 			tx.Put(token)
 		} else if !static && status.GetPhase() == provisionrv1.Phase_PHASE_PENDING {
-			// Its launch may have begun after the snapshot, and must be repeated with the same user data.
+			// The machine's launch may have begun after the snapshot. The retry must use the same user-data, so keep the old token
+			// valid.
 			tx.Put(&raftlogv1.JoinToken{Id: id, Attempt: status.GetAttempt() + 1, Salt: saved.SealedKey().GetJoinSalt()})
 		}
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// launchingWith returns a state with a join key, in which machine m-1 is in a phase of its first launch.
+// launchingWith returns a state whose join key has the given salt, and in which machine m-1 is in the given phase. A machine joins the
+// cluster with a one-time token that is derived from that key.
 func launchingWith(t *testing.T, salt string, phase provisionrv1.Phase) *state.Store {
 	t.Helper()
 	store := stateWithServers(t, map[string]string{"a": "key"}, "a")
@@ -40,6 +41,8 @@ func TestRestoreKeepsTheRotatedJoinKey(t *testing.T) {
 	}
 }
 
+// If all servers were lost, it is unknown whether the join key was rotated after the snapshot, so it is replaced. A machine that is
+// still starting keeps its token, which may already be in its user-data.
 func TestRestoreWithoutServersReplacesTheJoinKey(t *testing.T) {
 	for _, phase := range []provisionrv1.Phase{provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_BOOTING} {
 		store := launchingWith(t, "old", phase)
@@ -51,6 +54,8 @@ func TestRestoreWithoutServersReplacesTheJoinKey(t *testing.T) {
 	}
 }
 
+// The snapshot has two tokens that the running cluster lacks. A server's token is ended by deleting its record. A machine's token is
+// derived from the key, so its record must stay and mark it as revoked.
 func TestRestoreRevivesNoJoinToken(t *testing.T) {
 	saved := stateWith(t, &raftlogv1.JoinToken{Id: "server"}, &raftlogv1.JoinToken{Id: "m-1", Attempt: 1})
 	s, _, err := simulateRestore(t, stateWith(t), saved)

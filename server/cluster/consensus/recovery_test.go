@@ -34,6 +34,7 @@ func userWith(name string, role provisionrv1.Role) *provisionrv1.User {
 func TestRestoreGivesNoAccessBack(t *testing.T) {
 	const admin, viewer = provisionrv1.Role_ROLE_ADMIN, provisionrv1.Role_ROLE_VIEWER
 	token := &provisionrv1.Token{Metadata: &provisionrv1.Metadata{Name: "leaked"}, User: "demoted", SecretSha256: []byte{1}}
+	// After the snapshot, one admin was deleted, another was demoted and lost a token, and a third was created.
 	saved := stateWith(t, userWith("deleted", admin), userWith("demoted", admin), token)
 	s, _, err := simulateRestore(t, stateWith(t, userWith("demoted", viewer), userWith("new", admin)), saved)
 	must(t, err)
@@ -59,6 +60,8 @@ func TestRecoveryRefusesDeletionsUntilResumed(t *testing.T) {
 	if err := do(deletion); err == nil || !strings.Contains(err.Error(), state.RecoveryWait) {
 		t.Errorf("a deletion: %v, want it refused because of the recovery", err)
 	}
+	// To resume, an operator confirms a list of differences between the snapshot and the real machines, identified by its fingerprint.
+	// A difference that is found after the list was shown invalidates the confirmation.
 	shown := restored.Fingerprint(store.Read())
 	more := &raftlogv1.RecordRecovery{Incarnation: 1, Differences: []*provisionrv1.RecoveryDifference{{Name: "db-1", Loss: true}}}
 	must(t, do(&raftlogv1.Command{Kind: &raftlogv1.Command_RecordRecovery{RecordRecovery: more}}))
@@ -71,6 +74,8 @@ func TestRecoveryRefusesDeletionsUntilResumed(t *testing.T) {
 	}
 }
 
+// A restore warns about workflow runs that are unfinished and missing from the snapshot. Of the three runs, saved-1 is in the snapshot
+// and ended-1 has finished.
 func TestRestoreNamesTheUnfinishedRunsThatItForgets(t *testing.T) {
 	run := func(name string, ended *timestamppb.Timestamp) *provisionrv1.WorkflowRun {
 		return &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: name, Uid: name}, Ended: ended}
@@ -83,6 +88,8 @@ func TestRestoreNamesTheUnfinishedRunsThatItForgets(t *testing.T) {
 	}
 }
 
+// A restore uses allowsMore to detect that the snapshot would give a user more permissions. Each grant below is wider than a plain
+// limit of five machines: it has no limit, a higher limit, or an extra permission.
 func TestRestoreWidensNoGrant(t *testing.T) {
 	granted := func(g *provisionrv1.Grant) *provisionrv1.User {
 		g.Role = provisionrv1.Role_ROLE_OPERATOR

@@ -30,7 +30,7 @@ func newRelay(network *raft.NetworkTransport, synced func() error) *relay {
 	return &relay{NetworkTransport: network, inbox: make(chan raft.RPC), accepted: map[raft.ServerID]progress{}, synced: synced}
 }
 
-// Consumer implements raft.Transport.
+// Consumer returns the channel from which Raft reads incoming requests. It gets only the requests that are passed to deliver.
 func (r *relay) Consumer() <-chan raft.RPC { return r.inbox }
 
 // run passes incoming requests to receive until ctx ends.
@@ -67,6 +67,7 @@ func (r *relay) roundTrip(ctx context.Context, request any, body io.Reader) raft
 	}
 }
 
+// deliver passes a request to Raft's main loop, once the local log is synced to disk.
 func (r *relay) deliver(ctx context.Context, rpc raft.RPC) {
 	if err := r.synced(); err != nil {
 		rpc.Respond(nil, err)

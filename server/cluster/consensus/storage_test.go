@@ -43,10 +43,10 @@ func TestDamagedFilesAreRefused(t *testing.T) {
 		offset   int
 		snapshot bool
 	}{
-		"log":           {"log.db", 0, false},
-		"snapshot":      {"snapshots/*/state.bin", 40, true},
-		"snapshot meta": {"snapshots/*/meta.json", 0, true},
-		"votes":         {"votes.db", 0, false},
+		"log":           {pattern: "log.db"},
+		"snapshot":      {pattern: "snapshots/*/state.bin", offset: 40, snapshot: true},
+		"snapshot meta": {pattern: "snapshots/*/meta.json", snapshot: true},
+		"votes":         {pattern: "votes.db"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := &cluster{t: t, ca: newAuthority(t), net: newNetwork()}
@@ -66,7 +66,7 @@ func TestDamagedFilesAreRefused(t *testing.T) {
 			}
 			s.stop()
 			if test.pattern == "votes.db" {
-				// Both of bolt's meta pages.
+				// Bolt has two meta pages and survives the loss of one, so damage the second as well.
 				damage(t, s.dir, test.pattern, 4096+16)
 			}
 			damage(t, s.dir, test.pattern, test.offset+16)
