@@ -10,8 +10,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Save writes the files that the cluster's package locks refer to as a tar archive, or nothing if there are none. If some of them are
-// on no server, it completes the archive without those and returns an error of kind NotFound.
+// Save writes a tar archive of the files that the cluster's package locks refer to, or nothing if there are none. (A lock pins a pool
+// to exact package files.) If no server has some of the files, Save completes the archive without them and returns an error of kind
+// NotFound.
 func (s *Store) Save(ctx context.Context, w io.Writer) error {
 	needed := s.Needed()
 	if len(needed) == 0 {

@@ -83,12 +83,14 @@ func TestCollection(t *testing.T) {
 		kept := put(t, s, "kept")
 		lockFiles(t, s, kept, put(t, s, "newer"))
 		put(t, s, "stray")
+		// A server that lags behind the leader deletes nothing, not even the file that no lock refers to.
 		behind := &s.config.Cluster.(*singleServer).behind
 		behind.Store(true)
 		go s.Run(t.Context())
 		time.Sleep(2*grace + time.Minute)
 		expectFiles(t, s, "kept", "newer", "stray")
 
+		// Once the server has caught up, "stray" is deleted. "newer" loses its lock only now, so it stays for the grace period.
 		behind.Store(false)
 		lockFiles(t, s, kept) // An older snapshot is restored.
 		time.Sleep(grace - time.Hour + time.Minute)
@@ -104,11 +106,12 @@ func TestRefusedFileLeavesNothing(t *testing.T) {
 		content                  string
 		size, maxTotal, keepFree int64
 	}{
-		"is too full":         {"content", 7, maxTotal, 1 << 62},
-		"reached their limit": {"content", 7, 9, 0},
-		"at most 1 GiB":       {"content", maxFile + 1, maxTotal, 0},
-		"does not match":      {"contest", 7, maxTotal, 0},
-		"digest and size":     {"content and more", 7, maxTotal, 0},
+		// The key is part of the expected error. The store already contains three bytes.
+		"is too full":         {content: "content", size: 7, maxTotal: maxTotal, keepFree: 1 << 62},
+		"reached their limit": {content: "content", size: 7, maxTotal: 9},
+		"at most 1 GiB":       {content: "content", size: maxFile + 1, maxTotal: maxTotal},
+		"does not match":      {content: "contest", size: 7, maxTotal: maxTotal},
+		"digest and size":     {content: "content and more", size: 7, maxTotal: maxTotal},
 	} {
 		s := newStore(t, t.TempDir())
 		put(t, s, "old")

@@ -26,11 +26,14 @@ const (
 	grace = 24 * time.Hour
 )
 
-// Run fetches the files that this server lacks, and deletes those that are no longer needed. It returns nil when ctx ends.
+// Run keeps this server's files in line with the package locks, the records that pin pools to exact package files. Each pass deletes
+// the files that no lock has referred to for a day, and fetches missing or damaged files from the other servers. It returns nil when
+// ctx ends.
 func (s *Store) Run(ctx context.Context) error {
 	for {
 		changed := s.config.State.Watch(state.TableLocks)
-		// A server that is behind may not know the lock that names a file, and neither may a restored snapshot.
+		// Delete only if the state is up to date. A lagging server, or a cluster that was just restored from a snapshot, may not know
+		// of a lock that needs a file.
 		current := s.Size() > 0 && s.config.Cluster.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE) == nil
 		if current && !s.config.State.Read().Recovering() {
 			s.deleteUnused(digestsOf(s.Needed()), grace)

@@ -14,7 +14,8 @@ func (d *Disk) Register(server *grpc.Server) {
 	agentv1.RegisterFileServiceServer(server, service{disk: d})
 }
 
-// service lets the other servers read and write this server's copies of the files of package locks.
+// service lets the other servers read and write this server's copies of the package files to which pools are pinned. Files are
+// identified by their SHA-256.
 type service struct {
 	agentv1.UnimplementedFileServiceServer
 	disk *Disk

@@ -127,8 +127,8 @@ func (s *Store) fetchFrom(ctx context.Context, server string, digest []byte) err
 	return filestream.Get(ctx, conn, digest, 0, func(in *filestream.Incoming) error { return s.Add(digest, in.Size, in) })
 }
 
-// Replicate returns once a majority of the voters have the files, each of which must be on some server. They keep them for a day even if
-// no lock names them.
+// Replicate returns once a majority of the Raft voters have the files, each of which must already be on some server. The voters retain
+// the files for a day even if no lock refers to them.
 func (s *Store) Replicate(ctx context.Context, digests [][]byte) error {
 	if s.Problem() != "" {
 		defer s.requestPass()

@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/internal/fsync"
 )
 
-// write stores content under its digest, unless accept returns an error.
+// write copies content to a temporary file, and then renames the file to its SHA-256 digest. If accept returns an error for the digest
+// and size, the file is discarded instead.
 func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) error) (digest []byte, size int64, err error) {
 	if err = os.Mkdir(d.dir, 0o700); err == nil {
 		err = fsync.Dir(filepath.Dir(d.dir))
@@ -43,7 +44,7 @@ func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) e
 type partialFile struct {
 	disk *Disk
 	file *os.File
-	// reserved is the file's share of the disk's total.
+	// reserved is the number of bytes that this file has added to Disk.total so far.
 	reserved int64
 }
 
