@@ -15,6 +15,7 @@ func validRole(r provisionrv1.Role) bool {
 	return r >= provisionrv1.Role_ROLE_VIEWER && r <= provisionrv1.Role_ROLE_ADMIN
 }
 
+// applyUser creates or updates a user. It refuses to demote or disable the last admin. uid is used only for a new user.
 func (a *applier) applyUser(wanted *provisionrv1.User, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.User(name)
@@ -70,6 +71,7 @@ func (a *applier) deleteUser(name string) *errs.Error {
 	return nil
 }
 
+// applyToken creates an API token, or the token of a sign-in session. Tokens cannot be updated.
 func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	if a.Token(name) != nil {

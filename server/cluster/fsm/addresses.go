@@ -135,7 +135,8 @@ func (a *applier) exchangeAddress(m *provisionrv1.Machine, before string, addr n
 	return a.claimAddress(domain, addr, id)
 }
 
-// adoptMachine sets the address of a static machine. The address can be changed until the machine joins.
+// adoptMachine records the address of an existing host that an operator is putting into a pool. The address can be changed until the
+// host's agent joins the cluster.
 func (a *applier) adoptMachine(c *raftlogv1.AdoptMachine) *errs.Error {
 	m, err := a.editMachine(c.GetId())
 	if err != nil {

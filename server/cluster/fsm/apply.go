@@ -16,6 +16,9 @@ import (
 )
 
 // applier applies one request from the Raft log to the state, within one transaction.
+//
+// Every server must reach the same state, also during a rolling upgrade. Handlers therefore enable new behaviour only once the
+// cluster's feature level, which all servers support, has reached the level that introduced it.
 type applier struct {
 	*state.Tx
 	request *raftlogv1.Request
@@ -29,6 +32,7 @@ type applier struct {
 	deferredChecks []func() *errs.Error
 }
 
+// incarnation returns the state's epoch number, which starts at 1 and rises with each restore from a snapshot.
 func incarnation(s *state.Snapshot) uint64 { return max(1, s.Cluster().GetIncarnation()) }
 
 func newApplier(tx *state.Tx, index uint64, sub uint32, r *raftlogv1.Request) *applier {

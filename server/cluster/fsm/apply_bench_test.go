@@ -17,7 +17,7 @@ func BenchmarkApply(b *testing.B) {
 	for _, size := range []int{1, 64, 1024} {
 		b.Run(fmt.Sprintf("%d-requests", size), func(b *testing.B) {
 			w := newCluster(b)
-			w.must(put(pool("a", 1)))
+			w.mustApply(put(pool("a", 1)))
 			w.addReadyMachine("m-1", "a", 1)
 			next := 0
 			for b.Loop() {
@@ -72,7 +72,7 @@ func BenchmarkApplyZone(b *testing.B) {
 		for b.Loop() {
 			apply(b, whole)
 			b.StopTimer()
-			w.must(remove("zones", "z"))
+			w.mustApply(remove("zones", "z"))
 			b.StartTimer()
 		}
 	})

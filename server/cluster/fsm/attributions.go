@@ -29,14 +29,16 @@ func (a *applier) attribute(c *raftlogv1.Attribution) *errs.Error {
 	return nil
 }
 
-// attributeToCaller records that the caller, if that is a user, made something. The thing must be stored already.
+// attributeToCaller records that the caller, if it is a user, created the object that row names, such as a token or a workflow. The
+// object must already be stored.
 func (a *applier) attributeToCaller(row *raftlogv1.Attribution) {
 	if caller := a.request.GetCaller(); caller.GetKind() == string(pki.User) {
 		a.attributeTo(caller.GetName(), row)
 	}
 }
 
-// attributeTo completes an attribution and stores it.
+// attributeTo stores an attribution for a user. It does nothing until all servers support attributions. Package lasting identifies the
+// attributed object, and decides whether it is still in force.
 func (a *applier) attributeTo(user string, row *raftlogv1.Attribution) {
 	if a.FeatureLevel() < state.LevelLeaving {
 		return

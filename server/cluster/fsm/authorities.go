@@ -48,8 +48,9 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 	return nil
 }
 
-// mergeAuthority applies a change that may be based on an older row. Resealing and retiring each send the whole row, and neither may
-// undo the other.
+// mergeAuthority merges an update that may be based on an outdated record. Re-encrypting the key and retiring the authority each send
+// the whole record, and must not undo each other. The earlier end date and the later state win, and the encrypted key is replaced only
+// by one that uses the newest data key.
 func (a *applier) mergeAuthority(present, wanted *raftlogv1.Authority) *raftlogv1.Authority {
 	merged := proto.CloneOf(wanted)
 	if until := present.GetUntil(); until != nil && (wanted.GetUntil() == nil || until.AsTime().Before(wanted.GetUntil().AsTime())) {

@@ -17,9 +17,9 @@ func TestMachineInItsTurnJoinsNoBalancer(t *testing.T) {
 		}}}
 	}
 	w := newServingPool(t)
-	w.must(record(provisionrv1.Membership_STATE_JOINING))
-	w.must(w.beginTurn("m-1"))
-	w.must(record(provisionrv1.Membership_STATE_HEALTHY))
-	w.must(record(provisionrv1.Membership_STATE_OUT))
+	w.mustApply(record(provisionrv1.Membership_STATE_JOINING))
+	w.mustApply(w.beginTurn("m-1"))
+	w.mustApply(record(provisionrv1.Membership_STATE_HEALTHY))
+	w.mustApply(record(provisionrv1.Membership_STATE_OUT))
 	w.mustRefuse(errs.Conflict, record(provisionrv1.Membership_STATE_JOINING))
 }

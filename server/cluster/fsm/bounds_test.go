@@ -22,12 +22,13 @@ func sealedKey(version uint64, wrapped string) *raftlogv1.Command {
 func TestSealedKeyIsNotOverwritten(t *testing.T) {
 	w := newCluster(t)
 	w.mustRefuse(errs.Invalid, sealedKey(0, "s1"))
-	w.must(sealedKey(1, "s1"))
-	w.must(sealedKey(2, "s2"))
-	w.must(sealedKey(2, "s2"))
+	w.mustApply(sealedKey(1, "s1"))
+	w.mustApply(sealedKey(2, "s2"))
+	// Repeating an identical update is harmless, but different content needs a higher version.
+	w.mustApply(sealedKey(2, "s2"))
 	w.mustRefuse(errs.Conflict, sealedKey(2, "s3"))
 	w.mustRefuse(errs.Conflict, sealedKey(1, "s1"))
-	w.must(sealedKey(3, "s3"))
+	w.mustApply(sealedKey(3, "s3"))
 	if key := w.store.Read().SealedKey(); key.GetVersion() != 3 || key.GetWrapped()["s3"] == nil {
 		t.Errorf("key = %v, want version 3 wrapped for s3", key)
 	}
@@ -41,16 +42,17 @@ func putServer(name string) *raftlogv1.Command {
 // Each server reserves the DNS name ns-NAME in every zone, which conflicts with pools, machines, aliases and records of that name.
 func TestNameServersHaveNames(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("ns-taken", 0)))
-	w.must(put(pool("ns", 2)))
+	w.mustApply(put(pool("ns-taken", 0)))
+	w.mustApply(put(pool("ns", 2)))
+	// ns-taken is a pool, ns-1 is a machine of the pool ns, and the last name would exceed the 63 bytes of a DNS label.
 	for _, name := range []string{"taken", "1", strings.Repeat("a", 61)} {
 		if err := w.apply(putServer(name))[0].Err; err == nil {
 			t.Errorf("server %s is a member although it cannot have its name", name)
 		}
 	}
-	w.must(putServer("s1"))
-	w.must(putServer("s1"))
-	w.must(put(zone("late", "late.internal")))
+	w.mustApply(putServer("s1"))
+	w.mustApply(putServer("s1"))
+	w.mustApply(put(zone("late", "late.internal")))
 	w.mustRefuse(errs.Conflict, put(zone("static", "static.internal", "ns-s1")))
 	in := func(zone string, p *provisionrv1.Object) *raftlogv1.Command {
 		p.GetPool().Spec.Zone = zone
@@ -68,22 +70,23 @@ func TestNameServersHaveNames(t *testing.T) {
 		t.Errorf("owner after a restore: %v, want server s1", owner)
 	}
 
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "s1"}}})
-	w.must(put(pool("ns-s1", 1)))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "s1"}}})
+	w.mustApply(put(pool("ns-s1", 1)))
 }
 
 // A domain is refused if a machine's name within it could exceed the DNS length limit.
 func TestLongNames(t *testing.T) {
 	w := newCluster(t)
 	label := strings.Repeat("a", 62)
-	w.must(put(zone("long", label+"."+label+"."+label)))
+	w.mustApply(put(zone("long", label+"."+label+"."+label)))
 	w.mustRefuse(errs.Invalid, put(zone("longer", label+"."+label+"."+label+".bc")))
 }
 
-// A machine may report proofs only about itself and other machines of its pool, and only up to the per-observer limits.
+// A machine may report proofs (results of checks) only about itself and other machines of its pool, and only up to the per-observer
+// limits.
 func TestProofsOfOthers(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 2), pool("b", 1)))
+	w.mustApply(put(pool("a", 2), pool("b", 1)))
 	w.addReadyMachine("m-1", "a", 1)
 	w.addReadyMachine("m-2", "a", 2)
 	w.addReadyMachine("m-3", "b", 1)
@@ -92,7 +95,7 @@ func TestProofsOfOthers(t *testing.T) {
 		for i := from; i < to; i++ {
 			c.Proofs = append(c.Proofs, &provisionrv1.Proof{Machine: about, Assumption: fmt.Sprintf("x%d", i), State: provisionrv1.ProofState_PROOF_STATE_PROVEN})
 		}
-		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
+		w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: c}})
 	}
 	report("m-3", "m-1", 0, 1)
 	report("m-2", "m-1", 0, 2000)

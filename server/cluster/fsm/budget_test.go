@@ -45,7 +45,7 @@ func checkPoolCounters(t *rapid.T, s *state.Snapshot) {
 func readyPool(t interface{ Fatalf(string, ...any) }, size, maxUnavailable uint32) *fixture {
 	w, p := newCluster(t), pool("a", size)
 	p.GetPool().Spec.Safety = &provisionrv1.Safety{MaxUnavailable: &maxUnavailable}
-	w.must(put(network("local", "10.88.0.0/16"), p))
+	w.mustApply(put(network("local", "10.88.0.0/16"), p))
 	for n := range size {
 		id := fmt.Sprint("m-", n+1)
 		w.addReadyMachine(id, "a", n+1)
@@ -82,12 +82,14 @@ func TestPoolCountersMatchAScanAfterRandomCommands(t *testing.T) {
 	})
 }
 
+// Granting a turn (a machine's permission to interrupt its services) must check the pool's limit of unavailable machines with the
+// counters, without scanning all machines.
 func TestATurnCostsTheSameInALargePool(t *testing.T) {
 	allocations := func(size uint32) float64 {
 		w, n := readyPool(t, size, 20), 0
 		return testing.AllocsPerRun(10, func() {
 			n++
-			w.must(w.beginTurn(fmt.Sprint("m-", n)))
+			w.mustApply(w.beginTurn(fmt.Sprint("m-", n)))
 		})
 	}
 	if small, large := allocations(20), allocations(200); large > 1.3*small {

@@ -136,6 +136,7 @@ func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 		return nil
 	}
 	if cluster.GetFeatureLevel() < state.LevelMeanings && level >= state.LevelMeanings {
+		// Record the template semantics of existing workflows, so that they keep their behaviour at the new level.
 		a.runs().StoreMeanings()
 	}
 	cluster = proto.CloneOf(cluster)

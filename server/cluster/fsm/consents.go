@@ -12,11 +12,12 @@ import (
 
 const byPlan, byCommand = provisionrv1.Permission_PERMISSION_PLAN, provisionrv1.Permission_PERMISSION_COMMAND
 
-// consentsFor returns the consents to store with a pool's new generation. A consent is an approval to remove a slot, replace its
-// machine or leave its disk behind. present is the stored pool, and pool is the new version.
+// consentsFor returns the consents to store with a pool's new generation. A consent is a stored approval of a destructive step:
+// removing a slot (a stable identity such as web-3), replacing its machine, or leaving its disk behind. Without a consent, the step
+// waits for an operator. present is the stored pool, and pool is the new version.
 //
-// An approved plan lists all upcoming losses, so its consents replace the earlier ones. Without a plan, the earlier consents remain,
-// and those that the command implies are added: scaling down, for example, approves removing the surplus slots.
+// If the user approved a plan, it listed all upcoming destructive steps, so its consents replace the earlier ones. Without a plan, the
+// earlier consents remain, and those that the command implies are added. Scaling from 3 to 2, for example, approves removing one slot.
 func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Consents {
 	if a.FeatureLevel() < state.LevelLosses {
 		return nil
@@ -29,8 +30,8 @@ func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Co
 		}
 		shrinks := slices.ContainsFunc(consents.GetGiven(), func(c *provisionrv1.Consent) bool { return c.Kind == loss.Remove })
 		if shrinks && len(command.GetPremises()) == 0 {
-			// Without premises, the request is not bound to the machines that the plan chose to remove. The choice changes if a machine
-			// has failed since, so approve the current choice too.
+			// The command has no premises, the preconditions that make it fail if the plan is outdated. If a machine has failed since
+			// the plan was shown, a different slot may be chosen for removal, so approve the current choice too.
 			allowShrink(consents, byPlan, present, pool)
 		}
 		return consents

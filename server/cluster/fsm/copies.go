@@ -14,11 +14,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// abortCopy gives up copying a machine's kept disks to its replacement at another provider. It returns the machine to service and halts
-// the rollout.
+// abortCopy cancels the copying of a machine's data during a move to another provider. It returns the machine to service and halts the
+// rollout.
 //
-// This is safe because the replacement has never run the services, and because the final pass of a later copy has a different ID, so
-// late progress reports cannot cause a hand-over. The halt names no failed slot, because such a slot would be retried immediately.
+// In a move, a slot (a stable identity such as db-1) has two machines: the holder, which has the data on its kept (persistent) disks,
+// and the heir, which will replace it. The holder stops its services (Standby) for the final pass of the copy, and then the heir takes
+// over.
+//
+// Cancelling is safe because the heir has never run the services. A late progress report cannot trigger the takeover either, because
+// each final pass has its own ID. The halt does not name the slot as failed, because the rollout would retry a failed slot immediately.
 func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	m, err := a.editMachine(c.GetId())
 	if err != nil {
@@ -45,8 +49,8 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	return nil
 }
 
-// abandonData deletes a machine that was launched only to recover its slot's data for a move, and its replacement, so that the data is
-// not copied.
+// abandonData gives up a slot's data at an operator's request. m is a machine that was launched at the old provider only so that its
+// disks can be copied. abandonData deletes both m and the machine that was to receive the copy.
 func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 	if err := a.refuseIfHeld(m); err != nil {
 		return err
@@ -64,8 +68,9 @@ func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 	return a.deleteMachine(slot.GetHolder())
 }
 
-// claimDisks refuses to launch a machine with a set of kept disks that would not contain the slot's data. If the launch starts a new
-// set, claimDisks records it.
+// claimDisks checks the set of kept disks with which a machine is about to be launched. A slot can have several numbered sets, and its
+// DiskHome record says which one has the current data. claimDisks refuses a set that another machine uses or that would lack the data.
+// If the launch starts a new set, it records that.
 func (a *applier) claimDisks(m *provisionrv1.Machine, set uint32) *errs.Error {
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
 	r := replace.By(&a.Snapshot, m)

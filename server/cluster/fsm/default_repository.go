@@ -88,8 +88,9 @@ func (a *applier) moveBackups(name string, to *provisionrv1.DefaultRepository) *
 	return nil
 }
 
-// defaultRepository returns Pool.default_repository for a pool that is about to be stored. A pool that may already have backups keeps
-// their repository, even after an undo, or after it was deleted and applied again.
+// defaultRepository returns the default backup repository to record in a pool that is about to be stored, or nil for none. A pool that
+// may already have backups must keep using their repository, even after an undo, or after it was deleted and applied again. So only a
+// pool that asks for the default for the first time gets the cluster's current default.
 func (a *applier) defaultRepository(pool *provisionrv1.Pool) *provisionrv1.DefaultRepository {
 	name := pool.GetMetadata().GetName()
 	earlier := repository.Pool(&a.Snapshot, name)
@@ -113,7 +114,7 @@ func (a *applier) rememberRepository(p *provisionrv1.Pool) {
 		return
 	}
 	if repository.Backups(&a.Snapshot, p).Repository == spec.LocalRepository && poolview.OnOwnDisk(&a.Snapshot, p) {
-		return // The snapshots went with the machines.
+		return // The snapshots were on the machines' own disks, and were deleted with them.
 	}
 	name, b := p.Metadata.Name, p.Spec.Backups
 	kept := &provisionrv1.Pool{

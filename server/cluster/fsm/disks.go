@@ -15,8 +15,9 @@ import (
 // maxCopiedDisks bounds a slot's record of verified copies. The oldest are forgotten, and count as not copied from then on.
 const maxCopiedDisks = 64
 
-// deleteDisk checks that a kept disk (a disk that outlives its machine) may be deleted, before the provider is called. The provider may
-// still refuse, so the slot's record of the disk stays.
+// deleteDisk checks that a kept disk may be deleted, before the provider is called. Kept disks belong to a slot (a stable identity such
+// as db-1) and outlive its machines. The slot's DiskHome record says which disks have its current data, and which older disks were
+// copied onto them. That record stays, because the provider may still refuse the deletion.
 func (a *applier) deleteDisk(c *raftlogv1.DeleteDisk) *errs.Error {
 	disk := keptdisk.Disk{KeptDisk: c.GetDisk(), Provider: c.GetProvider(), HasTwin: c.GetHasTwin()}
 	if err := disk.CheckUnused(&a.Snapshot); err != nil {
@@ -48,8 +49,9 @@ func (a *applier) giveUpDisks(c *raftlogv1.ReleaseDisks) *errs.Error {
 	return nil
 }
 
-// verifiedCopies returns the old disks whose data a replacement has when it takes over its slot: the disks that it has copied from
-// holder, the slot's current machine, and the disks that earlier moves had copied onto those.
+// verifiedCopies returns the old disks whose data a replacement has when it takes over from holder, the slot's current machine. Copies
+// are transitive: if an earlier move copied disk A onto B, and this move has copied B onto C, both A and B are returned as copied onto
+// C.
 func (a *applier) verifiedCopies(holder, replacement *provisionrv1.Machine) (all []*raftlogv1.CopiedDisk) {
 	if a.FeatureLevel() < state.LevelLosses || state.FinalPass(holder) == 0 || !state.CopyProgress(holder, replacement).GetDone() {
 		return nil

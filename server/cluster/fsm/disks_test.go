@@ -8,15 +8,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A slot's replacement cannot be launched with the slot's kept disks until the old machine is gone.
+// Kept disks belong to a slot (a stable identity, here db-1) and outlive its machines. The replacement m-2 cannot be launched with them
+// until the old machine m-1 is gone.
 // Safeguard: Only one machine has a kept disk at a time.
 func TestKeptDisksHaveOneHolder(t *testing.T) {
 	w := newCluster(t)
 	db := pool("db", 1)
 	db.GetPool().Spec.Hardware = &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{SizeGib: 1, Keep: true}}}
-	w.must(put(db))
+	w.mustApply(put(db))
 	w.addReadyMachine("m-1", "db", 1)
-	w.must(createReplacement("m-2", "db", 1, 1))
+	w.mustApply(createReplacement("m-2", "db", 1, 1))
 	second := launch("m-2", 1)
 	second.GetBeginLaunch().Launch.KeptDisks = []uint32{1}
 	if err := w.mustRefuse(errs.Conflict, second); !strings.Contains(err.Error(),
@@ -24,5 +25,5 @@ func TestKeptDisksHaveOneHolder(t *testing.T) {
 		t.Errorf("error = %v, want it to say that m-1 has the disks", err)
 	}
 	w.terminate("m-1", ready)
-	w.must(second)
+	w.mustApply(second)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 )
 
-// setFacts sets the agent-reported facts on m; the caller stores m. Two machines that report the same WireGuard key are clones, and the
-// second one's claim is ignored.
+// setFacts stores in m the facts that its agent has reported, such as its WireGuard key and its latest backup. The caller stores m. If
+// another machine or VPN peer already has that key, as happens with a cloned machine, the facts are rejected with a warning.
 func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	facts = rules.CleanFacts(facts)
 	if key := facts.GetVpnPublicKey(); key != "" {

@@ -21,7 +21,7 @@ func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 	s.Failure = rules.CleanFailure(c.GetFailure())
 	s.StillServes = c.GetStillServes()
 	s.Warnings = nil
-	if s.Failure != nil { // Only the leader knows this, so CleanFailure drops it from what agents report.
+	if s.Failure != nil { // CleanFailure drops InstanceState because agents must not set it. This command is the leader's.
 		s.Failure.InstanceState = clip(c.GetFailure().GetInstanceState(), maxName)
 	}
 	for _, w := range rules.AtMost(c.GetWarnings(), rules.MaxWarnings) {
@@ -54,6 +54,7 @@ func (a *applier) failureEvent(reason, message string, warning bool, m *provisio
 // since.
 func (a *applier) countRepetition(e *provisionrv1.Event) bool {
 	f := e.GetFailure()
+	// UpdateEvent visits events from newest to oldest. The callback returns the updated event, if any, and whether to stop.
 	return f != nil && a.UpdateEvent(func(earlier *provisionrv1.Event) (*provisionrv1.Event, bool) {
 		if earlier.GetMachine() != e.GetMachine() {
 			return nil, false

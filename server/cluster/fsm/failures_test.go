@@ -10,11 +10,11 @@ import (
 
 func TestRepeatedFailureIsOneEvent(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("web", 1)))
+	w.mustApply(put(pool("web", 1)))
 	w.addReadyMachine("m-1", "web", 1)
 	reportFailure := func(generation uint64) {
 		f := &provisionrv1.Failure{Subject: "service/nginx.service", Cause: "unknown directive", Generation: generation}
-		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
+		w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
 			Id: "m-1", Events: []*provisionrv1.Event{{Reason: "ResourceFailed", Failure: f}},
 		}}})
 	}

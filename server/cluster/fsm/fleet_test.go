@@ -13,6 +13,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
+// scaledPool returns the command that applies the pool ci with autoscaling between the given sizes.
 func scaledPool(least, most uint32) *raftlogv1.Command {
 	o := pool("ci", 0)
 	o.GetPool().Spec.Scaling = &provisionrv1.Scaling{Min: least, Max: most}
@@ -29,7 +30,7 @@ func TestApplyKeepsTheAutomaticSize(t *testing.T) {
 	w := newCluster(t)
 	wantSizeAfter := func(c *raftlogv1.Command, want uint32) {
 		t.Helper()
-		w.must(c)
+		w.mustApply(c)
 		if got := w.store.Read().Pool("ci").GetSpec().GetSize(); got != want {
 			t.Errorf("size %d, want %d", got, want)
 		}
@@ -39,17 +40,18 @@ func TestApplyKeepsTheAutomaticSize(t *testing.T) {
 	wantSizeAfter(w.autoscaleTo(7), 7)
 	wantSizeAfter(scaledPool(1, 9), 7)
 	wantSizeAfter(scaledPool(1, 4), 4)
-	w.mustRefuse(errs.Conflict, stale)
-	w.mustRefuse(errs.Conflict, scale("ci", 5))
+	w.mustRefuse(errs.Conflict, stale)          // It was decided for an earlier generation.
+	w.mustRefuse(errs.Conflict, scale("ci", 5)) // The maximum is 4.
 }
 
+// Automatic resizes neither resume a halted rollout nor fill the history. The two applied specs and the latest resize remain.
 func TestAutoscalingKeepsHaltAndHistory(t *testing.T) {
 	w := newCluster(t)
-	w.must(scaledPool(0, 8))
-	w.must(scaledPool(0, 9))
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken")}}})
+	w.mustApply(scaledPool(0, 8))
+	w.mustApply(scaledPool(0, 9))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken")}}})
 	for i := range uint32(2 * maxRevisions) {
-		w.must(w.autoscaleTo(1 + i%2))
+		w.mustApply(w.autoscaleTo(1 + i%2))
 	}
 	s := w.store.Read()
 	if all := slices.Collect(s.Revisions("ci")); len(all) != 3 || all[0].GetGeneration() != 1 || s.Pool("ci").GetRollout().GetHalted() == "" {
@@ -59,10 +61,10 @@ func TestAutoscalingKeepsHaltAndHistory(t *testing.T) {
 
 func TestAutoscalingKeepsTheFailureOfAHalt(t *testing.T) {
 	w := newCluster(t)
-	w.must(scaledPool(1, 9))
+	w.mustApply(scaledPool(1, 9))
 	failure := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_CRASH_LOOP, Cause: "the runner crashes"}
-	w.must(steer(&raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Failed: "ci-1", Failure: failure}))
-	w.must(w.autoscaleTo(2))
+	w.mustApply(steer(&raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Failed: "ci-1", Failure: failure}))
+	w.mustApply(w.autoscaleTo(2))
 	if got := w.store.Read().Pool("ci").GetRollout(); got.GetFailure().GetCause() != failure.Cause {
 		t.Errorf("got the rollout %v, want it to keep its failure", got)
 	}
@@ -86,15 +88,16 @@ func TestTTLCountsFromItsLastChange(t *testing.T) {
 		command       *raftlogv1.Command
 		hour, expires int64
 	}{
-		{"created without", put(pool("ci", 0)), 1, 0},
-		{"added to an old pool", apply(0, 8), 100, 108},
-		{"another field changed", apply(1, 8), 104, 108},
-		{"changed", apply(1, 2), 107, 109},
-		{"expiry planned before that", expire, 108, 109},
-		{"restored", restore, 200, 201},
-		{"paused", pause("wait"), 200, 201},
-		{"expiry while paused", expire, 202, 201},
-		{"removed", put(pool("ci", 1)), 202, 0},
+		// Each command is applied at the given hour. expires is the hour at which the pool then expires, or 0 for never.
+		{what: "created without a ttl", command: put(pool("ci", 0)), hour: 1},
+		{what: "ttl of 8 hours added", command: apply(0, 8), hour: 100, expires: 108},
+		{what: "only the size changed", command: apply(1, 8), hour: 104, expires: 108},
+		{what: "ttl changed to 2 hours", command: apply(1, 2), hour: 107, expires: 109},
+		{what: "expiry at the old time is refused", command: expire, hour: 108, expires: 109},
+		{what: "a restore grants another hour", command: restore, hour: 200, expires: 201},
+		{what: "paused", command: pause("wait"), hour: 200, expires: 201},
+		{what: "expiry while paused is refused", command: expire, hour: 202, expires: 201},
+		{what: "ttl removed", command: put(pool("ci", 1)), hour: 202},
 	} {
 		w.applyEntry(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Time: &timestamppb.Timestamp{Seconds: step.hour * 3600}, FeatureLevel: Level, Command: step.command}}})
 		if got := w.store.Read().Pool("ci").GetFleet().GetExpires().GetSeconds() / 3600; got != step.expires {

@@ -35,7 +35,7 @@ func TestNamesHaveOneOwner(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newCluster(t)
-			w.must(test.first)
+			w.mustApply(test.first)
 			before := w.store.Read()
 			r := w.apply(test.second)
 			if r[0].Err == nil || (r[0].Err.Kind != errs.Conflict && r[0].Err.Kind != errs.Invalid) {
@@ -51,13 +51,14 @@ func TestNamesHaveOneOwner(t *testing.T) {
 	}
 }
 
+// Pool b can take the aliases web and a-2 once pool a has dropped its alias and its second machine. Deleting b frees both again.
 func TestNamesAreFreedWithTheirOwner(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 2, "web")))
-	w.must(put(pool("a", 1)))
-	w.must(put(pool("b", 1, "web", "a-2")))
-	w.must(remove("pools", "b"))
-	w.must(put(pool("web", 1), pool("a", 2)))
+	w.mustApply(put(pool("a", 2, "web")))
+	w.mustApply(put(pool("a", 1)))
+	w.mustApply(put(pool("b", 1, "web", "a-2")))
+	w.mustApply(remove("pools", "b"))
+	w.mustApply(put(pool("web", 1), pool("a", 2)))
 }
 
 // Safeguard: An object that is in use cannot be deleted, nor can the last admin.
@@ -72,13 +73,13 @@ func TestReferences(t *testing.T) {
 	w.mustRefuse(errs.Invalid, put(p))
 	// Objects of one request may name each other in any order.
 	p.GetPool().Spec.Zone, p.GetPool().Spec.Network = "mine", ""
-	w.must(put(p, zone("mine", "example.org")))
+	w.mustApply(put(p, zone("mine", "example.org")))
 	w.mustRefuse(errs.Conflict, remove("zones", "mine"))
 	w.mustRefuse(errs.Conflict, remove("networks", "local"))
 	w.mustRefuse(errs.Conflict, remove("providers", "local"))
 	w.mustRefuse(errs.Conflict, remove("zones", "default"))
-	w.must(remove("pools", "a"))
-	w.must(remove("zones", "mine"))
+	w.mustApply(remove("pools", "a"))
+	w.mustApply(remove("zones", "mine"))
 	w.mustRefuse(errs.NotFound, remove("zones", "mine"))
 	w.mustRefuse(errs.Invalid, remove("slots", "a-1"))
 	w.mustRefuse(errs.Conflict, remove("users", "admin"))
@@ -87,19 +88,19 @@ func TestReferences(t *testing.T) {
 
 func TestGenerationAndPrecondition(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 1)))
+	w.mustApply(put(pool("a", 1)))
 	first := w.store.Read().Pool("a")
-	w.must(put(pool("a", 1)))
+	w.mustApply(put(pool("a", 1)))
 	if again := w.store.Read().Pool("a"); !proto.Equal(first, again) {
 		t.Errorf("applying the same changed %v to %v", first, again)
 	}
 	labelled := pool("a", 1)
 	labelled.GetPool().Metadata.Labels = map[string]string{"x": "y"}
-	w.must(put(labelled))
+	w.mustApply(put(labelled))
 	if m := w.store.Read().Pool("a").GetMetadata(); m.GetGeneration() != 1 || proto.Equal(m.GetVersion(), first.GetMetadata().GetVersion()) {
 		t.Errorf("metadata after adding a label = %v, want generation 1 and a new version", m)
 	}
-	w.must(scale("a", 2))
+	w.mustApply(scale("a", 2))
 	if g := w.store.Read().Pool("a").GetMetadata().GetGeneration(); g != 2 {
 		t.Errorf("generation %d after a change of spec, want 2", g)
 	}
@@ -110,11 +111,11 @@ func TestGenerationAndPrecondition(t *testing.T) {
 
 func TestLifeOfAMachine(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("zk", 1)))
+	w.mustApply(put(pool("zk", 1)))
 	// A machine is created only for the current generation, in a free slot, with a new ID.
-	w.mustRefuse(errs.Conflict, create("m-a", "zk", 1, 7))
-	w.mustRefuse(errs.Conflict, create("m-a", "zk", 2, 1))
-	w.must(create("m-a", "zk", 1, 1))
+	w.mustRefuse(errs.Conflict, create("m-a", "zk", 1, 7)) // generation 7
+	w.mustRefuse(errs.Conflict, create("m-a", "zk", 2, 1)) // slot 2
+	w.mustApply(create("m-a", "zk", 1, 1))
 	w.mustRefuse(errs.Exists, create("m-a", "zk", 1, 1))
 	w.mustRefuse(errs.Conflict, create("m-b", "zk", 1, 1))
 	m := w.store.Read().MachineNamed("zk-1.provisionr.internal")
@@ -124,23 +125,23 @@ func TestLifeOfAMachine(t *testing.T) {
 	// Launch attempts and phases must come in order. Repeating a launch or a key binding is harmless.
 	w.mustRefuse(errs.Conflict, toPhase("m-a", booting, pending))
 	w.mustRefuse(errs.Conflict, launch("m-a", 2))
-	w.must(launch("m-a", 1))
-	w.must(launch("m-a", 1))
+	w.mustApply(launch("m-a", 1))
+	w.mustApply(launch("m-a", 1))
 	w.mustRefuse(errs.Denied, bind("m-a", 2, "k1"))
-	w.must(bind("m-a", 1, "k1"))
-	w.must(bind("m-a", 1, "k1"))
+	w.mustApply(bind("m-a", 1, "k1"))
+	w.mustApply(bind("m-a", 1, "k1"))
 	w.mustRefuse(errs.Conflict, toPhase("m-a", booting, pending))
-	w.must(toPhase("m-a", booting, launching))
-	w.must(toPhase("m-a", ready, booting, joining, converging))
+	w.mustApply(toPhase("m-a", booting, launching))
+	w.mustApply(toPhase("m-a", ready, booting, joining, converging))
 	w.mustRefuse(errs.Conflict, toPhase("m-a", booting, ready))
 	w.mustRefuse(errs.Conflict, toPhase("m-a", gone, ready))
 	// Deletion first only marks the machine and the pool. Their names and address are freed once the machine is gone.
-	w.must(remove("machines", "zk-1"))
-	w.must(remove("machines", "m-a"))
+	w.mustApply(remove("machines", "zk-1"))
+	w.mustApply(remove("machines", "m-a"))
 	if w.store.Read().Machine("m-a").GetMetadata().GetDeleted() == nil {
 		t.Error("no tombstone")
 	}
-	w.must(remove("pools", "zk"))
+	w.mustApply(remove("pools", "zk"))
 	w.mustRefuse(errs.Conflict, put(pool("zk", 1)))
 	w.mustRefuse(errs.Conflict, scale("zk", 5))
 	zoneBefore := w.store.Read().Cluster().GetZoneIndex()
@@ -149,7 +150,7 @@ func TestLifeOfAMachine(t *testing.T) {
 	if s.Pool("zk") != nil || s.Slot("zk-1") != nil || s.Claim("local", "10.88.0.2").GetMachine() != "" || s.Cluster().GetZoneIndex() <= zoneBefore {
 		t.Errorf("pool %v, slot %v, claim %v; want all freed and DNS updated", s.Pool("zk"), s.Slot("zk-1"), s.Claim("local", "10.88.0.2"))
 	}
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: "m-a"}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: "m-a"}}})
 	if w.store.Read().Machine("m-a") != nil {
 		t.Error("a forgotten machine is there")
 	}
@@ -157,7 +158,7 @@ func TestLifeOfAMachine(t *testing.T) {
 
 func TestAddressesAreReusedAsLateAsPossible(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 10)))
+	w.mustApply(put(pool("a", 10)))
 	var got []string
 	next := func(id string, index uint32) {
 		w.addReadyMachine(id, "a", index)
@@ -171,6 +172,7 @@ func TestAddressesAreReusedAsLateAsPossible(t *testing.T) {
 	for i, id := range []string{"m-4", "m-5", "m-6", "m-7"} {
 		next(id, uint32(i+4))
 	}
+	// The five addresses of the /29 are each used once. Then the freed ones are reused, in the order in which they were freed.
 	want := []string{"10.88.0.2", "10.88.0.3", "10.88.0.4", "10.88.0.5", "10.88.0.6", "10.88.0.4", "10.88.0.2"}
 	for i := range want {
 		if got[i] != want[i] {
@@ -178,18 +180,20 @@ func TestAddressesAreReusedAsLateAsPossible(t *testing.T) {
 			break
 		}
 	}
+	// The network is full. It cannot shrink, but enlarging it makes room.
 	w.mustRefuse(errs.Exhausted, create("m-8", "a", 9, 1))
 	w.mustRefuse(errs.Conflict, put(network("local", "10.88.0.0/30")))
-	w.must(put(network("local", "10.88.0.0/24")))
-	w.must(create("m-8", "a", 9, 2-1))
+	w.mustApply(put(network("local", "10.88.0.0/24")))
+	w.mustApply(create("m-8", "a", 9, 2-1))
 }
 
+// A second agent key for the same machine suggests a clone or a leaked token. It quarantines the machine, which locks out both keys.
 func TestSecondKeyQuarantines(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 1)))
-	w.must(create("m-1", "a", 1, 1))
-	w.must(launch("m-1", 1))
-	w.must(bind("m-1", 1, "k1"))
+	w.mustApply(put(pool("a", 1)))
+	w.mustApply(create("m-1", "a", 1, 1))
+	w.mustApply(launch("m-1", 1))
+	w.mustApply(bind("m-1", 1, "k1"))
 	w.mustRefuse(errs.Denied, bind("m-1", 1, "k2"))
 	if w.store.Read().Machine("m-1").GetStatus().GetQuarantined() == "" {
 		t.Error("not quarantined")
@@ -257,7 +261,7 @@ func TestUnsupportedEntryStopsTheFSM(t *testing.T) {
 // deleted with it.
 func TestReports(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 2)))
+	w.mustApply(put(pool("a", 2)))
 	w.addReadyMachine("m-1", "a", 1)
 	w.addReadyMachine("m-2", "a", 2)
 	report := func(state provisionrv1.ProofState) *raftlogv1.Command {
@@ -267,16 +271,16 @@ func TestReports(t *testing.T) {
 			Events: []*provisionrv1.Event{{Reason: "Drift", Machine: "m-2"}, {Reason: "Drift"}},
 		}}}
 	}
-	w.must(report(provisionrv1.ProofState_PROOF_STATE_PROVEN))
+	w.mustApply(report(provisionrv1.ProofState_PROOF_STATE_PROVEN))
 	p := w.store.Read().Proof("m-2", "dns.forward", "m-1")
 	if p == nil {
 		t.Fatal("want a proof about m-2 with the reporter m-1 as its observer")
 	}
-	w.must(report(provisionrv1.ProofState_PROOF_STATE_PROVEN))
+	w.mustApply(report(provisionrv1.ProofState_PROOF_STATE_PROVEN))
 	if again := w.store.Read().Proof("m-2", "dns.forward", "m-1"); !proto.Equal(p.GetAt(), again.GetAt()) {
 		t.Error("an unchanged proof has a new time")
 	}
-	w.must(report(provisionrv1.ProofState_PROOF_STATE_FAILED))
+	w.mustApply(report(provisionrv1.ProofState_PROOF_STATE_FAILED))
 	var reasons []string
 	seen := map[string]bool{}
 	for e := range w.store.Read().Events(0) {
@@ -293,7 +297,7 @@ func TestReports(t *testing.T) {
 	if got := reasons[len(reasons)-3]; got != "ProofFailed" {
 		t.Errorf("events %v, want ProofFailed before the drift", reasons)
 	}
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id: "m-1", From: []provisionrv1.Phase{ready}, To: ready, ProvenGeneration: 1,
 	}}})
 	if s := poolview.Of(w.store.Read(), w.store.Read().Pool("a")).Status(); s.GetReady() != 1 || s.GetState() != poolview.StateProgressing {
@@ -309,14 +313,14 @@ func TestReports(t *testing.T) {
 func TestJoinTokens(t *testing.T) {
 	w := newCluster(t)
 	secret := bytes.Repeat([]byte{1}, 32)
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_PutJoinToken{PutJoinToken: &raftlogv1.PutJoinToken{Token: &raftlogv1.JoinToken{
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_PutJoinToken{PutJoinToken: &raftlogv1.PutJoinToken{Token: &raftlogv1.JoinToken{
 		Id: "t1", SecretSha256: secret, Expires: timestamppb.New(start.Add(10e9))}}}})
 	use := func(member string, secret []byte) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_UseJoinToken{UseJoinToken: &raftlogv1.UseJoinToken{Id: "t1", SecretSha256: secret, Member: member}}}
 	}
 	w.mustRefuse(errs.Denied, use("s2", secret[1:]))
-	w.must(use("s2", secret))
-	w.must(use("s2", secret))
+	w.mustApply(use("s2", secret))
+	w.mustApply(use("s2", secret))
 	w.mustRefuse(errs.Denied, use("s3", secret))
 	// Each entry advances the clock by a second.
 	for range 10 {
@@ -325,6 +329,8 @@ func TestJoinTokens(t *testing.T) {
 	w.mustRefuse(errs.Denied, use("s2", secret))
 }
 
+// The incarnation (the epoch that a restore raises) and the feature level only go up. A server below the cluster's level cannot join. A
+// cluster is initialised exactly once, before any object is applied.
 func TestIncarnationAndLevels(t *testing.T) {
 	w := newCluster(t)
 	begin := &raftlogv1.Command{Kind: &raftlogv1.Command_BeginIncarnation{BeginIncarnation: &raftlogv1.BeginIncarnation{Incarnation: 2, SerialBase: 77}}}

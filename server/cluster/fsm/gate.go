@@ -11,11 +11,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
-// maxAutomaticDeletions bounds the entries of the cluster's list. Each stands for one pool and one permission.
+// maxAutomaticDeletions limits Cluster.AutomaticDeletions, which has one entry for each pair of pool and permission.
 const maxAutomaticDeletions = 256
 
-// permit returns an error unless the permission allows a deletion. Every deletion of a machine, disk or instance must pass this check
-// before a provider is called.
+// permit returns an error unless permission allows the deletion that l describes. A permission is the justification for a deletion,
+// such as an approved plan or an operator's command; package loss has the rules. Every deletion of a machine, disk or instance must
+// pass this check before a provider is called.
 func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.Error {
 	refusal := l.Refusal(&a.Snapshot, permission)
 	if refusal == nil {
@@ -23,7 +24,8 @@ func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.
 	}
 	why := refusal.GetCause()
 	if l.Machine != nil {
-		why = "nothing permits the deletion of " + l.Name // Errors are replicated state, so avoid the plans' changeable wording.
+		// Error texts are part of the replicated state, so use a fixed text instead of the cause, which releases may reword.
+		why = "nothing permits the deletion of " + l.Name
 	}
 	return errs.New(errs.Conflict, "%s", why).WithHint("%s", refusal.GetNext())
 }

@@ -13,33 +13,36 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
-// withProvenMachine returns a cluster at a feature level, in which machine m-1 has served as db-1.
+// withProvenMachine returns a cluster at a feature level, with the pool db and its one machine, m-1, which has been in service as db-1.
 func withProvenMachine(t *testing.T, level uint32) *fixture {
 	w, first, proven := newFixture(t), initCommand(), toPhase("m-1", ready, ready)
 	first.GetInitCluster().Cluster.FeatureLevel, proven.GetSetPhase().ProvenGeneration = level, 1
-	w.must(first)
-	w.must(put(pool("db", 1)))
+	w.mustApply(first)
+	w.mustApply(put(pool("db", 1)))
 	w.addReadyMachine("m-1", "db", 1)
-	w.must(proven)
+	w.mustApply(proven)
 	return w
 }
 
 // Safeguard: The state machine deletes no machine that has served without a permission, whatever the leader proposes.
 func TestDeletionNeedsAPermission(t *testing.T) {
 	const silent = provisionrv1.Phase_PHASE_UNREACHABLE
-	planned := func(w *fixture, size uint32) { w.must(losstest.Approved(w.store.Read(), put(pool("db", size)))) }
+	planned := func(w *fixture, size uint32) { w.mustApply(losstest.Approved(w.store.Read(), put(pool("db", size)))) }
 	pause := &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "db", Paused: new("ann")}}}
+	// After each set-up, the leader tries to terminate m-1. want is the justification that the state machine finds for that, and
+	// loss.None means that it refuses. A smaller size in a manifest counts only with an approved plan. An unreachable ("silent")
+	// machine may be replaced as a repair, unless its pool is paused.
 	for name, tc := range map[string]struct {
 		before func(*fixture)
 		want   provisionrv1.Permission
 	}{
 		"for no reason":                {func(*fixture) {}, loss.None},
-		"in a shrink without a plan":   {func(w *fixture) { w.must(put(pool("db", 0))) }, loss.None},
+		"in a shrink without a plan":   {func(w *fixture) { w.mustApply(put(pool("db", 0))) }, loss.None},
 		"in a planned shrink":          {func(w *fixture) { planned(w, 0) }, byPlan},
-		"with a withdrawn approval":    {func(w *fixture) { planned(w, 0); w.must(scale("db", 1)); w.must(put(pool("db", 0))) }, loss.None},
-		"after delete machine":         {func(w *fixture) { w.must(remove("machines", "m-1")) }, byCommand},
-		"when it is silent":            {func(w *fixture) { w.must(toPhase("m-1", silent, ready)) }, provisionrv1.Permission_PERMISSION_REPAIR},
-		"when it is silent in a pause": {func(w *fixture) { w.must(toPhase("m-1", silent, ready)); w.must(pause) }, loss.None},
+		"with a withdrawn approval":    {func(w *fixture) { planned(w, 0); w.mustApply(scale("db", 1)); w.mustApply(put(pool("db", 0))) }, loss.None},
+		"after delete machine":         {func(w *fixture) { w.mustApply(remove("machines", "m-1")) }, byCommand},
+		"when it is silent":            {func(w *fixture) { w.mustApply(toPhase("m-1", silent, ready)) }, provisionrv1.Permission_PERMISSION_REPAIR},
+		"when it is silent in a pause": {func(w *fixture) { w.mustApply(toPhase("m-1", silent, ready)); w.mustApply(pause) }, loss.None},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := withProvenMachine(t, Level)
@@ -55,16 +58,16 @@ func TestDeletionNeedsAPermission(t *testing.T) {
 // A shrink that was applied before deletions needed a permission continues after the upgrade, even across a later generation.
 func TestShrinkOfAnEarlierReleaseGoesOn(t *testing.T) {
 	w := withProvenMachine(t, state.LevelLosses-1)
-	w.must(put(pool("db", 0)))
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
-	w.must(put(pool("db", 0, "alias")))
-	w.must(toPhase("m-1", terminating, ready))
+	w.mustApply(put(pool("db", 0)))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.mustApply(put(pool("db", 0, "alias")))
+	w.mustApply(toPhase("m-1", terminating, ready))
 }
 
 func TestAutomaticDeletionIsShownForADay(t *testing.T) {
 	w := withProvenMachine(t, Level)
-	w.must(toPhase("m-1", provisionrv1.Phase_PHASE_UNREACHABLE, ready))
-	w.must(toPhase("m-1", terminating, provisionrv1.Phase_PHASE_UNREACHABLE))
+	w.mustApply(toPhase("m-1", provisionrv1.Phase_PHASE_UNREACHABLE, ready))
+	w.mustApply(toPhase("m-1", terminating, provisionrv1.Phase_PHASE_UNREACHABLE))
 
 	cluster := w.store.Read().Cluster()
 	if got := loss.RecentDeletions(cluster, start.Add(23*time.Hour)); len(got) != 1 || !slices.Equal(got[0].Machines, []string{"db-1"}) {

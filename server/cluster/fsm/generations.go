@@ -13,11 +13,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// startRollout stores the revision of a pool's new generation and sets pool.Rollout, before the caller stores the pool. present is the
-// stored pool, or nil. leaver is the number of a slot that must be removed, or 0.
+// startRollout begins the delivery of a pool's new generation (a numbered version of its spec). It stores the generation as a Revision
+// and sets pool.Rollout; the caller then stores the pool. present is the stored pool, or nil. leaver is the number of a slot that must
+// be removed, or 0.
 //
-// A generation is "settled" once it is released to the whole pool. It either settles immediately, or is first tried on groups of
-// machines, called waves.
+// A generation is "settled" once it is released to the whole pool, and "proven" once all machines are verified to match it. It either
+// settles immediately, or is first tried on groups of machines, called waves. For example, if generation 5 changes a package in a
+// serving pool, Rollout.Settled stays at 4 until the waves have succeeded. If generation 5 only changes the size, it settles at once.
 func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) {
 	pool.Rollout = present.GetRollout()
 	name, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
@@ -55,7 +57,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 	a.pruneRevisions(pool)
 }
 
-// moveIsComplete reports whether a pool's move only waits for the deletion of the old machines.
+// moveIsComplete reports whether a pool's move to another provider or network is finished except for the deletion of the old machines.
 func (a *applier) moveIsComplete(pool *provisionrv1.Pool) bool {
 	if a.FeatureLevel() < state.LevelMounts || pool.GetRollout().GetHalted() != "" || poolview.Move(&a.Snapshot, pool) == "" {
 		return false

@@ -58,8 +58,8 @@ func (w *fixture) applyEntry(entry *raftlogv1.Entry) []Result {
 	return w.fsm.Apply(w.index, data)
 }
 
-// must applies one command that has to succeed.
-func (w *fixture) must(c *raftlogv1.Command) {
+// mustApply applies one command that has to succeed.
+func (w *fixture) mustApply(c *raftlogv1.Command) {
 	if r := w.apply(c); len(r) != 1 || r[0].Err != nil {
 		w.t.Fatalf("%v: %v, want success", c, r)
 	}
@@ -89,7 +89,7 @@ func (w *fixture) snapshot() []byte {
 // newCluster returns an initialised cluster with a zone, a provider, a small managed network (a /29) and an admin.
 func newCluster(t interface{ Fatalf(string, ...any) }) *fixture {
 	w := newFixture(t)
-	w.must(initCommand())
+	w.mustApply(initCommand())
 	return w
 }
 
@@ -141,6 +141,7 @@ func scale(name string, size uint32) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_ScalePool{ScalePool: &raftlogv1.ScalePool{Name: name, Size: size}}}
 }
 
+// create returns the command that creates a machine in the pool's slot number index, for a generation of the pool's spec.
 func create(id, pool string, index uint32, generation uint64) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: &raftlogv1.CreateMachine{
 		Id: id, Pool: pool, Index: index, PoolGeneration: generation}}}
@@ -156,6 +157,7 @@ func toPhase(id string, to provisionrv1.Phase, from ...provisionrv1.Phase) *raft
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{Id: id, From: from, To: to}}}
 }
 
+// bind returns the command with which a machine's agent registers its key during a launch attempt.
 func bind(id string, attempt uint32, key string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_BindKey{BindKey: &raftlogv1.BindKey{Id: id, Attempt: attempt, KeyFingerprint: key}}}
 }
@@ -166,6 +168,7 @@ func createReplacement(id, pool string, index uint32, generation uint64) *raftlo
 	return c
 }
 
+// handOver returns the command that moves a slot, such as web-1, from its current machine (the holder) to the replacement.
 func handOver(slot, holder, replacement string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{Slot: slot, Holder: holder, Heir: replacement, Reason: "asked"}}}
 }
@@ -202,16 +205,16 @@ const (
 
 // addReadyMachine creates and launches a machine, and moves it to the ready phase.
 func (w *fixture) addReadyMachine(id, pool string, index uint32) {
-	w.must(create(id, pool, index, w.store.Read().Pool(pool).GetMetadata().GetGeneration()))
-	w.must(launch(id, 1))
-	w.must(toPhase(id, ready, launching))
+	w.mustApply(create(id, pool, index, w.store.Read().Pool(pool).GetMetadata().GetGeneration()))
+	w.mustApply(launch(id, 1))
+	w.mustApply(toPhase(id, ready, launching))
 }
 
 // terminate takes a machine from the given phase to gone. For a ready machine, it first records the permission to delete it.
 func (w *fixture) terminate(id string, from provisionrv1.Phase) {
 	if s := w.store.Read(); from == ready && s.FeatureLevel() >= state.LevelLosses && s.Machine(id).GetMetadata().GetDeleted() == nil {
-		w.must(losstest.Replace(id))
+		w.mustApply(losstest.Replace(id))
 	}
-	w.must(toPhase(id, terminating, from))
-	w.must(toPhase(id, gone, terminating))
+	w.mustApply(toPhase(id, terminating, from))
+	w.mustApply(toPhase(id, gone, terminating))
 }

@@ -37,6 +37,8 @@ func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
 	return nil
 }
 
+// refuseHold returns an error if the machine cannot be held as c requests. A held machine counts as unavailable, so a new hold must fit
+// the pool's limit of unavailable machines, unless it is forced.
 func (a *applier) refuseHold(m *provisionrv1.Machine, c *raftlogv1.HoldMachine) *errs.Error {
 	slot, pool := m.GetSpec().GetSlot(), a.Pool(m.GetSpec().GetPool())
 	poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil
@@ -63,6 +65,7 @@ func (a *applier) refuseHold(m *provisionrv1.Machine, c *raftlogv1.HoldMachine) 
 	return nil
 }
 
+// releaseMachine ends a machine's hold. expired is set if the hold is ended because its time is up, not by an operator.
 func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Error {
 	slot, hold := m.GetSpec().GetSlot(), m.GetStatus().GetHold()
 	switch {

@@ -16,7 +16,9 @@ import (
 // further services are refused.
 const maxInitializations = 400
 
-// initializeService gives a machine the sole right to initialize a service, or records that the service's data exists.
+// initializeService handles a service's one-time initialization, such as creating a database, which only one machine of a pool may run.
+// Before it runs, the command claims that right for a machine. With Completed set, the command records that the service's data exists.
+// A completed record is replaced only by one with a higher epoch, the number that a user raises to initialize again.
 func (a *applier) initializeService(c *raftlogv1.InitializeService) *errs.Error {
 	m, err := a.editMachine(c.GetMachine())
 	if err != nil {

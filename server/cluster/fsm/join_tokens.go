@@ -14,9 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
-// maxJoinTokens bounds the tokens for servers. A machine has at most one.
+// maxJoinTokens limits the unexpired tokens with which new servers can join. Machines' tokens share the table but need no limit,
+// because each machine has at most one.
 const maxJoinTokens = 1000
 
+// putJoinToken stores a new single-use token with which a server can join the cluster, and deletes expired ones. A token's holders are
+// the users who were given it.
 func (a *applier) putJoinToken(wanted *raftlogv1.JoinToken) *errs.Error {
 	if err := rules.Name("join token", wanted.GetId()); err != nil {
 		return err

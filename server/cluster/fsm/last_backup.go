@@ -10,9 +10,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// resetLastBackup is called when a machine starts to drain or terminate. It clears earlier attempts at the machine's "last backup" (the
-// final backup before its deletion), and records whether the machine can make one. That cannot be determined later: the record does not
-// show whether the machine was working, and its agent stops reporting on backups when it loses its slot. The caller stores m.
+// resetLastBackup prepares for a machine's "last backup", the final backup before it is deleted. It is called when the machine starts
+// to drain or terminate, and the caller stores m.
+//
+// It clears earlier attempts, and sets LastBackup.Draining if the machine works and can make the backup. This must be recorded now:
+// once the machine drains, its phase does not show whether it was working, and once it is replaced, its agent stops reporting on
+// backups.
 func (a *applier) resetLastBackup(m *provisionrv1.Machine) {
 	m.Status.LastBackup = nil
 	if poolview.Works(m) && a.CanMakeLastBackup(m) {
@@ -20,7 +23,9 @@ func (a *applier) resetLastBackup(m *provisionrv1.Machine) {
 	}
 }
 
-// recordLastBackup begins or ends an attempt to back a machine up before it leaves.
+// recordLastBackup records an attempt at a machine's last backup. A command with a deadline begins an attempt, and one without ends it.
+// The command is refused as outdated if c.Latest is not the start time of the stored attempt, or if it would begin an attempt while one
+// is running or end one while none is.
 func (a *applier) recordLastBackup(c *raftlogv1.RecordLastBackup) *errs.Error {
 	m, err := a.editMachine(c.GetId())
 	if err != nil {

@@ -17,10 +17,10 @@ import (
 func withAttributedUser(t *testing.T) *fixture {
 	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLeaving - 1
-	w.must(first)
-	w.must(put(user("old", provisionrv1.Role_ROLE_VIEWER)))
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLeaving}}})
-	w.must(put(user("new", provisionrv1.Role_ROLE_VIEWER)))
+	w.mustApply(first)
+	w.mustApply(put(user("old", provisionrv1.Role_ROLE_VIEWER)))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLeaving}}})
+	w.mustApply(put(user("new", provisionrv1.Role_ROLE_VIEWER)))
 	return w
 }
 
@@ -42,6 +42,7 @@ func TestAttributionsBeginAtTheirLevelAndAreSaved(t *testing.T) {
 	restored.expectAttributions("new")
 }
 
+// Once the table has pruneAttributionsEvery rows, the next attribution prunes the rows whose objects do not exist, here the tokens.
 func TestAttributionsOfEndedThingsAreDropped(t *testing.T) {
 	w := withAttributedUser(t)
 	tx := w.store.Begin()
@@ -51,6 +52,6 @@ func TestAttributionsOfEndedThingsAreDropped(t *testing.T) {
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	w.must(put(user("newer", provisionrv1.Role_ROLE_VIEWER)))
+	w.mustApply(put(user("newer", provisionrv1.Role_ROLE_VIEWER)))
 	w.expectAttributions("new", "newer")
 }

@@ -22,32 +22,32 @@ func TestBaseLevelReplay(t *testing.T) {
 	w := newFixture(t)
 	first := initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.BaseLevel
-	w.must(first)
-	w.must(put(pool("web", 3, "www"), pool("db", 1)))
+	w.mustApply(first)
+	w.mustApply(put(pool("web", 3, "www"), pool("db", 1)))
 	for i, id := range []string{"m-1", "m-2", "m-3"} {
 		w.addReadyMachine(id, "web", uint32(i+1))
 	}
-	w.must(bind("m-1", 1, "k1"))
+	w.mustApply(bind("m-1", 1, "k1"))
 	w.apply(bind("m-1", 1, "k2"))
-	w.must(put(unmanagedNetwork("far", "10.99.0.0/24")))
+	w.mustApply(put(unmanagedNetwork("far", "10.99.0.0/24")))
 	p := pool("far", 2)
 	p.GetPool().Spec.Network = "far"
-	w.must(put(p))
+	w.mustApply(put(p))
 	w.addReadyMachine("m-f", "far", 1)
 	for _, address := range []string{"10.99.0.7", "10.99.0.8", "10.99.0.8", "10.98.0.1"} {
 		c := toPhase("m-f", ready, ready)
 		c.GetSetPhase().Address = address
-		w.must(c)
+		w.mustApply(c)
 	}
 	w.apply(put(unmanagedNetwork("far", "10.99.1.0/24")), put(unmanagedNetwork("farther", "")), put(network("far", "10.99.0.0/24")))
 	w.terminate("m-2", ready)
-	w.must(create("m-4", "web", 2, 1))
-	w.must(scale("web", 2))
+	w.mustApply(create("m-4", "web", 2, 1))
+	w.mustApply(scale("web", 2))
 	w.terminate("m-3", ready)
-	w.must(remove("machines", "web-1"))
-	w.must(remove("pools", "far"))
+	w.mustApply(remove("machines", "web-1"))
+	w.mustApply(remove("pools", "far"))
 	w.terminate("m-f", ready)
-	w.must(put(zone("other", "example.org", "a", "b")))
+	w.mustApply(put(zone("other", "example.org", "a", "b")))
 	sum := sha256.Sum256(w.snapshot())
 	if got := hex.EncodeToString(sum[:]); got != want {
 		t.Errorf("snapshot hash = %s, want %s", got, want)

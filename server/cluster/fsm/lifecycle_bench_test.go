@@ -107,7 +107,7 @@ func measureLifecycle(b *testing.B, size int) {
 	}
 	p := pool("a", uint32(size))
 	p.GetPool().Spec.Vpn = &provisionrv1.PoolVpn{Name: "mesh"}
-	w.must(put(network("local", "10.88.0.0/16"), p, &provisionrv1.Object{Kind: &provisionrv1.Object_Vpn{Vpn: &provisionrv1.Vpn{
+	w.mustApply(put(network("local", "10.88.0.0/16"), p, &provisionrv1.Object{Kind: &provisionrv1.Object_Vpn{Vpn: &provisionrv1.Vpn{
 		Metadata: &provisionrv1.Metadata{Name: "mesh"}, Spec: &provisionrv1.VpnSpec{Cidr: "10.90.0.0/16"},
 	}}}))
 	stageForAll("create", func(i int) *raftlogv1.Command { return create(machineID(i), "a", uint32(i), 1) })
@@ -126,11 +126,11 @@ func measureLifecycle(b *testing.B, size int) {
 	stageForAll("change", func(i int) *raftlogv1.Command { return statusReport(i, digest(i, 2)) })
 	stageForAll("reconnect", func(i int) *raftlogv1.Command { return fullReport(i, size, digest(i, 2)) })
 	stage("resize", func() {
-		w.must(scale("a", uint32(size+1)))
+		w.mustApply(scale("a", uint32(size+1)))
 		var ids []string
 		for i := 1; i <= size; i++ {
 			if ids = append(ids, machineID(i)); len(ids) == state.MaxProvenTogether || i == size {
-				w.must(recordProven("a", 2, ids...))
+				w.mustApply(recordProven("a", 2, ids...))
 				ids = nil
 			}
 		}
@@ -149,6 +149,6 @@ func measureLifecycle(b *testing.B, size int) {
 	})
 	saved.Reset()
 	b.ReportMetric((liveHeap()-empty)/1024/float64(size), "restored-KB/machine")
-	w.must(remove("pools", "a"))
+	w.mustApply(remove("pools", "a"))
 	stageForAll("delete", phase(terminating, ready), phase(gone, terminating))
 }

@@ -16,8 +16,10 @@ import (
 // restoredLifetime is the minimum time that a pool has left after a restore: its ttl may have been extended after the snapshot.
 const restoredLifetime = time.Hour
 
-// fleetStatus returns the lifetime and scaling state of a pool that is applied over the current one. A ttl counts from when it
-// changed or the protection was lifted, so that neither deletes an old pool at once.
+// fleetStatus returns the expiry time and autoscaling state for a pool whose spec becomes wanted. present is the stored pool, or nil.
+//
+// The time to live (ttl) counts from when it was set or changed, or when the pool's deletion protection was lifted. Adding a ttl of one
+// day to a month-old pool therefore deletes the pool tomorrow, not at once.
 func (a *applier) fleetStatus(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) *provisionrv1.FleetStatus {
 	ttl, before := state.TTL(wanted), present.GetFleet()
 	if ttl == nil && wanted.GetScaling() == nil {

@@ -26,25 +26,27 @@ func (w *fixture) storeLock(version string) string {
 		Inputs: state.LockInputs(w.store.Read().Pool("zk").GetSpec()), Packages: []*provisionrv1.LockedPackage{{Name: "app", Version: version}},
 	}
 	lock.Id = state.LockID(lock)
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}})
 	return lock.Id
 }
 
 func (w *fixture) setLock(id string) {
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: "zk", Id: id}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: "zk", Id: id}}})
 }
 
-// newLockedPool returns a cluster whose pool zk is proven at generation 2, and the ID of that generation's lock.
+// newLockedPool returns a cluster whose pool zk has completely rolled out generation 2 (the second version of its spec), and the ID of
+// that generation's lock.
 func newLockedPool(t *testing.T) (*fixture, string) {
 	w := newServingPool(t)
-	w.must(applyLocked("auto", "app"))
+	w.mustApply(applyLocked("auto", "app"))
 	id := w.storeLock("1")
 	w.setLock(id)
 	w.rollOutAndProve()
 	return w, id
 }
 
-// wantLock checks the lock of the current generation, and which generation all machines may have.
+// wantLock checks the lock of the newest generation, and the number of the settled generation: the latest that was released to all
+// machines.
 func (w *fixture) wantLock(when, id string, settled uint64) {
 	s := w.store.Read()
 	if p := s.Pool("zk"); s.LockOf(p).GetId() != id || state.Wanted(p, nil) != settled {
@@ -54,35 +56,40 @@ func (w *fixture) wantLock(when, id string, settled uint64) {
 
 func TestLockUpdateRollsOutAndIsUndone(t *testing.T) {
 	w, first := newLockedPool(t)
+	// A generation that has a lock never gets another.
 	second := w.storeLock("2")
 	w.setLock(second)
 	w.wantLock("after a late resolution", first, 2)
+	// An explicit update creates generation 3, which must be tried on some machines first, so 2 stays settled.
 	update, undo := applyLocked("auto", "app"), applyLocked("auto", "app")
 	update.GetApplyObjects().PackageLocks = map[string]string{"zk": second}
-	w.must(update)
+	w.mustApply(update)
 	w.wantLock("after the update", second, 2)
+	// The undo creates generation 4 with the first lock. That configuration has worked before, so it settles at once.
 	s := w.store.Read()
 	undo.GetApplyObjects().Undo = &provisionrv1.Undo{To: s.RollbackTarget(s.Pool("zk")).GetGeneration()}
-	w.must(undo)
+	w.mustApply(undo)
 	w.wantLock("after the undo", first, 4)
-	w.must(applyLocked("auto", "app"))
+	w.mustApply(applyLocked("auto", "app"))
 	w.wantLock("after applying the manifest again", first, 4)
 }
 
+// Switching between "auto" and the ID of the current lock changes nothing on machines, so each new generation settles at once.
 func TestNamingThePresentLockNeedsNoWaves(t *testing.T) {
 	w, id := newLockedPool(t)
-	w.must(applyLocked(id, "app"))
+	w.mustApply(applyLocked(id, "app"))
 	w.wantLock("with the ID", id, 3)
-	w.must(applyLocked("auto", "app"))
+	w.mustApply(applyLocked("auto", "app"))
 	w.wantLock("with auto", id, 4)
 }
 
+// A misspelt package never gets a lock. Reverting the change reuses the earlier lock, without resolving packages again.
 func TestWithdrawnChangeReturnsToItsLock(t *testing.T) {
 	w, id := newLockedPool(t)
-	w.must(applyLocked("auto", "misspelt"))
+	w.mustApply(applyLocked("auto", "misspelt"))
 	w.finishRollout()
 	w.wantLock("while pending", "", 2)
-	w.must(applyLocked("auto", "app"))
+	w.mustApply(applyLocked("auto", "app"))
 	w.wantLock("after the correction", id, 4)
 }
 
@@ -94,10 +101,11 @@ func TestNamedLockMustExistAndFit(t *testing.T) {
 	}
 }
 
+// ForgetLocks deletes neither lock, because one is in use and the other is recent. Only the unused one expires later.
 func TestOnlyOldUnusedLocksExpire(t *testing.T) {
 	w, used := newLockedPool(t)
 	unused := w.storeLock("2")
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ForgetLocks{ForgetLocks: &raftlogv1.ForgetLocks{Ids: []string{used, unused}}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ForgetLocks{ForgetLocks: &raftlogv1.ForgetLocks{Ids: []string{used, unused}}}})
 	restored := state.New()
 	if err := restored.Restore(bytes.NewReader(w.snapshot())); err != nil {
 		t.Fatal(err)
@@ -114,9 +122,9 @@ func TestMachineKeepsTheLockOfItsPlatform(t *testing.T) {
 	w, id := newLockedPool(t)
 	upgrade := applyLocked("auto", "app")
 	upgrade.GetApplyObjects().Objects[0].GetPool().Spec.Os = &provisionrv1.OperatingSystem{Distribution: "ubuntu", Release: "24.04"}
-	w.must(upgrade)
+	w.mustApply(upgrade)
 	w.setLock(w.storeLock("2"))
-	w.must(release(3))
+	w.mustApply(release(3))
 	s := w.store.Read()
 	if got := s.LockOf(s.PoolOf(s.Machine("m-1"))).GetId(); got != id {
 		t.Errorf("a machine that waits for its replacement has lock %q, want %s", got, id)

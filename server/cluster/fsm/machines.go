@@ -13,8 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// createMachine records a new machine, assigns it to its slot, and allocates its address. The machine becomes the holder (the current
-// machine) of a free slot or, if c.Heir is set, the heir (the pending replacement) of an occupied slot.
+// createMachine records a new machine, assigns it to its slot (a stable identity in the pool, such as web-1), and allocates its
+// address. The machine becomes the holder (the current machine) of a free slot or, if c.Heir is set, the heir (the pending replacement)
+// of an occupied slot.
 func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	if err := rules.Name("machine", c.GetId()); err != nil {
 		return err
@@ -57,6 +58,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	}
 	pool = a.PoolAt(pool, c.GetPoolGeneration())
 	next := replace.Decide(&a.Snapshot, replace.Slot{Pool: pool, Index: c.GetIndex()})
+	// To is the machine that the pool asks for. If the slot's data must first be recovered where it is, Via is the machine for that.
 	spec := next.To
 	if next.Via != nil && !c.GetHeir() {
 		spec = next.Via

@@ -22,8 +22,9 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 	}
 }
 
-// checkHandOver returns an error if replacement may not take over the slot from holder, its current machine: because the data has not
-// been copied, or, if inTurn is set, because the pool's disruption budget is used up.
+// checkHandOver returns an error if replacement may not yet take over a slot (a stable identity such as db-1) from holder, the slot's
+// current machine. Any data that must move needs a verified copy. If inTurn is set, the pool's limit of unavailable machines must also
+// allow the interruption.
 func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTurn bool) *errs.Error {
 	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
 	copied := state.FinalPass(holder) != 0 && state.CopyProgress(holder, replacement).GetDone()
@@ -44,7 +45,8 @@ func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTur
 }
 
 // rememberDataLocation is called before a slot loses its machine, and returns the updated slot. It records where the slot's kept disks
-// are, and deletes a replacement that has copied only a part of them.
+// (the disks that outlive a machine) are, so that the next machine can attach them. If the slot's heir (its pending replacement) was to
+// receive a copy of the disks, the heir is deleted, because its copy is incomplete.
 func (a *applier) rememberDataLocation(slot *provisionrv1.Slot, holder *provisionrv1.Machine) *provisionrv1.Slot {
 	if a.FeatureLevel() < state.LevelMoves || len(state.KeptDisks(holder.GetSpec().GetHardware())) == 0 {
 		return slot
@@ -63,8 +65,8 @@ func (a *applier) rememberDataLocation(slot *provisionrv1.Slot, holder *provisio
 	return slot
 }
 
-// forgetDataLocation gives up the data of a machine's slot, if it is at that machine's provider. The next machine gets the disks of
-// [replace.MovedFrom], or else starts empty wherever its pool is.
+// forgetDataLocation gives up the data of a machine's slot, if the data is at that machine's provider. The slot's next machine gets the
+// disks that the slot had before its last move, if [replace.MovedFrom] finds any, and otherwise starts with empty disks.
 func (a *applier) forgetDataLocation(m *provisionrv1.Machine) {
 	before := replace.MovedFrom(&a.Snapshot, m)
 	a.releaseDisks(m.GetSpec().GetSlot(), m.GetSpec().GetProvider())

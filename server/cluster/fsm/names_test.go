@@ -51,10 +51,10 @@ func TestRecordsAreChecked(t *testing.T) {
 	}
 	apex := []*provisionrv1.StaticRecord{{Name: "@", Text: []string{"x"}, Caa: []string{`0 issue ";"`}}}
 	w := newCluster(t)
-	w.must(put(withRecords(zone("default", "provisionr.internal"), slices.Concat(good, apex)...)))
-	w.must(put(withRecords(zone("default", "provisionr.internal"), good[0])))
-	w.must(put(withRecords(pool("b-pool", 1), good[3:4]...)))
-	w.must(put(withRecords(pool("p", 1), good[1:3]...)))
+	w.mustApply(put(withRecords(zone("default", "provisionr.internal"), slices.Concat(good, apex)...)))
+	w.mustApply(put(withRecords(zone("default", "provisionr.internal"), good[0])))
+	w.mustApply(put(withRecords(pool("b-pool", 1), good[3:4]...)))
+	w.mustApply(put(withRecords(pool("p", 1), good[1:3]...)))
 
 	long := strings.Repeat("a.", 120) + "a"
 	for name, r := range map[string]*provisionrv1.StaticRecord{
@@ -98,6 +98,8 @@ func TestRecordsAreChecked(t *testing.T) {
 			}
 		}
 	}
+	// The apex (@) cannot have an address or be an alias, and only a zone can set it. No owner can use a name twice. Reverse zones are
+	// reserved.
 	w.mustRefuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), addressRecord("@", "192.0.2.1"))))
 	w.mustRefuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), cnameRecord("@", "a"))))
 	w.mustRefuse(errs.Invalid, put(withRecords(zone("default", "provisionr.internal"), textRecord("a", "x"), textRecord("a", "y"))))
@@ -115,7 +117,8 @@ func TestNamesOfPoolsAreRegistered(t *testing.T) {
 		return o
 	}
 	w := newCluster(t)
-	w.must(put(endpoints(withRecords(pool("a", 2), textRecord("x", "1"), textRecord("y.z", "2")), &provisionrv1.PoolEndpoint{Service: "http", Port: 80})))
+	w.mustApply(put(endpoints(withRecords(pool("a", 2), textRecord("x", "1"), textRecord("y.z", "2")),
+		&provisionrv1.PoolEndpoint{Service: "http", Port: 80})))
 	for _, taken := range []*provisionrv1.Object{
 		withRecords(pool("b", 1), textRecord("x", "1")), withRecords(pool("b", 1), textRecord("a-2", "1")), pool("x", 1), pool("b", 1, "x"),
 		withRecords(zone("default", "provisionr.internal"), textRecord("_http._tcp.a", "1")),
@@ -139,36 +142,38 @@ func TestNamesOfPoolsAreRegistered(t *testing.T) {
 	again.index = w.index
 	again.mustRefuse(errs.Conflict, put(pool("x", 1)))
 
-	w.must(put(withRecords(pool("a", 2), textRecord("y.z", "2"))))
-	w.must(put(pool("x", 1)))
-	w.must(remove("pools", "a"))
-	w.must(put(withRecords(zone("default", "provisionr.internal"), textRecord("y.z", "1"), textRecord("_http._tcp.a", "1"))))
+	w.mustApply(put(withRecords(pool("a", 2), textRecord("y.z", "2"))))
+	w.mustApply(put(pool("x", 1)))
+	w.mustApply(remove("pools", "a"))
+	w.mustApply(put(withRecords(zone("default", "provisionr.internal"), textRecord("y.z", "1"), textRecord("_http._tcp.a", "1"))))
 }
 
 // The DNS serial changes exactly when a fact that DNS publishes about a machine changes, such as its kernel or SSH host keys.
 func TestFactsChangeNames(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 1)))
+	w.mustApply(put(pool("a", 1)))
 	w.addReadyMachine("m-1", "a", 1)
-	w.must(createReplacement("m-2", "a", 1, 1))
+	w.mustApply(createReplacement("m-2", "a", 1, 1))
 	const ed, rsa = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAA", "ssh-rsa AAAAB3NzaC1yc2EAAA=="
 	for i, tt := range []struct {
 		id, agent string
 		facts     *provisionrv1.Facts
 		changed   bool
 	}{
-		{"m-1", "1", nil, true},
-		{"m-1", "1", &provisionrv1.Facts{Cpus: 4, MemoryMib: 1024, RebootRequired: "why"}, false},
-		{"m-1", "1", &provisionrv1.Facts{Kernel: "6.1"}, true},
-		{"m-1", "1", &provisionrv1.Facts{Kernel: "6.1", SshHostKeys: []string{"unknown AAAA", "ssh-rsa !"}}, false},
-		{"m-1", "1", &provisionrv1.Facts{Kernel: "6.1", SshHostKeys: []string{ed, rsa}}, true},
-		{"m-1", "1", &provisionrv1.Facts{Kernel: "6.1", SshHostKeys: []string{rsa + " root@a", ed}}, false},
-		{"m-1", "2", nil, true},
-		{"m-1", "2", &provisionrv1.Facts{Kernel: "6.1", OsRelease: "Debian", SshHostKeys: []string{ed}}, true},
-		{"m-2", "7", &provisionrv1.Facts{Kernel: "9.9"}, false},
+		{id: "m-1", agent: "1", changed: true}, // The agent's version is published, but the hardware is not.
+		{id: "m-1", agent: "1", facts: &provisionrv1.Facts{Cpus: 4, MemoryMib: 1024, RebootRequired: "why"}},
+		{id: "m-1", agent: "1", facts: &provisionrv1.Facts{Kernel: "6.1"}, changed: true},
+		// Malformed host keys, the order of keys and their comments are ignored.
+		{id: "m-1", agent: "1", facts: &provisionrv1.Facts{Kernel: "6.1", SshHostKeys: []string{"unknown AAAA", "ssh-rsa !"}}},
+		{id: "m-1", agent: "1", facts: &provisionrv1.Facts{Kernel: "6.1", SshHostKeys: []string{ed, rsa}}, changed: true},
+		{id: "m-1", agent: "1", facts: &provisionrv1.Facts{Kernel: "6.1", SshHostKeys: []string{rsa + " root@a", ed}}},
+		{id: "m-1", agent: "2", changed: true},
+		{id: "m-1", agent: "2", facts: &provisionrv1.Facts{Kernel: "6.1", OsRelease: "Debian", SshHostKeys: []string{ed}}, changed: true},
+		// A pending replacement has no DNS name yet.
+		{id: "m-2", agent: "7", facts: &provisionrv1.Facts{Kernel: "9.9"}},
 	} {
 		before := w.store.Read()
-		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
+		w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: &raftlogv1.ReportMachine{
 			Id: tt.id, Agent: &provisionrv1.AgentStatus{Version: tt.agent}, Facts: tt.facts}}})
 		after := w.store.Read()
 		if changed := dnszone.Serial(after.Cluster()) != dnszone.Serial(before.Cluster()); changed != tt.changed {
@@ -176,16 +181,17 @@ func TestFactsChangeNames(t *testing.T) {
 		}
 	}
 	before := dnszone.Serial(w.store.Read().Cluster())
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_Quarantine{Quarantine: &raftlogv1.Quarantine{Id: "m-2"}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_Quarantine{Quarantine: &raftlogv1.Quarantine{Id: "m-2"}}})
 	if dnszone.Serial(w.store.Read().Cluster()) != before {
 		t.Error("the quarantine of a machine that is not ready changes names")
 	}
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_Quarantine{Quarantine: &raftlogv1.Quarantine{Id: "m-1"}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_Quarantine{Quarantine: &raftlogv1.Quarantine{Id: "m-1"}}})
 	if dnszone.Serial(w.store.Read().Cluster()) == before {
 		t.Error("the quarantine of a ready machine changes no names")
 	}
 }
 
+// The reverse DNS mode is "octet" or "classless". Classless zones (RFC 2317) are only for IPv4 ranges smaller than a /24.
 func TestReverseIsChecked(t *testing.T) {
 	w := newCluster(t)
 	applyNetwork := func(cidr, reverse string) *raftlogv1.Command {
@@ -196,8 +202,8 @@ func TestReverseIsChecked(t *testing.T) {
 	w.mustRefuse(errs.Invalid, applyNetwork("10.90.0.0/25", "both"))
 	w.mustRefuse(errs.Invalid, applyNetwork("10.90.0.0/24", "classless"))
 	w.mustRefuse(errs.Invalid, applyNetwork("fd00::/120", "classless"))
-	w.must(applyNetwork("10.90.0.0/25", "octet"))
-	w.must(applyNetwork("10.90.0.0/25", "classless"))
+	w.mustApply(applyNetwork("10.90.0.0/25", "octet"))
+	w.mustApply(applyNetwork("10.90.0.0/25", "classless"))
 }
 
 // Classless reverse DNS is refused for a large range that the user wrote, but not if the provider filled the range in.
@@ -205,12 +211,12 @@ func TestReverseOfAProvidersRange(t *testing.T) {
 	w := newCluster(t)
 	o := network("n", "")
 	o.GetNetwork().Spec = &provisionrv1.NetworkSpec{Provider: "local", Reverse: "classless"}
-	w.must(put(o))
+	w.mustApply(put(o))
 	completed := proto.CloneOf(o)
 	completed.GetNetwork().Written = proto.CloneOf(o.GetNetwork().GetSpec())
 	completed.GetNetwork().Spec.Cidr = "10.90.0.0/16"
-	w.must(put(completed))
-	w.must(put(o))
+	w.mustApply(put(completed))
+	w.mustApply(put(o))
 	if got := w.store.Read().Network("n").GetSpec(); got.GetCidr() != "10.90.0.0/16" || got.GetReverse() != "classless" {
 		t.Errorf("network = %v, want the provider's range and classless reverse DNS", got)
 	}
@@ -226,12 +232,12 @@ func TestSignedZonesAreNotNested(t *testing.T) {
 		return put(o)
 	}
 	w := newCluster(t)
-	w.must(applyZone("beside", "xprovisionr.internal", "online"))
-	w.must(applyZone("inner", "a.provisionr.internal", ""))
+	w.mustApply(applyZone("beside", "xprovisionr.internal", "online"))
+	w.mustApply(applyZone("inner", "a.provisionr.internal", ""))
 	w.mustRefuse(errs.Conflict, applyZone("inner", "a.provisionr.internal", "presigned"))
 	w.mustRefuse(errs.Conflict, applyZone("default", "provisionr.internal", "online"))
-	w.must(applyZone("inner", "elsewhere.example", "presigned"))
+	w.mustApply(applyZone("inner", "elsewhere.example", "presigned"))
 	w.mustRefuse(errs.Conflict, applyZone("deep", "a.b.elsewhere.example", "off"))
-	w.must(applyZone("default", "provisionr.internal", "presigned"))
+	w.mustApply(applyZone("default", "provisionr.internal", "presigned"))
 	w.mustRefuse(errs.Conflict, applyZone("inner", "a.provisionr.internal", ""))
 }

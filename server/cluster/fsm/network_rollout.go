@@ -12,9 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pinSettings is called before a network's settings (time sources, proxy and mirrors) change. It copies the old settings into the
-// revisions of the network's pools, so that machines get the new ones only through a rollout. A revision whose Network is nil uses the
-// network's current settings.
+// pinSettings is called before a network's settings (time sources, proxy and mirrors) change from present to next. It ensures that
+// machines get the new settings gradually, through a rollout.
+//
+// A revision is the stored spec of one generation of a pool. If its Network field is nil, it uses the network's current settings.
+// pinSettings copies the old settings into that field, so existing generations keep them. rollOutSettings then starts a generation
+// without the copy.
 func (a *applier) pinSettings(present, next *provisionrv1.Network) {
 	newSettings := state.Settings(nil, next)
 	if a.FeatureLevel() < state.LevelBrakes || proto.Equal(state.Settings(nil, present), newSettings) {

@@ -11,6 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// applyNetwork creates or updates a network. Updates come from users, and from providers that fill in values that the user omitted.
+// Only a provider's update sets Written, which preserves the spec as the user wrote it.
 func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.Error {
 	name := wanted.GetMetadata().GetName()
 	present := a.Network(name)

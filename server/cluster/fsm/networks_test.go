@@ -41,10 +41,10 @@ func TestCompletedNetwork(t *testing.T) {
 		Cidr: "10.9.0.0/24", Provider: "local", Gateway: "10.9.0.1", Managed: true, NtpServers: []string{"10.9.0.1"},
 		DnsServers: []string{"192.0.2.53"}, HttpProxy: "http://10.9.0.1:3142",
 	}
-	w.must(put(fromUser(manifest)))
-	w.must(put(fromProvider(lan(), full)))
+	w.mustApply(put(fromUser(manifest)))
+	w.mustApply(put(fromProvider(lan(), full)))
 	before := lan()
-	w.must(put(fromUser(manifest)))
+	w.mustApply(put(fromUser(manifest)))
 	if !proto.Equal(lan(), before) {
 		t.Errorf("the same manifest changed the network to %v", lan())
 	}
@@ -52,26 +52,28 @@ func TestCompletedNetwork(t *testing.T) {
 
 	own := proto.CloneOf(manifest)
 	own.NtpServers = []string{"192.0.2.1"}
-	w.must(put(fromUser(own)))
+	w.mustApply(put(fromUser(own)))
 	want := proto.CloneOf(full)
 	want.NtpServers = own.GetNtpServers()
 	wantSpec("a value of the user's own", want)
-	w.must(put(fromUser(manifest)))
+	w.mustApply(put(fromUser(manifest)))
 	want.NtpServers = nil
 	wantSpec("the user's value removed again", want)
-	w.must(put(fromProvider(lan(), full)))
+	// Once the user has written the provider's values into the manifest, they are the user's, and removing them clears them.
+	w.mustApply(put(fromProvider(lan(), full)))
 
-	w.must(put(fromUser(full)))
+	w.mustApply(put(fromUser(full)))
 	if !proto.Equal(lan().GetWritten(), full) {
 		t.Errorf("what was completed and then written is remembered as %v", lan().GetWritten())
 	}
-	w.must(put(fromUser(manifest)))
+	w.mustApply(put(fromUser(manifest)))
 	wantSpec("all of it withdrawn", manifest)
-	w.must(put(fromProvider(lan(), full)))
+	// A different gateway discards the provider's NTP, DNS and proxy settings.
+	w.mustApply(put(fromProvider(lan(), full)))
 
 	moved := proto.CloneOf(manifest)
 	moved.Gateway = "10.9.0.254"
-	w.must(put(fromUser(moved)))
+	w.mustApply(put(fromUser(moved)))
 	want = &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24", Provider: "local", Gateway: "10.9.0.254", Managed: true}
 	wantSpec("another gateway", want)
 }
@@ -86,16 +88,17 @@ func TestProviderMoves(t *testing.T) {
 			Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: owner}}},
 		}}})
 	}
-	w.must(put(pool("web", 1)))
-	w.must(setOwner("s2"))
-	w.must(create("m-1", "web", 1, 1))
-	w.must(setOwner("s3")) // Allowed, because m-1 has not been launched.
-	w.must(setOwner("s2"))
-	w.must(launch("m-1", 1))
+	w.mustApply(put(pool("web", 1)))
+	w.mustApply(setOwner("s2"))
+	w.mustApply(create("m-1", "web", 1, 1))
+	w.mustApply(setOwner("s3")) // Allowed, because m-1 has not been launched.
+	w.mustApply(setOwner("s2"))
+	w.mustApply(launch("m-1", 1))
 	w.mustRefuse(errs.Conflict, setOwner("s1"))
-	w.must(setOwner("s2"))
+	w.mustApply(setOwner("s2"))
 	w.terminate("m-1", launching)
-	w.must(setOwner("s1"))
+	w.mustApply(setOwner("s1"))
+	// For the simulated cloud, even a change of the rate limit counts as pointing the provider elsewhere.
 	sim := func(calls float64) *provisionrv1.Provider {
 		return &provisionrv1.Provider{Spec: &provisionrv1.ProviderSpec{CallsPerSecond: calls, Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}}}
 	}

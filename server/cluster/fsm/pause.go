@@ -12,8 +12,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// frozenVpnSpec returns the value of Vpn.Held for a VPN that is being applied: the old spec, which machines keep using while any pool
-// in the VPN has its rollouts paused. It returns nil if the new spec takes effect immediately. present is nil for a new VPN.
+// frozenVpnSpec returns the spec that machines must keep using after a VPN is changed, or nil if the change takes effect immediately.
+// present is nil for a new VPN.
+//
+// An operator pauses a pool's rollouts to keep its machines as they are. VPN and DNS settings reach machines outside rollouts, so they
+// have to be deferred separately. While any pool in the VPN is paused, the old spec is stored in Vpn.Held and stays in force.
 func (a *applier) frozenVpnSpec(present, wanted *provisionrv1.Vpn) *provisionrv1.VpnSpec {
 	inForce := cmp.Or(present.GetHeld(), present.GetSpec())
 	same := proto.Equal(inForce, wanted.GetSpec())

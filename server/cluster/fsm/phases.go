@@ -101,8 +101,8 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	return nil
 }
 
-// recordProven records a proven generation on each named machine that is ready and in the pool. Their failures and warnings are
-// unchanged.
+// recordProven records that the named machines were verified to match a generation (a version of their pool's spec). It skips machines
+// that are not ready or not in the pool. Their failures and warnings are unchanged.
 func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 	if c.GetGeneration() == 0 || len(c.GetMachines()) > state.MaxProvenTogether {
 		return errs.New(errs.Invalid, "a record of proofs needs a generation and at most %d machines", state.MaxProvenTogether)
@@ -127,7 +127,8 @@ func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 	return nil
 }
 
-// markServed records that the machine's slot has served. From now on it counts as unavailable without a ready machine.
+// markServed records that the machine's slot (its stable identity, such as web-1) has been in service, provided that m is the slot's
+// current machine. From then on, the slot counts as unavailable whenever it has no ready machine.
 func (a *applier) markServed(m *provisionrv1.Machine) {
 	slot := a.Slot(m.GetSpec().GetSlot())
 	if slot.GetHolder() != m.GetMetadata().GetName() {

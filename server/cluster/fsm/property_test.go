@@ -73,7 +73,8 @@ func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	return bind(id, 1, rapid.SampledFrom([]string{"k1", "k2"}).Draw(t, "key"))
 }
 
-// checkInvariants checks that slots, machines, address claims and DNS names are consistent with each other.
+// checkInvariants checks that slots, machines, address claims and DNS names are consistent with each other. A slot is a stable identity
+// such as a-1. Its holder is its current machine, and its heir is that machine's pending replacement.
 func checkInvariants(t *rapid.T, s *state.Snapshot) {
 	holders, replacements := map[string]string{}, map[string]string{}
 	for slot := range s.Slots() {
@@ -274,7 +275,7 @@ func TestInvariants(t *testing.T) {
 // TestRandomMessages applies commands filled with random values of every field: none may crash or stop the FSM.
 func TestRandomMessages(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("a", 3)))
+	w.mustApply(put(pool("a", 3)))
 	w.addReadyMachine("m-1", "a", 1)
 	random := rand.New(rand.NewPCG(1, 2))
 	kinds := (&raftlogv1.Command{}).ProtoReflect().Descriptor().Oneofs().Get(0).Fields()
@@ -362,7 +363,7 @@ func randomText(random *rand.Rand) string {
 // FuzzApply applies random bytes as a log entry.
 func FuzzApply(f *testing.F) {
 	w := newCluster(f)
-	w.must(put(pool("a", 2)))
+	w.mustApply(put(pool("a", 2)))
 	w.addReadyMachine("m-1", "a", 1)
 	for _, entry := range w.log {
 		f.Add(entry)

@@ -30,40 +30,41 @@ func TestProtectionRefusesLosses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newCluster(t)
-			w.must(withProtection(put(pool("ci", 2))))
+			w.mustApply(withProtection(put(pool("ci", 2))))
 			w.addReadyMachine("m1", "ci", 1)
 			if err := w.mustRefuse(errs.Conflict, loss); !strings.Contains(err.Hint, "`provisionr unprotect ci`") {
 				t.Errorf("%v has the hint %q, want the unprotect command", err, err.Hint)
 			}
-			w.must(put(pool("ci", 2)))
-			w.must(loss)
+			// Applying the pool without safety.protect lifts the protection, and the same command then succeeds.
+			w.mustApply(put(pool("ci", 2)))
+			w.mustApply(loss)
 		})
 	}
 }
 
 func TestOneChangeCannotShrinkAndProtect(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("ci", 2)))
+	w.mustApply(put(pool("ci", 2)))
 	w.mustRefuse(errs.Conflict, withProtection(put(pool("ci", 1))))
 }
 
 func TestProtectedPoolOnlyScalesUp(t *testing.T) {
 	w := newCluster(t)
-	w.must(withProtection(scaledPool(1, 9)))
-	w.must(w.autoscaleTo(3))
+	w.mustApply(withProtection(scaledPool(1, 9)))
+	w.mustApply(w.autoscaleTo(3))
 	w.mustRefuse(errs.Conflict, w.autoscaleTo(2))
 }
 
 func TestProtectionChangesDuringAHaltAndPauseWithoutEndingThem(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(pool("ci", 1)))
+	w.mustApply(put(pool("ci", 1)))
 	w.addReadyMachine("m1", "ci", 1)
 	haltAndPause := &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Paused: new("night")}
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: haltAndPause}})
-	w.must(withProtection(put(pool("ci", 1))))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: haltAndPause}})
+	w.mustApply(withProtection(put(pool("ci", 1))))
 	w.mustRefuse(errs.Conflict, remove("machines", "m1"))
-	w.must(put(pool("ci", 1)))
-	w.must(remove("machines", "m1"))
+	w.mustApply(put(pool("ci", 1)))
+	w.mustApply(remove("machines", "m1"))
 	if r := w.store.Read().Pool("ci").GetRollout(); r.GetHalted() == "" || r.GetPaused() == "" {
 		t.Errorf("the rollout is %v, want it halted and paused", r)
 	}
@@ -77,13 +78,13 @@ func TestProtectionSuspendsTheTTL(t *testing.T) {
 		o.GetPool().Spec.Ttl = durationpb.New(time.Hour)
 		return put(o)
 	}
-	w.must(poolWithTTL())
+	w.mustApply(poolWithTTL())
 	first := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime()
-	w.must(withProtection(poolWithTTL()))
+	w.mustApply(withProtection(poolWithTTL()))
 	if end := w.store.Read().Pool("ci").GetFleet().GetExpires(); end != nil {
 		t.Errorf("the protected pool expires at %v", end.AsTime())
 	}
-	w.must(poolWithTTL())
+	w.mustApply(poolWithTTL())
 	if end := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime(); !end.After(first) {
 		t.Errorf("the pool expires at %v, want later than %v", end, first)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// recordProven returns the command that records that machines were verified to match a generation (a version of the pool's spec).
 func recordProven(pool string, generation uint64, machines ...string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordProven{RecordProven: &raftlogv1.RecordProven{
 		Pool: pool, Generation: generation, Machines: machines, Reason: "proven",
@@ -28,17 +29,17 @@ func TestRecordProvenDoesWhatSetPhaseDoes(t *testing.T) {
 	}
 	single, together := newCluster(t), newCluster(t)
 	for _, w := range []*fixture{single, together} {
-		w.must(put(pool("zk", 2), pool("other", 1)))
+		w.mustApply(put(pool("zk", 2), pool("other", 1)))
 		w.addReadyMachine("m-1", "zk", 1)
 		w.addReadyMachine("m-2", "zk", 2)
 		w.addReadyMachine("m-3", "other", 1)
-		w.must(readyWithWarning())
-		w.must(toPhase("m-2", degraded, ready))
+		w.mustApply(readyWithWarning())
+		w.mustApply(toPhase("m-2", degraded, ready))
 	}
 	c := readyWithWarning()
 	c.GetSetPhase().ProvenGeneration, c.GetSetPhase().Reason = 1, "proven"
-	single.must(c)
-	together.must(recordProven("zk", 1, "m-unknown", "m-2", "m-3", "m-1"))
+	single.mustApply(c)
+	together.mustApply(recordProven("zk", 1, "m-unknown", "m-2", "m-3", "m-1"))
 
 	if !together.store.Read().Slot("zk-1").GetServed() {
 		t.Error("the slot has not served")
@@ -52,5 +53,5 @@ func TestRecordProvenDoesWhatSetPhaseDoes(t *testing.T) {
 func TestRecordProvenIsBounded(t *testing.T) {
 	w := newServingPool(t)
 	w.mustRefuse(errs.Invalid, recordProven("zk", 1, make([]string, state.MaxProvenTogether+1)...))
-	w.mustRefuse(errs.Invalid, recordProven("zk", 0, "m-1"))
+	w.mustRefuse(errs.Invalid, recordProven("zk", 0, "m-1")) // Generations start at 1.
 }

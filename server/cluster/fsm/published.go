@@ -8,13 +8,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// recordEndpoints stores in a new revision which of the pool's endpoints (its published ports) the change must not break. A change is
-// held responsible only for ports that worked before it and ports that it adds:
+// recordEndpoints decides which problems with a pool's endpoints (its published ports) will count as failures of next, the revision
+// that is about to be rolled out. A change must not be blamed for a port that was already broken. It fills two lists:
 //
-//   - EnforcedEndpoints must not listen only on wrong addresses.
-//   - OpenEndpoints must not be closed.
+//   - EnforcedEndpoints fail if the service listens only on a wrong address, such as 127.0.0.1. These are new endpoints, and those that
+//     pass their check ("are proven") on all serving machines.
 //
-// A revision that follows an unfinished rollout inherits its lists, because that rollout's first machines may already be broken.
+//   - OpenEndpoints fail if the port is closed. These are the endpoints that are open on all serving machines.
+//
+// A revision that follows an unfinished rollout inherits that rollout's lists, because its first machines may already be broken.
 // present is the stored pool, or nil for a new pool.
 func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1.Revision) {
 	if a.FeatureLevel() < state.LevelPublished {
@@ -60,6 +62,7 @@ func (a *applier) mustStayOpen(current, next *provisionrv1.Revision, name string
 		return false
 	}
 	serving, _, open := a.countEndpoint(next.GetPool(), name)
+	// Some services open a port only on their elected leader, so one machine does not show that the port must be open on all.
 	mayBeLeader := serving == 1 && next.GetSpec().GetSize() > 1
 	return serving > 0 && open == serving && !mayBeLeader
 }

@@ -8,24 +8,31 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// A new generation of a pool records which endpoints worked before the change, so that its rollout can require them to keep working.
+// A change must not be blamed for ports that were already broken. A pool's new generation therefore records two lists of endpoints
+// (published ports). "Open" endpoints were open on all machines, and must stay open. "Enforced" endpoints are new or passed their check
+// on all machines, and must not end up listening only on a wrong address.
 func TestChangeAnswersForPortsThatWorked(t *testing.T) {
 	const proven, failed = provisionrv1.ProofState_PROOF_STATE_PROVEN, provisionrv1.ProofState_PROOF_STATE_FAILED
 	for name, tt := range map[string]struct {
 		// The port is open on the first machine. state and open are what the second machine reports.
 		state provisionrv1.ProofState
 		open  bool
-		file  string
-		port  uint32
+		// file and port are the values of the new spec. The old spec has "/old" and 80.
+		file string
+		port uint32
 		// want lists the revision's open endpoints, then its enforced endpoints.
 		want string
 	}{
-		"open everywhere":       {proven, true, "/new", 80, "[endpoint.80] [endpoint.80]"},
-		"only on the leader":    {proven, false, "/new", 80, "[] [endpoint.80]"},
-		"wrong already":         {failed, false, "/new", 80, "[] []"},
-		"an older agent":        {0, false, "/new", 80, "[] []"},
-		"only the port changes": {proven, true, "/old", 81, "[endpoint.81] [endpoint.81]"},
-		"only the size changes": {proven, true, "/old", 80, "[] [endpoint.80]"},
+		"open everywhere": {state: proven, open: true, file: "/new", port: 80, want: "[endpoint.80] [endpoint.80]"},
+		// A port that is closed on one machine need not be open after the change.
+		"only on the leader": {state: proven, file: "/new", port: 80, want: "[] [endpoint.80]"},
+		// Nothing is required of a port whose check has failed or was never reported.
+		"wrong already":  {state: failed, file: "/new", port: 80, want: "[] []"},
+		"an older agent": {file: "/new", port: 80, want: "[] []"},
+		// The requirements follow the service to its new port.
+		"only the port changes": {state: proven, open: true, file: "/old", port: 81, want: "[endpoint.81] [endpoint.81]"},
+		// A resize does not reconfigure the machines, so it is not to blame for a closed port.
+		"only the size changes": {state: proven, open: true, file: "/old", port: 80, want: "[] [endpoint.80]"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newCluster(t)
@@ -33,11 +40,11 @@ func TestChangeAnswersForPortsThatWorked(t *testing.T) {
 				o := pool("zk", size)
 				o.GetPool().Spec.Files = []*provisionrv1.File{{Path: file}}
 				o.GetPool().Spec.Endpoints = []*provisionrv1.PoolEndpoint{{Service: "http", Port: port}}
-				w.must(put(o))
+				w.mustApply(put(o))
 			}
 			reportPort := func(id string, state provisionrv1.ProofState, open bool) {
 				r := &raftlogv1.ReportMachine{Id: id, Proofs: []*provisionrv1.Proof{{Assumption: "endpoint.80", State: state, Holds: &open}}}
-				w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: r}})
+				w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: r}})
 			}
 			apply(2, "/old", 80)
 			w.addReadyMachine("m1", "zk", 1)

@@ -30,7 +30,9 @@ func hasDrainHooks(pool *provisionrv1.Pool) bool {
 	return len(pool.GetSpec().GetRollout().GetBeforeLeaving()) > 0 || pool.GetSpec().GetJobs() != nil
 }
 
-// isWantedAgain reports whether a draining machine can return to service, and nothing still calls for its deletion.
+// isWantedAgain reports whether a draining machine can return to service. It cannot if a replacement has begun to take over, or if a
+// hook or workflow may have decommissioned it. Otherwise it must match the pool again or be protected from removal, and there must be
+// no permission to delete it. Package loss computes the reasons and permissions for deletions.
 func (a *applier) isWantedAgain(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	slot, status := a.Slot(m.GetSpec().GetSlot()), m.GetStatus()
 	handsOver := slot.GetHolder() != m.GetMetadata().GetName() || slot.GetHeir() != "" || status.GetStandby() != nil

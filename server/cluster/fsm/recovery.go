@@ -98,7 +98,7 @@ func (a *applier) renewDeadlines(present *provisionrv1.Machine) {
 	}
 	m := proto.CloneOf(present)
 	status := m.Status
-	if status.Phase <= provisionrv1.Phase_PHASE_CONVERGING { // The leader works out the times of repairs by itself.
+	if status.Phase <= provisionrv1.Phase_PHASE_CONVERGING { // Later phases have repair deadlines, which the leader recomputes.
 		status.Deadline = renewed(status.Since, status.Deadline)
 	}
 	if turn := status.Turn; turn != nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// handOver atomically moves a slot, with its DNS name and PTR records, from its holder (the current machine) to its heir (the
-// replacement). The old machine starts draining, unless it is already being removed.
+// handOver completes the replacement of a machine. It atomically moves a slot (a stable identity such as db-1), with its DNS name and
+// PTR records, from its holder (the current machine) to its heir (the replacement). The old machine starts draining, unless it is
+// already being removed.
 func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	slot := a.Slot(c.GetSlot())
 	if slot == nil {
@@ -49,6 +50,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	if err := a.checkHandOver(holder, replacement, c.GetInTurn()); err != nil {
 		return err
 	}
+	// A machine on standby keeps its services stopped. The replacement is about to start them, so the old machine must stop them.
 	if replacement.GetStatus().GetStandby() != nil && holder.GetStatus().GetStandby() == nil {
 		holder.Status.Standby = a.now
 		a.Put(proto.CloneOf(holder))
@@ -68,7 +70,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	return nil
 }
 
-// promoteReplacement gives a slot to its holder's replacement.
+// promoteReplacement makes replacement the slot's current machine, and records which kept (persistent) disks have the slot's data.
 func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), replacement.GetMetadata().GetName()
 	copied := a.FeatureLevel() >= state.LevelMoves && replace.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), replacement.GetSpec())

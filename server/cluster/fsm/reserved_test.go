@@ -18,16 +18,18 @@ func poolWithReservedAddress(name string, size uint32) *provisionrv1.Object {
 func TestOnlyOnePoolReservesAnAddress(t *testing.T) {
 	w := newCluster(t)
 	w.mustRefuse(errs.Conflict, put(poolWithReservedAddress("db", 1), poolWithReservedAddress("web", 1)))
-	w.must(put(poolWithReservedAddress("db", 1)))
+	w.mustApply(put(poolWithReservedAddress("db", 1)))
 	w.mustRefuse(errs.Conflict, put(poolWithReservedAddress("web", 1)))
-	w.must(put(poolWithReservedAddress("web", 1), pool("db", 1)))
+	// One request can move the address from db to web.
+	w.mustApply(put(poolWithReservedAddress("web", 1), pool("db", 1)))
 }
 
+// Before the feature level LevelLosses, two pools could reserve the same address. They must remain editable after the upgrade.
 func TestPoolsThatAlreadyShareAnAddressCanChange(t *testing.T) {
 	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLosses - 1
-	w.must(first)
-	w.must(put(poolWithReservedAddress("db", 1), poolWithReservedAddress("web", 1)))
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLosses}}})
-	w.must(put(poolWithReservedAddress("web", 2)))
+	w.mustApply(first)
+	w.mustApply(put(poolWithReservedAddress("db", 1), poolWithReservedAddress("web", 1)))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLosses}}})
+	w.mustApply(put(poolWithReservedAddress("web", 2)))
 }

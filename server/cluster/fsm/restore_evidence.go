@@ -17,12 +17,19 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// rememberRestore creates the record of a restore from a snapshot. The record collects what providers and agents report afterwards,
-// such as "unknown instances": instances that exist at a provider but are missing from the restored state.
+// rememberRestore creates the record of a restore from a snapshot. The snapshot may be older than the real machines, so two kinds of
+// evidence are collected afterwards:
+//
+//   - Each provider lists its instances. Instances that the restored state lacks are recorded as "unknown", and are not deleted
+//     automatically.
+//
+//   - Each agent's configuration is compared with the restored one. A machine with a newer configuration is "ahead", and keeps it
+//     unless an operator overrules the comparison.
 func (a *applier) rememberRestore() {
 	last := &provisionrv1.LastRestore{Id: max(a.now.AsTime().UnixNano(), a.RestoreID()+1), Previous: a.RestoreID()}
 	for m := range a.Machines() {
-		// Skip the other records, because their indexes may refer to the log from before an earlier restore.
+		// Find the log index of the snapshot's last change to a machine. Skip machines that have not been compared since an earlier
+		// restore, because their indexes may refer to an older log, and records that this restore has written.
 		if v := m.GetMetadata().GetVersion(); a.Compared(m) && v.GetIncarnation() < a.version.GetIncarnation() {
 			last.Index = max(last.Index, v.GetIndex())
 		}

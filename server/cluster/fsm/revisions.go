@@ -12,8 +12,9 @@ import (
 // changes, and are retained only among the latest maxRevisions generations.
 const maxRevisions = 20
 
-// pruneRevisions deletes a pool's oldest revisions beyond maxRevisions. It retains the revisions in use, the target of an undo, and the
-// first revision, which shows whether the pool was created with the first release's defaults.
+// pruneRevisions deletes a pool's oldest revisions beyond maxRevisions. A revision is the stored spec of one generation; it is "proven"
+// if all machines were verified to match it, and an undo returns to such a revision. pruneRevisions retains the revisions that machines
+// use, the target of an undo, and the first revision, which shows whether the pool was created with the first release's defaults.
 func (a *applier) pruneRevisions(pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
 	all := slices.Collect(a.Revisions(name))
@@ -34,8 +35,9 @@ func (a *applier) pruneRevisions(pool *provisionrv1.Pool) {
 		all = slices.Collect(a.Revisions(name))
 		oldest = oldestChange(all)
 	}
-	// An undo must be retained too if it rolled back a retained, proven revision, or that revision would look like a valid target for
-	// the next undo. unmarked is the newest such generation that no retained undo marks as rolled back yet.
+	// Suppose that revision 5 is proven and retained, and revision 6 undid it by returning to 4. Then 6 must be retained too, or 5
+	// would look like a valid target for the next undo. unmarked is the newest proven, retained generation (here 5) that no retained
+	// undo has rolled back yet.
 	var unmarked uint64
 	for _, r := range all[:oldest] {
 		switch {

@@ -60,8 +60,8 @@ func (a *applier) pruneRevocations(kind string) (left int) {
 	return left
 }
 
-// revokeServer revokes a removed server's certificates and join token. That server has the authority's key and can issue itself new
-// certificates as long as the authority is trusted.
+// revokeServer revokes a removed server's key and deletes the join token that it used. This does not lock out a malicious server, which
+// knows the certificate authority's key and can issue itself new certificates until the authority is rotated.
 func (a *applier) revokeServer(m *provisionrv1.Member) *errs.Error {
 	if a.FeatureLevel() < state.LevelRevocations {
 		return nil

@@ -30,8 +30,11 @@ func TestFullTableOfRevocations(t *testing.T) {
 		w.store.Publish()
 		return w
 	}
+	// The table is full of revoked serial numbers that are too recent to drop. Keys have a separate limit, so a key can still be
+	// revoked.
 	recent := newFullCluster(start.Add(-pki.MaxUserTTL))
 	recent.mustRefuse(errs.Exhausted, revoke(state.RevokedSerial("ff")))
-	recent.must(revoke(state.RevokedKey("ff")))
-	newFullCluster(start.Add(-3 * pki.MaxUserTTL)).must(revoke(state.RevokedSerial("ff")))
+	recent.mustApply(revoke(state.RevokedKey("ff")))
+	// These revocations are so old that their certificates have expired, so they are dropped to make room.
+	newFullCluster(start.Add(-3 * pki.MaxUserTTL)).mustApply(revoke(state.RevokedSerial("ff")))
 }

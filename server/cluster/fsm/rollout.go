@@ -16,7 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// editRollout returns a copy of a pool with a mutable rollout. The specification is shared.
+// editRollout returns a copy of a pool whose metadata and rollout may be modified; the spec is shared with the stored pool. Unless
+// generation is 0, it fails if the pool is at a different generation.
 func (a *applier) editRollout(name string, generation uint64) (*provisionrv1.Pool, *errs.Error) {
 	present := a.Pool(name)
 	switch {
@@ -173,7 +174,8 @@ func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
 	return nil
 }
 
-// steerRollout updates a pool's rollout. Without a pool, it pauses or resumes all rollouts.
+// steerRollout applies the controls that are set in c to a pool's rollout, such as halt, pause, approve or retry. Without a pool, it
+// pauses or resumes all rollouts.
 func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 	if c.GetPool() == "" {
 		return a.pauseAll(c)

@@ -15,19 +15,20 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// proveMachine marks a machine as ready and as having proven the generation that is assigned to it.
+// proveMachine marks a machine as ready and as having "proven" its generation: it was verified to match the numbered version of the
+// pool's spec that is assigned to it. A pool starts at generation 1, and each change or resize adds one.
 func (w *fixture) proveMachine(id string) {
 	s := w.store.Read()
 	m := s.Machine(id)
 	c := toPhase(id, ready, m.GetStatus().GetPhase())
 	c.GetSetPhase().ProvenGeneration = state.Wanted(s.Pool(m.GetSpec().GetPool()), m)
-	w.must(c)
+	w.mustApply(c)
 }
 
 // newServingPool returns a cluster with the pool zk and its three proven machines m-1, m-2 and m-3.
 func newServingPool(t *testing.T) *fixture {
 	w := newCluster(t)
-	w.must(put(pool("zk", 3)))
+	w.mustApply(put(pool("zk", 3)))
 	for i, id := range []string{"m-1", "m-2", "m-3"} {
 		w.addReadyMachine(id, "zk", uint32(i+1))
 		w.proveMachine(id)
@@ -47,6 +48,8 @@ func steer(s *raftlogv1.SteerRollout) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: s}}
 }
 
+// release returns the command that delivers a generation of zk (0 for the current one) to the named machines, as one wave of a rollout.
+// Without machines, it "settles" the generation, which delivers it to all.
 func release(generation uint64, machines ...string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{
 		Pool: "zk", Generation: generation, Machines: machines}}}
@@ -69,20 +72,20 @@ func (w *fixture) wantedGenerations() (out [4]uint64) {
 // A change that affects machines first reaches only the machines that it is released to, and reaches all machines once it is settled.
 func TestGenerationsAreTried(t *testing.T) {
 	w := newServingPool(t)
-	w.must(putTimezone("Europe/Berlin", 3))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
 	if got := w.wantedGenerations(); got != [4]uint64{1, 1, 1, 1} {
 		t.Errorf("before the release: generations = %v, want all 1", got)
 	}
-	w.must(release(2, "m-2"))
+	w.mustApply(release(2, "m-2"))
 	if got := w.wantedGenerations(); got != [4]uint64{1, 2, 1, 1} {
 		t.Errorf("after the release to m-2: generations = %v, want [1 2 1 1]", got)
 	}
-	w.must(release(2))
+	w.mustApply(release(2))
 	if got := w.wantedGenerations(); got != [4]uint64{2, 2, 2, 2} {
 		t.Errorf("after the release to all: generations = %v, want all 2", got)
 	}
-	w.mustRefuse(errs.Conflict, release(1))
-	w.must(scale("zk", 4))
+	w.mustRefuse(errs.Conflict, release(1)) // Only the current generation can be released.
+	w.mustApply(scale("zk", 4))
 	if got := w.wantedGenerations(); got != [4]uint64{3, 3, 3, 3} {
 		t.Errorf("after a resize: generations = %v, want all 3 without a release", got)
 	}
@@ -91,9 +94,9 @@ func TestGenerationsAreTried(t *testing.T) {
 // A spec that all machines have proven before is released to all of them at once.
 func TestProvenGenerationsNeedNoTrial(t *testing.T) {
 	w := newServingPool(t)
-	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Generation: 1, Done: true}))
-	w.must(putTimezone("Europe/Berlin", 3))
-	w.must(putTimezone("", 3))
+	w.mustApply(steer(&raftlogv1.SteerRollout{Pool: "zk", Generation: 1, Done: true}))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
+	w.mustApply(putTimezone("", 3))
 	if got := w.wantedGenerations(); got != [4]uint64{3, 3, 3, 3} {
 		t.Errorf("back to the first spec: generations = %v, want all 3", got)
 	}
@@ -102,14 +105,14 @@ func TestProvenGenerationsNeedNoTrial(t *testing.T) {
 // A resize leaves a halted rollout halted, because it does not fix the failure. A change that affects machines clears the halt.
 func TestScaleWhileHalted(t *testing.T) {
 	w := newServingPool(t)
-	w.must(putTimezone("Europe/Berlin", 3))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
 	why := "m-1 fails with it"
-	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Generation: 2, Halted: &why}))
-	w.must(putTimezone("Europe/Berlin", 4))
+	w.mustApply(steer(&raftlogv1.SteerRollout{Pool: "zk", Generation: 2, Halted: &why}))
+	w.mustApply(putTimezone("Europe/Berlin", 4))
 	if got := w.store.Read().Pool("zk").GetRollout(); got.GetHalted() != why || got.GetSettled() != 1 {
 		t.Errorf("after the scale: %v, want it still halted with generation 1 settled", got)
 	}
-	w.must(putTimezone("Europe/Paris", 4))
+	w.mustApply(putTimezone("Europe/Paris", 4))
 	if got := w.store.Read().Pool("zk").GetRollout().GetHalted(); got != "" {
 		t.Errorf("a correction is halted: %s", got)
 	}
@@ -119,25 +122,26 @@ func TestScaleWhileHalted(t *testing.T) {
 // turn regardless, so that it can be repaired.
 func TestTurns(t *testing.T) {
 	w := newServingPool(t)
-	w.must(w.beginTurn("m-1"))
+	w.mustApply(w.beginTurn("m-1"))
 	w.mustRefuse(errs.Conflict, w.beginTurn("m-1"))
 	w.mustRefuse(errs.Conflict, w.beginTurn("m-2"))
-	w.must(losstest.Replace("m-2"))
+	// Replacing m-2 would interrupt a second serving machine, too.
+	w.mustApply(losstest.Replace("m-2"))
 	replaced := toPhase("m-2", terminating, ready)
 	replaced.GetSetPhase().InTurn = true
 	w.mustRefuse(errs.Conflict, replaced)
-	w.must(toPhase("m-3", degraded, ready))
-	w.must(w.beginTurn("m-3"))
+	w.mustApply(toPhase("m-3", degraded, ready))
+	w.mustApply(w.beginTurn("m-3"))
 	since := w.store.Read().Machine("m-1").GetStatus().GetTurn().GetSince()
 	end := func(id string, since *timestamppb.Timestamp) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: &raftlogv1.EndTurn{Id: id, Since: since}}}
 	}
-	w.mustRefuse(errs.Conflict, end("m-3", since))
-	w.must(end("m-1", since))
+	w.mustRefuse(errs.Conflict, end("m-3", since)) // since identifies the turn of m-1.
+	w.mustApply(end("m-1", since))
 	w.mustRefuse(errs.Conflict, w.beginTurn("m-2")) // m-3 is still unavailable
-	w.must(toPhase("m-3", ready, degraded))
-	w.must(end("m-3", w.store.Read().Machine("m-3").GetStatus().GetTurn().GetSince()))
-	w.must(w.beginTurn("m-2"))
+	w.mustApply(toPhase("m-3", ready, degraded))
+	w.mustApply(end("m-3", w.store.Read().Machine("m-3").GetStatus().GetTurn().GetSince()))
+	w.mustApply(w.beginTurn("m-2"))
 }
 
 // With membersAtOnce: 1, a growing pool gains one slot at each step of the rollout.
@@ -145,13 +149,13 @@ func TestMembersOneAtATime(t *testing.T) {
 	w := newServingPool(t)
 	grown := pool("zk", 5)
 	grown.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
-	w.must(put(grown))
+	w.mustApply(put(grown))
 	if w.store.Read().Slot("zk-4") != nil {
 		t.Error("slot zk-4 exists before its step")
 	}
 	four, nine := uint32(4), uint32(9)
-	w.mustRefuse(errs.Conflict, steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &nine}))
-	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &four}))
+	w.mustRefuse(errs.Conflict, steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &nine})) // more than the pool's size
+	w.mustApply(steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &four}))
 	if s := w.store.Read(); s.Slot("zk-4") == nil || s.Slot("zk-5") != nil {
 		t.Error("after one step, want slot zk-4 and no slot zk-5")
 	}
@@ -160,10 +164,10 @@ func TestMembersOneAtATime(t *testing.T) {
 // Old revisions are dropped, except for the first revision and those that machines use.
 func TestRevisionsAreBounded(t *testing.T) {
 	w := newServingPool(t)
-	w.must(putTimezone("Europe/Rome", 3))
-	w.must(release(2))
+	w.mustApply(putTimezone("Europe/Rome", 3))
+	w.mustApply(release(2))
 	for i := range 3 * maxRevisions {
-		w.must(putTimezone([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
+		w.mustApply(putTimezone([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
 	}
 	var kept []uint64
 	for r := range w.store.Read().Revisions("zk") {
@@ -174,11 +178,13 @@ func TestRevisionsAreBounded(t *testing.T) {
 	}
 }
 
-func (w *fixture) finishRollout() { w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Done: true})) }
+func (w *fixture) finishRollout() {
+	w.mustApply(steer(&raftlogv1.SteerRollout{Pool: "zk", Done: true}))
+}
 
 // rollOutAndProve releases the current generation of the pool zk to all machines, marks them as proven and finishes the rollout.
 func (w *fixture) rollOutAndProve() {
-	w.must(release(0))
+	w.mustApply(release(0))
 	for _, id := range []string{"m-1", "m-2", "m-3"} {
 		w.proveMachine(id)
 	}
@@ -189,20 +195,21 @@ func (w *fixture) rollOutAndProve() {
 func TestAnEarlierSpecGetsPastNoPause(t *testing.T) {
 	w := newServingPool(t)
 	w.finishRollout()
-	w.must(putTimezone("Europe/Berlin", 3))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
 	w.rollOutAndProve()
-	w.must(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
-	w.must(putTimezone("", 3))
+	w.mustApply(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
+	w.mustApply(putTimezone("", 3))
 	if got, want := w.wantedGenerations(), [4]uint64{2, 2, 2, 2}; got != want {
 		t.Errorf("got generations %v, want %v", got, want)
 	}
 }
 
+// m-2 had generation 2 early, so it gets generation 3, the same change plus the resize. The other machines still wait.
 func TestResizeKeepsTheFirstWave(t *testing.T) {
 	w := newServingPool(t)
-	w.must(putTimezone("Europe/Berlin", 3))
-	w.must(release(2, "m-2"))
-	w.must(scale("zk", 4))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
+	w.mustApply(release(2, "m-2"))
+	w.mustApply(scale("zk", 4))
 	if got, want := w.wantedGenerations(), [4]uint64{1, 3, 1, 1}; got != want {
 		t.Errorf("got generations %v, want %v", got, want)
 	}
@@ -212,10 +219,10 @@ func TestResizeKeepsTheFirstWave(t *testing.T) {
 func TestResizeLiftsNoHaltOfTheLastWave(t *testing.T) {
 	w := newServingPool(t)
 	w.finishRollout()
-	w.must(putTimezone("Europe/Berlin", 3))
-	w.must(release(2))
-	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("zk-2 fails with it"), Failed: "zk-2"}))
-	w.must(scale("zk", 4))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
+	w.mustApply(release(2))
+	w.mustApply(steer(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("zk-2 fails with it"), Failed: "zk-2"}))
+	w.mustApply(scale("zk", 4))
 	if got := w.store.Read().Pool("zk").GetRollout(); got.GetHalted() == "" || got.GetFailed() != "zk-2" {
 		t.Errorf("got the rollout %v, want it halted by zk-2", got)
 	}
@@ -226,14 +233,14 @@ func TestResizesDisplaceNoChange(t *testing.T) {
 	w := newServingPool(t)
 	w.finishRollout()
 	for _, zone := range []string{"Europe/Rome", "Europe/Berlin", "Europe/Paris"} {
-		w.must(putTimezone(zone, 3))
+		w.mustApply(putTimezone(zone, 3))
 		w.rollOutAndProve()
 	}
 	for i := range uint32(5 * maxRevisions) {
-		w.must(scale("zk", 4+i%2))
+		w.mustApply(scale("zk", 4+i%2))
 		w.rollOutAndProve()
 	}
-	w.must(scale("zk", 3))
+	w.mustApply(scale("zk", 3))
 	s := w.store.Read()
 	if got := s.UndoTarget(s.Pool("zk")).GetSpec().GetTimezone(); got != "Europe/Berlin" {
 		t.Errorf("undo goes to %q, want Europe/Berlin", got)
@@ -243,12 +250,13 @@ func TestResizesDisplaceNoChange(t *testing.T) {
 	}
 }
 
+// A client that waits for generation 2 or 5 sees success once a later generation that differs only in size is proven.
 func TestResizesContinueAGenerationThatIsAwaited(t *testing.T) {
 	w := newServingPool(t)
 	w.finishRollout()
-	w.must(putTimezone("Europe/Berlin", 3))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
 	for i := range uint32(2 * maxRevisions) {
-		w.must(scale("zk", 4+i%2))
+		w.mustApply(scale("zk", 4+i%2))
 	}
 	w.rollOutAndProve()
 	s := w.store.Read()
@@ -263,13 +271,13 @@ func TestResizesContinueAGenerationThatIsAwaited(t *testing.T) {
 func TestFailedAttemptsDisplaceNoUndo(t *testing.T) {
 	w := newServingPool(t)
 	w.finishRollout()
-	w.must(putTimezone("Europe/Rome", 3))
+	w.mustApply(putTimezone("Europe/Rome", 3))
 	w.rollOutAndProve()
 	for i := range 2 * maxRevisions {
-		w.must(putTimezone([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
+		w.mustApply(putTimezone([]string{"Europe/Berlin", "Europe/Paris"}[i%2], 3))
 	}
 	w.rollOutAndProve()
-	w.must(scale("zk", 4))
+	w.mustApply(scale("zk", 4))
 	if s := w.store.Read(); s.UndoTarget(s.Pool("zk")).GetGeneration() != 2 {
 		t.Errorf("undo goes to %v, want generation 2", s.UndoTarget(s.Pool("zk")))
 	}
@@ -277,11 +285,11 @@ func TestFailedAttemptsDisplaceNoUndo(t *testing.T) {
 
 func TestChangingAnEmptyPoolDoesNotBypassAPause(t *testing.T) {
 	w := newCluster(t)
-	w.must(putTimezone("", 0))
+	w.mustApply(putTimezone("", 0))
 	w.finishRollout()
-	w.must(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
-	w.must(putTimezone("Europe/Berlin", 0))
-	w.must(putTimezone("Europe/Berlin", 3))
+	w.mustApply(steer(&raftlogv1.SteerRollout{Paused: new("a freeze")}))
+	w.mustApply(putTimezone("Europe/Berlin", 0))
+	w.mustApply(putTimezone("Europe/Berlin", 3))
 	if got := w.wantedGenerations()[3]; got != 1 {
 		t.Errorf("a new machine gets generation %d, want 1", got)
 	}

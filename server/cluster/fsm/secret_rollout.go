@@ -15,10 +15,12 @@ import (
 // need is dropped.
 const maxEarlierValues = 20
 
-// pinSecret is called before a secret gets a new value. It pins each pool revision that uses the current value to that value, so that
-// machines get the new one only through a rollout. It reports whether it pinned any revision.
+// pinSecret is called before a secret gets a new value, so that machines get that value only through a rollout. It reports whether it
+// pinned anything.
 //
-// Revision.Secrets maps a secret's name to its pinned version. A secret without an entry has its current value.
+// A pool's Revision is the stored spec of one generation. Its Secrets field maps a secret's name to a pinned version, and a secret
+// without an entry has its current value. For example, before the secret db goes from version 3 to 4, each Revision that uses db
+// without a pin gets Secrets["db"] = 3. rollOutSecret then starts a generation without that pin.
 func (a *applier) pinSecret(secret *provisionrv1.Secret) (pinned bool) {
 	if secret == nil || a.FeatureLevel() < state.LevelBrakes {
 		return false

@@ -13,7 +13,7 @@ func TestRefusedSignInNamesTheSessionLimit(t *testing.T) {
 	for level, want := range map[uint32]string{state.LevelSessionLimit - 1: "10000 sessions", state.LevelSessionLimit: "5000 sessions"} {
 		w, command := newFixture(t), initCommand()
 		command.GetInitCluster().Cluster.FeatureLevel = level
-		w.must(command)
+		w.mustApply(command)
 		a := &applier{Tx: w.store.Begin()}
 		for i := range maxSessions {
 			a.Put(&provisionrv1.Token{

@@ -80,11 +80,14 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	return nil
 }
 
-// chooseLeavers selects the slots to remove when a pool is resized, and returns them as Rollout.Away and Rollout.Top (see
-// [state.Leave]). The order of removal is: the slot leaver, which the user named; machines that are out of service; serving machines;
-// machines that may be running a job; and held machines. Within each group, higher numbers go first.
+// chooseLeavers selects the slots (numbered machine identities, such as web-3) to remove when a pool is resized. It returns them in the
+// encoding of Rollout.Away and Rollout.Top; see [state.Leave].
 //
-// members is the number of machines during a stepwise resize, and otherwise equals size.
+// The order of removal is: the slot number leaver, which the user named; machines that are out of service; serving machines; machines
+// that may be running a job; and machines that an operator holds. Within each group, higher numbers go first. For example, shrinking
+// from 4 to 2 while web-2 is down removes web-2 and web-4.
+//
+// members is the current number of machines if the pool is resized in several steps, and otherwise equals size.
 func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {
@@ -109,7 +112,7 @@ func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leave
 	return state.Leave(present, numbers[size:], members == size)
 }
 
-// serving reports whether a slot's machine works, or is down only for a turn or a reboot.
+// serving reports whether a slot's machine works, or is down only for a planned interruption (a turn) or a reboot.
 func (a *applier) serving(slot *provisionrv1.Slot) bool {
 	m := a.Machine(slot.GetHolder())
 	return poolview.Works(m) || m.GetStatus().GetTurn() != nil || m.GetStatus().GetReboot() != nil

@@ -17,15 +17,17 @@ func removeMachine(id string) *raftlogv1.Command {
 // TestWhoLeaves checks which slot numbers remain after a pool shrinks, and that a growing pool reuses the freed numbers.
 // Safeguard: A shrinking pool loses the named machine first, then those that do not serve, then the highest numbers.
 func TestWhoLeaves(t *testing.T) {
+	// The pool zk starts with the machines m-1 to m-3 in the slots 1 to 3. silent makes m-1 unreachable.
 	silent := toPhase("m-1", unreachable, ready)
 	for name, c := range map[string]struct {
 		do   []*raftlogv1.Command
 		want []uint32
 	}{
-		"the highest":             {[]*raftlogv1.Command{scale("zk", 2)}, []uint32{1, 2}},
-		"a silent one":            {[]*raftlogv1.Command{silent, scale("zk", 2)}, []uint32{2, 3}},
-		"a silent one, and more":  {[]*raftlogv1.Command{silent, scale("zk", 1)}, []uint32{2}},
-		"by a manifest":           {[]*raftlogv1.Command{silent, put(pool("zk", 2))}, []uint32{2, 3}},
+		"the highest":            {[]*raftlogv1.Command{scale("zk", 2)}, []uint32{1, 2}},
+		"a silent one":           {[]*raftlogv1.Command{silent, scale("zk", 2)}, []uint32{2, 3}},
+		"a silent one, and more": {[]*raftlogv1.Command{silent, scale("zk", 1)}, []uint32{2}},
+		"by a manifest":          {[]*raftlogv1.Command{silent, put(pool("zk", 2))}, []uint32{2, 3}},
+		// A turn is a permission to interrupt services, so m-1 is down on purpose and counts as serving.
 		"one that has its turn":   {[]*raftlogv1.Command{newServingPool(t).beginTurn("m-1"), silent, scale("zk", 2)}, []uint32{1, 2}},
 		"named":                   {[]*raftlogv1.Command{removeMachine("m-2")}, []uint32{1, 3}},
 		"named beside silent one": {[]*raftlogv1.Command{silent, removeMachine("m-2")}, []uint32{1, 3}},
@@ -35,7 +37,7 @@ func TestWhoLeaves(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newServingPool(t)
 			for _, command := range c.do {
-				w.must(command)
+				w.mustApply(command)
 			}
 			if got := slices.Collect(state.Numbers(w.store.Read().Pool("zk"))); !slices.Equal(got, c.want) {
 				t.Errorf("%v stay, want %v", got, c.want)
@@ -49,8 +51,8 @@ func TestNamedMemberLeavesInItsStep(t *testing.T) {
 	w := newServingPool(t)
 	ensemble := pool("zk", 3)
 	ensemble.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
-	w.must(put(ensemble))
-	w.must(removeMachine("m-1"))
+	w.mustApply(put(ensemble))
+	w.mustApply(removeMachine("m-1"))
 	if p := w.store.Read().Pool("zk"); !state.IsMember(p, 1) || state.Stays(p, 1) {
 		t.Errorf("rollout = %v, want zk-1 still a member but marked to leave", p.GetRollout())
 	}
@@ -63,7 +65,7 @@ func TestNamedMemberLeavesInItsStep(t *testing.T) {
 	}
 	w.mustRefuse(errs.Conflict, removeMachine("m-1"))
 	two := uint32(2)
-	w.must(steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &two}))
+	w.mustApply(steer(&raftlogv1.SteerRollout{Pool: "zk", Members: &two}))
 	if p := w.store.Read().Pool("zk"); state.IsMember(p, 1) || !state.IsMember(p, 3) {
 		t.Errorf("rollout after the step = %v, want zk-3 a member and zk-1 not", p.GetRollout())
 	}

@@ -9,9 +9,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// slotProviders returns Pool.slot_providers for a pool that is spread over several providers: for each slot, the index of its provider
-// in the pool's list. Slots without an entry are assigned round-robin. The table exists so that a change of the list moves as few
-// machines as possible. present is the stored pool, or nil for a new pool.
+// slotProviders returns Pool.slot_providers for a pool that is spread over several providers: for each slot (numbered machine), the
+// index of its provider in the pool's list. Slots without an entry are assigned round-robin. present is the stored pool, or nil for a
+// new pool.
+//
+// The table exists so that a change of the list moves as few machines as possible. For example, six machines on the providers a and b
+// are at a b a b a b. If c is added, round-robin would move four of them. The table a b c b a c moves only two.
 func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
 	if present == nil || !state.SpreadsOverProviders(pool) || a.FeatureLevel() < state.LevelLosses {
 		return nil
@@ -20,6 +23,7 @@ func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
 		return present.GetSlotProviders()
 	}
 	name, providers := pool.GetMetadata().GetName(), pool.GetSpec().GetProviders()
+	// settled is the pool as last released to all machines, proven as last verified on all, and undoneTo the target of an undo.
 	settled, proven := a.PoolAt(present, state.Wanted(present, nil)), a.PoolAt(present, a.LastProven(name, 0).GetGeneration())
 	undoneTo := a.PoolAt(present, a.request.GetCommand().GetApplyObjects().GetUndo().GetTo())
 	// Reuse the assignment of an earlier generation with the same list: the list is unchanged, or a change is being undone or

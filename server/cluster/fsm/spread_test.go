@@ -14,11 +14,11 @@ import (
 func withProviders(t *testing.T, level uint32) *fixture {
 	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = level
-	w.must(first)
+	w.mustApply(first)
 	for i, name := range []string{"a", "b", "c", "d"} {
 		n := network(name, fmt.Sprintf("10.%d.0.0/24", i))
 		n.GetNetwork().Spec.Provider = name
-		w.must(put(n, state.ObjectOf(&provisionrv1.Provider{
+		w.mustApply(put(n, state.ObjectOf(&provisionrv1.Provider{
 			Metadata: &provisionrv1.Metadata{Name: name},
 			Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: name}}},
 		})))
@@ -31,7 +31,7 @@ func withProviders(t *testing.T, level uint32) *fixture {
 func (w *fixture) spreadOver(providers string, size uint32) (layout string) {
 	o := pool("zk", size)
 	o.GetPool().Spec.Providers = strings.Split(providers, "")
-	w.must(put(o))
+	w.mustApply(put(o))
 	stored := w.store.Read().Pool("zk")
 	for number := range state.FinalNumbers(stored) {
 		layout += state.ProviderFor(stored, number)
@@ -39,6 +39,8 @@ func (w *fixture) spreadOver(providers string, size uint32) (layout string) {
 	return layout
 }
 
+// When a pool's list of providers changes from one value to another, its machines stay where they are unless their provider was removed
+// or a new provider needs its share. before and after have one letter per machine, so their lengths are the pool's sizes.
 func TestSpreadMovesAsFewSlotsAsPossible(t *testing.T) {
 	for _, c := range []struct{ name, from, to, before, after string }{
 		{"added", "ab", "abc", "ababab", "abcbac"},
@@ -79,10 +81,11 @@ func TestWithdrawnProviderChangeRestoresTheSlots(t *testing.T) {
 
 // Safeguard: An upgrade moves no slot of a pool that an earlier release has spread.
 func TestUpgradeKeepsTheSpread(t *testing.T) {
+	// Below LevelLosses, slots are always assigned round-robin.
 	w := withProviders(t, state.LevelLosses-1)
 	w.spreadOver("ab", 6)
 	before := w.spreadOver("abc", 6)
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
 	if after := w.spreadOver("abc", 7); before != "abcabc" || after != "abcabca" {
 		t.Errorf("%s became %s, want abcabc and abcabca", before, after)
 	}

@@ -10,6 +10,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Each revocation of a user's SSH certificates has the next number. Storing any revocation deletes those older than SSHRevokedFor,
+// except each user's latest, from which the numbering continues. Of ann's ten old revocations, the ninth must be gone, and the next
+// must be 11.
 func TestOldSSHRevocationsAreDroppedButTheirNumberingGoesOn(t *testing.T) {
 	a := newApplier(state.New().Begin(), 1, 0, &raftlogv1.Request{Time: timestamppb.New(start)})
 	a.PutCluster(&provisionrv1.Cluster{FeatureLevel: Level})

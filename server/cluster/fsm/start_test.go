@@ -8,12 +8,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// A stopped machine is either started again or replaced, according to safety.whenStopped. New pools default to starting it. A pool that
+// was created before the feature level LevelLosses keeps the old default, replacing, until its manifest first uses the setting.
 func TestPoolOfAnEarlierReleaseReplacesStoppedMachinesUntilSomebodyChooses(t *testing.T) {
 	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLosses - 1
-	w.must(first)
-	w.must(put(pool("old", 1)))
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.mustApply(first)
+	w.mustApply(put(pool("old", 1)))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
 	chosen := pool("old", 2)
 	chosen.GetPool().Spec.Safety = &provisionrv1.Safety{WhenStopped: "start"}
 	for _, step := range []struct {
@@ -22,13 +24,13 @@ func TestPoolOfAnEarlierReleaseReplacesStoppedMachinesUntilSomebodyChooses(t *te
 		generation uint64
 		starts     bool
 	}{
-		{"the same manifest", pool("old", 1), 1, false},
-		{"another change", pool("old", 2), 2, false},
-		{"the setting", chosen, 3, true},
-		{"removing the setting", pool("old", 2), 4, true},
-		{"a new pool", pool("new", 1), 1, true},
+		{what: "the same manifest", object: pool("old", 1), generation: 1, starts: false},
+		{what: "another change", object: pool("old", 2), generation: 2, starts: false},
+		{what: "the setting", object: chosen, generation: 3, starts: true},
+		{what: "removing the setting", object: pool("old", 2), generation: 4, starts: true},
+		{what: "a new pool", object: pool("new", 1), generation: 1, starts: true},
 	} {
-		w.must(put(step.object))
+		w.mustApply(put(step.object))
 		got := w.store.Read().Pool(step.object.GetPool().GetMetadata().GetName())
 		if got.GetMetadata().GetGeneration() != step.generation || state.StartsStopped(got) != step.starts {
 			t.Errorf("after %s: got %v, want generation %d and starting %t", step.what, got, step.generation, step.starts)

@@ -35,10 +35,10 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 			}
 			release := func(w *fixture) {
 				if tt.kind == "member" {
-					w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "s9"}}})
+					w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "s9"}}})
 					return
 				}
-				w.must(remove("pools", "a"))
+				w.mustApply(remove("pools", "a"))
 			}
 			restored := func(w *fixture) *fixture {
 				again := newFixture(t)
@@ -51,7 +51,7 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 
 			// The static record claims the name first.
 			first := newCluster(t)
-			first.must(put(static("before", tt.name, "z")))
+			first.mustApply(put(static("before", tt.name, "z")))
 			for _, w := range []*fixture{first, restored(first)} {
 				if r := claim(w); r[0].Err == nil || r[0].Err.Kind != errs.Conflict {
 					t.Fatalf("%s beside a static record: error = %v, want Conflict", tt.name, r[0].Err)
@@ -59,7 +59,7 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 				if owner := w.store.Read().NameOwner("default", tt.name); owner == nil || owner.Kind != state.OwnerZone {
 					t.Fatalf("owner of %s = %v, want the zone", tt.name, owner)
 				}
-				w.must(put(static("before", "z")))
+				w.mustApply(put(static("before", "z")))
 				if r := claim(w); r[0].Err != nil {
 					t.Fatalf("%s is not free after the static record went: %v", tt.name, r[0].Err)
 				}
@@ -76,13 +76,13 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 					t.Fatal("a refused zone has names")
 				}
 				// Another zone has names of its own.
-				w.must(put(zone("other", "other.internal", "before", "z", "a")))
+				w.mustApply(put(zone("other", "other.internal", "before", "z", "a")))
 				release(w)
-				w.must(put(static("before", tt.name, "z")))
+				w.mustApply(put(static("before", tt.name, "z")))
 			}
 			// One command can release a name from one object and give it to another.
-			second.must(put(static("before"), pool("before-2", 1)))
-			second.must(put(static("z"), pool("before", 1)))
+			second.mustApply(put(static("before"), pool("before-2", 1)))
+			second.mustApply(put(static("z"), pool("before", 1)))
 			second.mustRefuse(errs.Conflict, put(static("z", "before")))
 		})
 	}
@@ -91,10 +91,10 @@ func TestStaticNamesAreRegistered(t *testing.T) {
 // The records of a new zone conflict with the name of a server (ns-NAME), whichever is created first.
 func TestNewZoneBesideServers(t *testing.T) {
 	w := newCluster(t)
-	w.must(putServer("s1"))
+	w.mustApply(putServer("s1"))
 	w.mustRefuse(errs.Conflict, put(zone("z", "z.internal", "a", "ns-s1")))
-	w.must(put(zone("z", "z.internal", "a", "ns-s2")))
+	w.mustApply(put(zone("z", "z.internal", "a", "ns-s2")))
 	w.mustRefuse(errs.Conflict, putServer("s2"))
-	w.must(remove("zones", "z"))
-	w.must(putServer("s2"))
+	w.mustApply(remove("zones", "z"))
+	w.mustApply(putServer("s2"))
 }

@@ -34,6 +34,7 @@ func (a *applier) takeBack(r *raftlogv1.Receipt) *errs.Error {
 	if a.Slot(machineSpec.GetSlot()) == nil {
 		return rules.NotFound("slot", machineSpec.GetSlot())
 	}
+	// Holder means that the machine was the slot's current machine. Otherwise it was the heir, the pending replacement.
 	if r.GetHolder() {
 		a.returnSlot(r)
 	} else if slot := a.Slot(machineSpec.GetSlot()); slot.GetHolder() != id {
@@ -58,7 +59,8 @@ func (a *applier) keepAsUnknown(m *provisionrv1.Machine, obstacle string) {
 }
 
 // ensureSlot makes the slot with the given number part of a pool. If the pool is too small, it grows by this slot alone, because lower
-// numbers may have been scaled away.
+// numbers may have been removed on purpose. For example, a pool with web-1 and web-2 that gets web-5 back has the size 3. Rollout.Away
+// then lists the skipped numbers 3 and 4, and Rollout.Top is 5.
 func (a *applier) ensureSlot(pool *provisionrv1.Pool, number uint32) *errs.Error {
 	if state.IsMember(pool, number) {
 		return nil

@@ -8,9 +8,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// applyHistory creates one generation of the pool zk for each word of history. A name is applied as a new spec, and a number is an undo
-// to that generation. Each generation is proven unless its word ends in "?". For example, "two bad 2?" applies and proves two specs,
-// then starts an undo to generation 2.
+// applyHistory creates one generation (a numbered version of the spec) of the pool zk for each word of history. A name is applied as a
+// new spec, and a number is an undo to that generation. Each generation is rolled out and verified on all machines ("proven"), unless
+// its word ends in "?". For example, on a pool at generation 1, "two bad 2?" proves generations 2 and 3, and then starts generation 4,
+// an undo to 2.
 func (w *fixture) applyHistory(history string) {
 	for word := range strings.FieldsSeq(history) {
 		word, unproven := strings.CutSuffix(word, "?")
@@ -19,7 +20,7 @@ func (w *fixture) applyHistory(history string) {
 			c = putTimezone(w.store.Read().Revision("zk", to).GetSpec().GetTimezone(), 3)
 			c.GetApplyObjects().Undo = &provisionrv1.Undo{To: to}
 		}
-		w.must(c)
+		w.mustApply(c)
 		if !unproven {
 			w.rollOutAndProve()
 		}
@@ -28,24 +29,30 @@ func (w *fixture) applyHistory(history string) {
 
 // Safeguard: A second undo does not return to what the first took back.
 func TestUndoGoesOnlyBack(t *testing.T) {
+	// attempts is enough unfinished changes to exceed the limit of stored revisions.
 	attempts := strings.Repeat("x? y? ", maxRevisions)
 	for name, c := range map[string]struct {
 		history string // It begins with generation 2.
 		// The generations to which a user's undo and an automatic rollback return, or 0 for none.
 		wantUndo, wantRollback uint64
 	}{
-		"the first undo":                 {"two bad", 2, 2},
-		"the second":                     {"two bad 2", 1, 0},
-		"the third":                      {"two bad 2 1", 0, 0},
-		"the first is under way":         {"two bad 2?", 2, 0},
-		"a change overtakes it":          {"two bad 2? new?", 2, 2},
-		"a change follows it":            {"two bad 2 new?", 4, 4},
-		"past an earlier undo":           {"two bad 2 new 4", 1, 0},
-		"the bad spec came twice":        {"bad two bad 3", 1, 0},
-		"it was applied again":           {"two bad 2 bad new?", 5, 5},
-		"it was returned to by number":   {"two bad 2 3", 2, 0},
-		"the undo is beyond the bound":   {"two bad 2? " + attempts, 2, 2},
-		"its target is beyond the bound": {"two bad " + attempts + "3?", 3, 0},
+		// Repeated undos walk backwards, and never return to "bad". An undo is not itself rolled back automatically.
+		"first undo":           {history: "two bad", wantUndo: 2, wantRollback: 2},
+		"second undo":          {history: "two bad 2", wantUndo: 1},
+		"nothing left to undo": {history: "two bad 2 1"},
+		// Until an undo is proven, its target remains the last good generation. After that, the undo itself (4) is.
+		"unfinished undo":       {history: "two bad 2?", wantUndo: 2},
+		"change during an undo": {history: "two bad 2? new?", wantUndo: 2, wantRollback: 2},
+		"change after an undo":  {history: "two bad 2 new?", wantUndo: 4, wantRollback: 4},
+		// A spec that was undone is skipped, even where it also occurs earlier.
+		"past an earlier undo":    {history: "two bad 2 new 4", wantUndo: 1},
+		"the bad spec came twice": {history: "bad two bad 3", wantUndo: 1},
+		// A user can deliberately return to a spec that was undone.
+		"bad spec applied again": {history: "two bad 2 bad new?", wantUndo: 5, wantRollback: 5},
+		"undo to the bad spec":   {history: "two bad 2 3", wantUndo: 2},
+		// Pruning old revisions does not change the targets.
+		"undo older than the limit":   {history: "two bad 2? " + attempts, wantUndo: 2, wantRollback: 2},
+		"target older than the limit": {history: "two bad " + attempts + "3?", wantUndo: 3},
 	} {
 		w := newServingPool(t)
 		w.finishRollout()

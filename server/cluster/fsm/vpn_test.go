@@ -27,6 +27,7 @@ func vpnKey(n int) string {
 	return base64.StdEncoding.EncodeToString(bytes.Repeat([]byte{byte(n)}, 32))
 }
 
+// peer returns an external device of the named VPN, with the public key vpnKey(key). The state machine must ignore its Address.
 func peer(name, of string, key int, routes ...string) *provisionrv1.Object {
 	return &provisionrv1.Object{Kind: &provisionrv1.Object_VpnPeer{VpnPeer: &provisionrv1.VpnPeer{
 		Metadata: &provisionrv1.Metadata{Name: name},
@@ -60,20 +61,22 @@ func (w *fixture) lastEvent() (last *provisionrv1.Event) {
 // Safeguard: A VPN's range can only grow while its addresses are in use.
 func TestVpnRanges(t *testing.T) {
 	w := newCluster(t)
-	w.mustRefuse(errs.Conflict, put(vpn("v", "10.88.0.0/16")))
-	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.1/24")))
-	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/31")))
-	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.90.0.128/25")))
-	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.88.0.7/24")))
-	w.must(put(vpn("v", "10.90.0.0/24", "10.88.0.0/24", "0.0.0.0/0")))
+	w.mustRefuse(errs.Conflict, put(vpn("v", "10.88.0.0/16")))                  // overlaps the fixture's network
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.1/24")))                   // host bits are set
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/31")))                   // too small
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.90.0.128/25"))) // a route within the VPN
+	w.mustRefuse(errs.Invalid, put(vpn("v", "10.90.0.0/24", "10.88.0.7/24")))   // a route with host bits
+	w.mustApply(put(vpn("v", "10.90.0.0/24", "10.88.0.0/24", "0.0.0.0/0")))
+	// VPNs and networks must not overlap, even within one request.
 	w.mustRefuse(errs.Conflict, put(vpn("u", "10.90.0.128/25")))
 	w.mustRefuse(errs.Conflict, put(network("n", "10.90.0.0/29")))
 	w.mustRefuse(errs.Conflict, put(network("n", "10.91.0.0/29"), vpn("u", "10.91.0.0/24")))
-	w.must(put(vpn("v", "10.90.128.0/24")))
-	w.must(put(peer("laptop", "v", 1)))
+	// The range can move while it is unused. Once a peer has an address, it can neither move nor shrink.
+	w.mustApply(put(vpn("v", "10.90.128.0/24")))
+	w.mustApply(put(peer("laptop", "v", 1)))
 	w.mustRefuse(errs.Conflict, put(vpn("v", "10.90.0.0/24")))
 	w.mustRefuse(errs.Conflict, put(vpn("v", "10.90.128.0/25")))
-	w.must(put(vpn("v", "10.90.128.0/20")))
+	w.mustApply(put(vpn("v", "10.90.128.0/20")))
 	if got := w.store.Read().VpnPeer("laptop").GetAddress(); got != "10.90.128.1" {
 		t.Errorf("the peer has %s, want 10.90.128.1", got)
 	}
@@ -81,28 +84,29 @@ func TestVpnRanges(t *testing.T) {
 
 func TestVpnPeers(t *testing.T) {
 	w := newCluster(t)
-	w.mustRefuse(errs.Invalid, put(peer("laptop", "v", 1)))
-	w.must(put(peer("laptop", "v", 1, "192.168.7.0/24"), vpn("v", "10.90.0.0/29")))
-	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 1)))
-	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 2, "192.168.7.0/24")))
-	w.mustRefuse(errs.Invalid, put(peer("phone", "v", 2, "10.90.0.4/32")))
+	w.mustRefuse(errs.Invalid, put(peer("laptop", "v", 1))) // The VPN does not exist yet.
+	w.mustApply(put(peer("laptop", "v", 1, "192.168.7.0/24"), vpn("v", "10.90.0.0/29")))
+	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 1)))                   // the laptop's key
+	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 2, "192.168.7.0/24"))) // the laptop's route
+	w.mustRefuse(errs.Invalid, put(peer("phone", "v", 2, "10.90.0.4/32")))    // a route within the VPN
 	short := peer("phone", "v", 2)
 	short.GetVpnPeer().Spec.PublicKey = "c2hvcnQ="
 	w.mustRefuse(errs.Invalid, put(short))
+	// A /29 has six addresses, so a seventh peer fits only after another is deleted.
 	for i := 2; i <= 6; i++ {
-		w.must(put(peer(fmt.Sprintf("p%d", i), "v", i)))
+		w.mustApply(put(peer(fmt.Sprintf("p%d", i), "v", i)))
 	}
 	w.mustRefuse(errs.Exhausted, put(peer("p7", "v", 7)))
-	w.must(remove("vpn-peers", "p3"))
-	w.must(put(peer("p7", "v", 7)))
+	w.mustApply(remove("vpn-peers", "p3"))
+	w.mustApply(put(peer("p7", "v", 7)))
 	if got := w.store.Read().VpnPeer("p7").GetAddress(); got != "10.90.0.3" {
 		t.Errorf("the lowest free address is 10.90.0.3, got %s", got)
 	}
-	w.must(put(peer("p7", "v", 17)))
+	w.mustApply(put(peer("p7", "v", 17)))
 	if got := w.store.Read().VpnPeer("p7").GetAddress(); got != "10.90.0.3" {
 		t.Errorf("with another key the peer has %s, want 10.90.0.3", got)
 	}
-	w.mustRefuse(errs.Conflict, remove("vpns", "v"))
+	w.mustRefuse(errs.Conflict, remove("vpns", "v")) // It still has peers.
 	w.mustRefuse(errs.NotFound, remove("vpns", "u"))
 	w.mustRefuse(errs.NotFound, remove("vpn-peers", "u"))
 }
@@ -110,19 +114,19 @@ func TestVpnPeers(t *testing.T) {
 // Safeguard: A VPN that is in use cannot be deleted.
 func TestVpnOfAPool(t *testing.T) {
 	w := newCluster(t)
-	w.mustRefuse(errs.Invalid, put(vpnPool("a", 2, "v")))
-	w.must(put(vpnPool("a", 2, "v"), vpn("v", "10.90.0.0/24"), vpn("u", "10.91.0.0/24")))
+	w.mustRefuse(errs.Invalid, put(vpnPool("a", 2, "v"))) // The VPN does not exist yet.
+	w.mustApply(put(vpnPool("a", 2, "v"), vpn("v", "10.90.0.0/24"), vpn("u", "10.91.0.0/24")))
 	w.mustRefuse(errs.Conflict, remove("vpns", "v"))
 	w.addReadyMachine("m-1", "a", 1)
 	w.addReadyMachine("m-2", "a", 2)
-	w.must(put(peer("laptop", "v", 9)))
-	w.must(reportVpnKey("m-2", 2))
-	w.must(reportVpnKey("m-1", 1))
+	w.mustApply(put(peer("laptop", "v", 9)))
+	w.mustApply(reportVpnKey("m-2", 2))
+	w.mustApply(reportVpnKey("m-1", 1))
 	if w.vpnAddress("m-2") != "10.90.0.2" || w.vpnAddress("m-1") != "10.90.0.3" {
 		t.Fatalf("addresses %s and %s, want 10.90.0.2 and 10.90.0.3", w.vpnAddress("m-2"), w.vpnAddress("m-1"))
 	}
 	// A key that another machine or a peer already uses is refused.
-	w.must(reportVpnKey("m-1", 2))
+	w.mustApply(reportVpnKey("m-1", 2))
 	if e := w.lastEvent(); e.GetReason() != "FactsRefused" || !e.GetWarning() || !strings.Contains(e.GetMessage(), "a-2 (m-2)") {
 		t.Errorf("event = %v, want a FactsRefused warning that names m-2", e)
 	}
@@ -130,19 +134,19 @@ func TestVpnOfAPool(t *testing.T) {
 		t.Errorf("the facts of a clone were believed: %s", got)
 	}
 	w.mustRefuse(errs.Conflict, put(peer("phone", "v", 1)))
-	w.must(reportVpnKey("m-1", 9))
+	w.mustApply(reportVpnKey("m-1", 9))
 	if e := w.lastEvent(); e.GetReason() != "FactsRefused" || !strings.Contains(e.GetMessage(), "vpn peer laptop") {
 		t.Errorf("event = %v, want FactsRefused that names the peer", e)
 	}
 	moveTo := func(vpn string) {
-		w.must(put(vpnPool("a", 2, vpn)))
-		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "a"}}})
+		w.mustApply(put(vpnPool("a", 2, vpn)))
+		w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{Pool: "a"}}})
 	}
 	moveTo("")
 	if w.vpnAddress("m-1") != "" || w.vpnAddress("m-2") != "" {
 		t.Errorf("out of the vpn the machines have %q and %q, want no addresses", w.vpnAddress("m-1"), w.vpnAddress("m-2"))
 	}
-	w.must(reportVpnKey("m-1", 9))
+	w.mustApply(reportVpnKey("m-1", 9))
 	// Rejoining the VPN needs no new report. m-1 gets no address, because it has a peer's key.
 	moveTo("v")
 	if w.vpnAddress("m-1") != "" || w.vpnAddress("m-2") != "10.90.0.2" {
@@ -161,25 +165,26 @@ func TestVpnOfAPool(t *testing.T) {
 // TestVpnWaiting: a machine that found no free address gets one as soon as there is one.
 func TestVpnWaiting(t *testing.T) {
 	w := newCluster(t)
-	w.must(put(vpnPool("a", 4, "v"), vpn("v", "10.90.0.0/30"), peer("laptop", "v", 9)))
+	// A /30 has two addresses, which go to the peer and m-1.
+	w.mustApply(put(vpnPool("a", 4, "v"), vpn("v", "10.90.0.0/30"), peer("laptop", "v", 9)))
 	for i := 1; i <= 4; i++ {
 		id := fmt.Sprintf("m-%d", i)
 		w.addReadyMachine(id, "a", uint32(i))
-		w.must(reportVpnKey(id, i))
+		w.mustApply(reportVpnKey(id, i))
 	}
 	if w.vpnAddress("m-1") != "10.90.0.2" || w.vpnAddress("m-2") != "" || w.lastEvent().GetReason() != "VpnAddressMissing" {
 		t.Fatalf("addresses %q and %q, event %v; want 10.90.0.2, none, VpnAddressMissing", w.vpnAddress("m-1"), w.vpnAddress("m-2"), w.lastEvent())
 	}
-	w.must(remove("vpn-peers", "laptop"))
+	w.mustApply(remove("vpn-peers", "laptop"))
 	if w.vpnAddress("m-2") != "10.90.0.1" || w.vpnAddress("m-3") != "" {
 		t.Errorf("without the peer m-2 has %q, m-3 %q; want 10.90.0.1 and none", w.vpnAddress("m-2"), w.vpnAddress("m-3"))
 	}
 	w.terminate("m-1", ready)
-	w.must(booted("m-3", "b"))
+	w.mustApply(booted("m-3", "b"))
 	if w.vpnAddress("m-3") != "10.90.0.2" {
 		t.Errorf("with m-1 gone m-3 has %q, want 10.90.0.2", w.vpnAddress("m-3"))
 	}
-	w.must(put(vpn("v", "10.90.0.0/29")))
+	w.mustApply(put(vpn("v", "10.90.0.0/29")))
 	if w.vpnAddress("m-4") != "10.90.0.3" {
 		t.Errorf("with a larger range m-4 has %q, want 10.90.0.3", w.vpnAddress("m-4"))
 	}
@@ -189,8 +194,8 @@ func TestVpnWaiting(t *testing.T) {
 func TestVpnAddressesAreUnique(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newCluster(t)
-		w.must(put(vpn("v", "10.90.0.0/29"), vpn("u", "10.91.0.0/24"), network("local", "10.88.0.0/24")))
-		w.must(put(vpnPool("a", 4, "v"), vpnPool("b", 4, "")))
+		w.mustApply(put(vpn("v", "10.90.0.0/29"), vpn("u", "10.91.0.0/24"), network("local", "10.88.0.0/24")))
+		w.mustApply(put(vpnPool("a", 4, "v"), vpnPool("b", 4, "")))
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			s := w.store.Read()
 			name := rapid.SampledFrom([]string{"a", "b"}).Draw(t, "pool")
@@ -301,20 +306,21 @@ func checkVpns(t *rapid.T, s *state.Snapshot) {
 // Safeguard: A machine keeps its VPN address until its wave gets the change that removes it.
 func TestMachinesLeaveAVpnInWaves(t *testing.T) {
 	w := newServingPool(t)
-	w.must(put(vpn("office", "10.90.0.0/24"), vpnPool("zk", 3, "office")))
+	w.mustApply(put(vpn("office", "10.90.0.0/24"), vpnPool("zk", 3, "office")))
 	w.rollOutAndProve()
-	w.must(reportVpnKey("m-1", 1))
-	w.must(reportVpnKey("m-2", 2))
+	w.mustApply(reportVpnKey("m-1", 1))
+	w.mustApply(reportVpnKey("m-2", 2))
 	inVpn := func(when string, want [2]bool) {
 		t.Helper()
 		if got := [2]bool{w.vpnAddress("m-1") != "", w.vpnAddress("m-2") != ""}; got != want {
 			t.Errorf("%s: got %v in the vpn, want %v", when, got, want)
 		}
 	}
-	w.must(put(vpnPool("zk", 3, "")))
+	// Generation 3 takes the pool out of the VPN. It is released first to m-1, then to all machines.
+	w.mustApply(put(vpnPool("zk", 3, "")))
 	inVpn("before the first wave", [2]bool{true, true})
-	w.must(release(3, "m-1"))
+	w.mustApply(release(3, "m-1"))
 	inVpn("in the first wave", [2]bool{false, true})
-	w.must(release(3))
+	w.mustApply(release(3))
 	inVpn("in the last wave", [2]bool{false, false})
 }

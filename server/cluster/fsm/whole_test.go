@@ -33,8 +33,8 @@ func TestMovesInOneRequest(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for range 2 {
 				w := newCluster(t)
-				w.must(put(test.before...))
-				w.must(put(test.after...))
+				w.mustApply(put(test.before...))
+				w.mustApply(put(test.after...))
 				slices.Reverse(test.after)
 			}
 		})
@@ -65,10 +65,10 @@ func TestOldLogsMeanTheSame(t *testing.T) {
 	w := newFixture(t)
 	first := initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelWholeRequest - 1
-	w.must(first)
-	w.must(put(pool("a", 0, "shop"), pool("b", 0)))
+	w.mustApply(first)
+	w.mustApply(put(pool("a", 0, "shop"), pool("b", 0)))
 	w.mustRefuse(errs.Conflict, put(pool("b", 0, "shop"), pool("a", 0)))
-	w.must(put(pool("a", 0), pool("b", 0, "shop")))
+	w.mustApply(put(pool("a", 0), pool("b", 0, "shop")))
 }
 
 // A manifest without a size keeps the pool's current size.
@@ -89,11 +89,11 @@ func TestSizeNotGiven(t *testing.T) {
 	if Needs(unsized("a")) != state.LevelWholeRequest {
 		t.Error("want the command to need LevelWholeRequest, because older servers would read the size as 0")
 	}
-	w.must(unsized("a"))
+	w.mustApply(unsized("a"))
 	wantSize(0)
-	w.must(put(pool("a", 2)))
+	w.mustApply(put(pool("a", 2)))
 	w.apply(scale("a", 3), unsized("a"))
 	wantSize(3)
-	w.must(put(pool("a", 0)))
+	w.mustApply(put(pool("a", 0)))
 	wantSize(0)
 }

@@ -17,6 +17,7 @@ import (
 
 const maxWorkflows = 1000
 
+// applyWorkflow creates or updates a workflow, the definition of an operation of several steps such as a rolling restart.
 func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Error {
 	name := w.GetMetadata().GetName()
 	present := a.Workflow(name)
@@ -60,6 +61,7 @@ func (a *applier) deleteWorkflow(name string) *errs.Error {
 	return nil
 }
 
+// runs returns the handler of the commands that concern runs (executions of workflows), bound to this request's transaction.
 func (a *applier) runs() *runs.Applier {
 	return &runs.Applier{Tx: a.Tx, Caller: a.request.GetCaller(), Now: a.now, Position: a.version, Record: a.addEvent}
 }

@@ -7,23 +7,25 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// A workflow that was stored at feature level 5 keeps the semantics of release 0.2.0. From level 7 on, its status records that release,
-// until its spec sets writtenFor.
+// Releases interpret some workflow templates differently, and a stored workflow must keep its behaviour across upgrades. A workflow
+// that was stored at feature level 5 (release 0.2.0) gets that release recorded in its status when the cluster reaches level 7. The
+// record survives edits, until the spec itself sets writtenFor. A workflow that was stored at level 6 needs no record.
 func TestWorkflowKeepsItsMeaning(t *testing.T) {
 	w := newFixture(t)
 	first := initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = 5
-	w.must(first)
+	w.mustApply(first)
+	// store applies a workflow, and checks the release that its status records.
 	store := func(name string, spec *provisionrv1.WorkflowSpec, want string) {
 		t.Helper()
 		flow := &provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: name}, Spec: spec}
-		w.must(put(&provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: flow}}))
+		w.mustApply(put(&provisionrv1.Object{Kind: &provisionrv1.Object_Workflow{Workflow: flow}}))
 		if got := w.store.Read().Workflow(name).GetStatus().GetWrittenFor(); got != want {
 			t.Errorf("%s records %q, want %q", name, got, want)
 		}
 	}
 	raise := func(level uint32) {
-		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}})
+		w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}})
 	}
 	same := &provisionrv1.WorkflowSpec{}
 	store("old", same, "")

@@ -51,23 +51,23 @@ func (w *fixture) keyStates(of string) string {
 // Safeguard: A signed zone's active key is retired only when another becomes active.
 func TestZoneKeyLife(t *testing.T) {
 	w := newCluster(t)
-	w.must(putKey(1, 1, 1))
-	w.must(signedZone("presigned"))
+	w.mustApply(putDataKeys(1, 1, 1))
+	w.mustApply(signedZone("presigned"))
 	// The first key must be active.
 	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 7, state.KeyPublished)))
 	w.mustRefuse(errs.Invalid, putZoneKey(zoneKey(origin, 7, state.KeyRetired)))
 	before := w.store.Read().Cluster().GetZoneIndex()
-	w.must(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
+	w.mustApply(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
 	if after := w.store.Read().Cluster().GetZoneIndex(); after <= before {
 		t.Errorf("the zones' serial stays at %d, want it increased", after)
 	}
 	// The next key is published first. Activating it retires the previous key.
 	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 8, state.KeyActive)))
-	w.must(putZoneKey(zoneKey(origin, 8, state.KeyPublished)))
+	w.mustApply(putZoneKey(zoneKey(origin, 8, state.KeyPublished)))
 	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 9, state.KeyPublished)))
 	w.mustRefuse(errs.Conflict, removeZoneKey(origin+"/7"))
 	w.mustRefuse(errs.Conflict, removeZoneKey(origin+"/8"))
-	w.must(putZoneKey(zoneKey(origin, 8, state.KeyActive)))
+	w.mustApply(putZoneKey(zoneKey(origin, 8, state.KeyActive)))
 	if got := w.keyStates(origin); got != "7 retired;8 active;" {
 		t.Fatalf("keys = %s, want 7 retired and 8 active", got)
 	}
@@ -78,13 +78,14 @@ func TestZoneKeyLife(t *testing.T) {
 	if e := w.lastEvent(); e.GetReason() != "ZoneKeyChanged" || e.GetMessage() != "key 8 of zone provisionr.internal is active" {
 		t.Errorf("event = %v, want ZoneKeyChanged for the activation of key 8", e)
 	}
+	// A retired key cannot return, and an active key cannot be retired directly.
 	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 7, state.KeyActive)))
 	w.mustRefuse(errs.Conflict, putZoneKey(zoneKey(origin, 8, state.KeyRetired)))
 	// A retired key can be removed at once, and the active key only after signing is turned off.
-	w.must(removeZoneKey(origin + "/7"))
+	w.mustApply(removeZoneKey(origin + "/7"))
 	w.mustRefuse(errs.NotFound, removeZoneKey(origin+"/7"))
-	w.must(signedZone("off"))
-	w.must(removeZoneKey(origin + "/8"))
+	w.mustApply(signedZone("off"))
+	w.mustApply(removeZoneKey(origin + "/8"))
 	if got := w.keyStates(origin); got != "" {
 		t.Errorf("keys = %s, want none", got)
 	}
@@ -92,7 +93,7 @@ func TestZoneKeyLife(t *testing.T) {
 
 func TestZoneKeyRefused(t *testing.T) {
 	w := newCluster(t)
-	w.must(putKey(1, 1, 1))
+	w.mustApply(putDataKeys(1, 1, 1))
 	for what, change := range map[string]func(*provisionrv1.ZoneKey){
 		"another name":   func(k *provisionrv1.ZoneKey) { k.Metadata.Name = "x/7" },
 		"a final dot":    func(k *provisionrv1.ZoneKey) { k.Origin += "."; k.Metadata.Name = k.Origin + "/7" },
@@ -109,13 +110,15 @@ func TestZoneKeyRefused(t *testing.T) {
 			t.Errorf("%s: error = %v, want Invalid", what, r[0].Err)
 		}
 	}
+	// The private key must be encrypted with the cluster's current data key, which is number 1.
 	other := zoneKey(origin, 7, state.KeyActive)
 	other.KeyVersion = 2
 	w.mustRefuse(errs.Conflict, putZoneKey(other))
-	w.must(putZoneKey(zoneKey("64/26.0.0.10.in-addr.arpa", 7, state.KeyActive)))
+	w.mustApply(putZoneKey(zoneKey("64/26.0.0.10.in-addr.arpa", 7, state.KeyActive)))
 	if got := w.keyStates("64/26.0.0.10.in-addr.arpa"); got != "7 active;" {
 		t.Errorf("keys = %s, want 7 active", got)
 	}
+	// A different key cannot reuse a tag.
 	same := zoneKey("64/26.0.0.10.in-addr.arpa", 7, state.KeyActive)
 	same.PublicKey[0]++
 	w.mustRefuse(errs.Conflict, putZoneKey(same))
@@ -123,13 +126,13 @@ func TestZoneKeyRefused(t *testing.T) {
 
 func TestSigningAgain(t *testing.T) {
 	w := newCluster(t)
-	w.must(putKey(1, 1, 1))
-	w.must(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
+	w.mustApply(putDataKeys(1, 1, 1))
+	w.mustApply(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
 	index, events := w.store.Read().Cluster().GetZoneIndex(), len(slices.Collect(w.store.Read().Events(0)))
 	again := zoneKey(origin, 7, state.KeyActive)
 	again.Ciphertext, again.Signed = []byte("changed"), timestamppb.New(start.Add(time.Hour))
 	since := w.store.Read().ZoneKey(origin + "/7").GetSince().AsTime()
-	w.must(putZoneKey(again))
+	w.mustApply(putZoneKey(again))
 	got := w.store.Read().ZoneKey(origin + "/7")
 	if !got.GetSigned().AsTime().Equal(start.Add(time.Hour)) || !got.GetSince().AsTime().Equal(since) || string(got.GetCiphertext()) != "old" {
 		t.Errorf("key = %v, want only its signing time changed", got)
@@ -139,22 +142,23 @@ func TestSigningAgain(t *testing.T) {
 	}
 }
 
-// An old data key can be dropped only after every zone key has been encrypted with a newer one.
+// The data key encrypts the DNSSEC private keys. Data key 1 can be dropped only after every zone key has been re-encrypted with data
+// key 2. The arguments of putDataKeys are the record's version, and the oldest and newest data key that it contains.
 func TestDataKeyLeavesNoZoneKeyBehind(t *testing.T) {
 	w := newCluster(t)
-	w.must(putKey(1, 1, 1))
-	w.must(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
-	w.mustRefuse(errs.Conflict, putKey(2, 2, 2))
+	w.mustApply(putDataKeys(1, 1, 1))
+	w.mustApply(putZoneKey(zoneKey(origin, 7, state.KeyActive)))
+	w.mustRefuse(errs.Conflict, putDataKeys(2, 2, 2))
 	rotate := func(version, oldest uint64, tag uint32, keyVersion uint64) *raftlogv1.Command {
-		c, k := putKey(version, oldest, 2), zoneKey(origin, tag, state.KeyPublished)
+		c, k := putDataKeys(version, oldest, 2), zoneKey(origin, tag, state.KeyPublished)
 		k.Ciphertext, k.KeyVersion = []byte("new"), keyVersion
 		c.GetPutSealedKey().ZoneKeys = []*provisionrv1.ZoneKey{k}
 		return c
 	}
-	w.mustRefuse(errs.Conflict, rotate(2, 1, 8, 2))
-	w.mustRefuse(errs.Invalid, rotate(2, 1, 7, 1))
-	w.must(rotate(2, 1, 7, 2))
-	w.must(putKey(3, 2, 2))
+	w.mustRefuse(errs.Conflict, rotate(2, 1, 8, 2)) // There is no zone key 8.
+	w.mustRefuse(errs.Invalid, rotate(2, 1, 7, 1))  // It is still encrypted with data key 1.
+	w.mustApply(rotate(2, 1, 7, 2))
+	w.mustApply(putDataKeys(3, 2, 2))
 	if got := w.store.Read().ZoneKey(origin + "/7"); string(got.GetCiphertext()) != "new" || got.GetKeyVersion() != 2 || got.GetState() != state.KeyActive {
 		t.Errorf("key = %v, want it re-encrypted with data key 2 and still active", got)
 	}
@@ -166,14 +170,14 @@ func TestDataKeyLeavesNoZoneKeyBehind(t *testing.T) {
 
 func TestSecretOfATransferKey(t *testing.T) {
 	w := newCluster(t)
-	w.must(putKey(1, 1, 1))
-	w.must(putSecret(secret("tsig", 1, 1, "one")))
+	w.mustApply(putDataKeys(1, 1, 1))
+	w.mustApply(putSecret(secret("tsig", 1, 1, "one")))
 	o := zone("default", origin)
 	o.GetZone().Spec.Transfer = &provisionrv1.ZoneTransfer{Keys: []*provisionrv1.TransferKey{{Name: "ns2", Secret: "tsig"}}}
-	w.must(put(o))
+	w.mustApply(put(o))
 	w.mustRefuse(errs.Conflict, remove("secrets", "tsig"))
-	w.must(put(zone("default", origin)))
-	w.must(remove("secrets", "tsig"))
+	w.mustApply(put(zone("default", origin)))
+	w.mustApply(remove("secrets", "tsig"))
 }
 
 // After any sequence of commands, a zone with keys has exactly one active key and at most one published key, and every change of the
@@ -181,8 +185,8 @@ func TestSecretOfATransferKey(t *testing.T) {
 func TestZoneKeyStates(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newCluster(t)
-		w.must(putKey(1, 1, 1))
-		w.must(signedZone("presigned"))
+		w.mustApply(putDataKeys(1, 1, 1))
+		w.mustApply(signedZone("presigned"))
 		states := []string{state.KeyPublished, state.KeyActive, state.KeyRetired}
 		for range rapid.IntRange(1, 25).Draw(t, "commands") {
 			tag := rapid.Uint32Range(1, 7).Draw(t, "tag")

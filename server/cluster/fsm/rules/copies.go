@@ -13,7 +13,8 @@ import (
 const emptyDisksHint = "to start with empty disks instead, set rollout.moveData to drain"
 
 // DataFollows refuses a change from the stored pool, present, to pool if the data on the kept disks (disks that outlive their machines)
-// could not be carried over to the replacement machines.
+// could not be carried over to the replacement machines. For example, a pool with kept disks cannot move to a provider that has no such
+// disks, unless it opts out of copying the data.
 func DataFollows(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	name, kept := pool.GetMetadata().GetName(), state.KeptDisks(present.GetSpec().GetHardware())
 	from, to := spec.Providers(present.GetSpec()), spec.Providers(pool.GetSpec())
@@ -53,8 +54,9 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 	return nil
 }
 
-// comingReplacements returns each replacement in a slot to which the pool's new spec may apply, as the old machine and, if it already
-// exists, the new machine.
+// comingReplacements returns each replacement of a machine to which the pool's new spec may apply, as the old machine and, if it
+// already exists, the new machine. A slot is a stable identity such as db-1. Its holder is its current machine, and its heir is a
+// replacement that is being prepared.
 func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slot *provisionrv1.Slot) []replace.Slot {
 	holder := s.Machine(slot.GetHolder())
 	all := []replace.Slot{{Old: holder}}
@@ -62,10 +64,12 @@ func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slo
 		return all
 	}
 	if next := replace.Successor(s, present, slot.GetIndex()); next != nil {
-		all = append(all, replace.Slot{Old: next}) // It may have the data by the time that the change arrives.
+		// The machine that the stored spec calls for may have taken over the data before the new spec reaches the slot.
+		all = append(all, replace.Slot{Old: next})
 	}
 	if replacement := s.Machine(slot.GetHeir()); replacement != nil && !replace.Superseded(s, pool, replacement) {
-		all = append(all, replace.Slot{Old: holder, New: replacement}) // A pool that falls back may name the providers of both.
+		// The heir still fits the new spec, for example because the pool lists its provider as a fallback.
+		all = append(all, replace.Slot{Old: holder, New: replacement})
 	}
 	return all
 }

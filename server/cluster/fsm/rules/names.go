@@ -74,7 +74,7 @@ type recordOwner struct {
 
 // ZoneRecords validates a zone's static records.
 func ZoneRecords(z *provisionrv1.Zone) *errs.Error {
-	owner := recordOwner{"zone " + z.GetMetadata().GetName(), z.GetSpec().GetDomain(), true, MaxRecords}
+	owner := recordOwner{text: "zone " + z.GetMetadata().GetName(), domain: z.GetSpec().GetDomain(), apex: true, maxRecords: MaxRecords}
 	return owner.checkRecords(z.GetSpec().GetRecords())
 }
 
@@ -158,7 +158,7 @@ func (o recordOwner) validTarget(name string) bool {
 
 // PoolNames validates a pool's DNS names other than aliases.
 func PoolNames(s *state.Snapshot, p *provisionrv1.Pool) *errs.Error {
-	owner := recordOwner{"pool " + p.GetMetadata().GetName(), s.Zone(s.ZoneName(p)).GetSpec().GetDomain(), false, maxPoolRecords}
+	owner := recordOwner{text: "pool " + p.GetMetadata().GetName(), domain: s.Zone(s.ZoneName(p)).GetSpec().GetDomain(), maxRecords: maxPoolRecords}
 	if err := owner.checkRecords(p.GetSpec().GetRecords()); err != nil {
 		return err
 	}

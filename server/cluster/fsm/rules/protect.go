@@ -14,13 +14,14 @@ func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	if to >= from {
 		return nil
 	}
-	// This comes first, so that nobody lifts the protection for a size that is refused anyway.
+	// Check keepAtLeast before protect. Otherwise a user would be told to lift the protection, only to have the size refused anyway.
 	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); to < least && !pool.GetFleet().GetExpired() {
 		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, to, least).
 			WithHint("%s", keepAtLeastHint(s))
 	}
 	if s.Cluster().GetRecovery().GetCompared() && keepsAllMachines(s, pool) {
-		return nil // The pool had shrunk after the restored snapshot, so there is nothing to protect.
+		// The cluster was restored from a snapshot in which the pool was larger. The surplus machines are already gone, so nothing is lost.
+		return nil
 	}
 	if state.Protected(pool) && !state.Protected(present) {
 		return errs.New(errs.Conflict, "cannot shrink pool %s from %d to %d in the change that sets safety.protect", name, from, to).

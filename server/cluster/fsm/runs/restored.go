@@ -15,7 +15,9 @@ import (
 // restoredReason is prefixed to the reason that a restored run had in the snapshot.
 const restoredReason = "it comes from a restored snapshot, and may have finished or been cancelled since; in the snapshot: "
 
-// PauseRestored pauses every unfinished run of a restored snapshot, and keeps the snapshot's events from triggering runs a second time.
+// PauseRestored is called when the cluster is restored from a snapshot. It pauses every unfinished workflow run, because the run may
+// have progressed or ended after the snapshot was taken, and an operator must decide whether to continue it. It also marks the
+// snapshot's events as seen, so that they do not trigger runs a second time.
 func (a *Applier) PauseRestored() {
 	for present := range a.ActiveRuns() {
 		r, err := a.editRun(present.GetMetadata().GetName())
@@ -28,6 +30,7 @@ func (a *Applier) PauseRestored() {
 		a.setRunState(r, runstate.Paused, restoredReason+cmp.Or(r.GetReason(), r.GetState()))
 		a.Put(r)
 	}
+	// The incarnation rises with each restore, so events of a lower incarnation come from the snapshot.
 	var lastRestored uint64
 	for e := range a.Events(0) {
 		if e.GetVersion().GetIncarnation() < a.Position.GetIncarnation() {
@@ -39,7 +42,8 @@ func (a *Applier) PauseRestored() {
 	}
 }
 
-// ResumeAfterRecovery skips the scheduled times since the snapshot, and renews the deadlines of the runs that a person has already resumed.
+// ResumeAfterRecovery is called when a restored cluster resumes normal operation. It skips the scheduled starts that fell between the
+// snapshot and now, and restarts the timeouts of the runs that an operator has already resumed.
 func (a *Applier) ResumeAfterRecovery() {
 	for w := range a.Workflows() {
 		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.SeenTime = a.Now })

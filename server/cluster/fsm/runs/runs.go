@@ -32,7 +32,8 @@ type Applier struct {
 	Record func(*provisionrv1.Event)
 }
 
-// StartRun records a new run. It fails with kind Exists if a run of the workflow has the same key.
+// StartRun records a new run, which is one execution of a workflow. A run may have an idempotency key; StartRun fails with kind Exists
+// if another run of the workflow has the same key.
 func (a *Applier) StartRun(c *raftlogv1.StartRun) *errs.Error {
 	r := c.GetRun()
 	w := a.Workflow(r.GetWorkflow())
@@ -159,7 +160,8 @@ func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	return nil
 }
 
-// archive prepares a run that has ended for the history. The caller stores it.
+// archive does the bookkeeping for a run that has ended. It records the run's size in bytes (Kept), updates the workflow's status,
+// makes room in the history and deletes the run's secret parameters. The caller stores the run.
 func (a *Applier) archive(r *provisionrv1.WorkflowRun) {
 	r.Kept = uint64(proto.Size(r))
 	a.updateWorkflowFailure(r)
@@ -184,6 +186,7 @@ func (a *Applier) advanceRunMachines(r *provisionrv1.WorkflowRun, updates []*pro
 			continue
 		}
 		starts := before.GetState() == runstate.Waiting && m.GetState() == runstate.Running
+		// A disruptive step may start only while the machine has its turn, the permission to interrupt its services.
 		if starts && state.InTurns(r, step) && !state.MayInterrupt(a.Machine(m.GetId())) {
 			return errs.New(errs.Conflict, "the turn of machine %s has ended", m.GetName())
 		}

@@ -100,6 +100,7 @@ func (a *Applier) SteerRun(c *raftlogv1.SteerRun) *errs.Error {
 		a.takeOver(r, c.GetAction() != "cancel")
 	}
 	to, reason := runstate.Running, "resumed "+by
+	// A run gets its outcome, such as failed or cancelled, before its undo steps run. It is then concluded but has not ended.
 	concluded := r.GetOutcome() != ""
 	switch c.GetAction() {
 	case "pause":
