@@ -17,7 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider/qemu"
 )
 
-// Clean removes a stopped member's machines, and everything created for them, from this host.
+// Clean deletes the containers and QEMU machines that a stopped server has on this host, and everything that was created for them.
 func Clean(ctx context.Context, dataDir, cluster string, logger *slog.Logger) error {
 	var err error
 	providersIn := func(dir string) []fs.DirEntry {
@@ -27,6 +27,7 @@ func Clean(ctx context.Context, dataDir, cluster string, logger *slog.Logger) er
 		}
 		return names
 	}
+	// The default container provider has its data in local.Dir, and each additional one has a folder in local.FurtherDir.
 	for _, name := range providersIn(local.FurtherDir(dataDir)) {
 		dir := filepath.Join(local.FurtherDir(dataDir), name.Name())
 		err = errors.Join(err, cleanLocal(ctx, local.Config{ClusterID: cluster, Name: name.Name(), DataDir: dir, Logger: logger}))
@@ -44,8 +45,9 @@ func Clean(ctx context.Context, dataDir, cluster string, logger *slog.Logger) er
 	return err
 }
 
-// Release removes the bridges, rules, cgroups and kernel settings of a stopped member, unless it has machines or kept disks on this
-// host. Its data stays, and its next start sets them up again. The caller holds the lock of the data directory.
+// Release removes the bridges, firewall rules, cgroups and kernel settings that a stopped server has set up on this host. It does
+// nothing if the server still has machines or persistent disks here. Unlike Clean it deletes no data, and the server's next start sets
+// the host up again. The caller must hold the lock of the data directory.
 func Release(ctx context.Context, dataDir, clusterID string) error {
 	data := os.DirFS(dataDir)
 	glob := func(pattern ...string) []string {

@@ -46,7 +46,9 @@ func GatewayOwner(snapshot *state.Snapshot, n *provisionrv1.Network) string {
 	return spec.Owner(p)
 }
 
-// Gateways opens a member's ports on the networks of its own providers. All fields are required.
+// Gateways makes a server (member) reachable from the machines that run on its own host. Those machines are on bridge networks whose
+// gateway address, such as 10.88.0.1, belongs to the host. For each such network, Gateways opens the server's TCP ports and DNS on that
+// address. All fields are required.
 type Gateways struct {
 	// Member is the member's name.
 	Member string
@@ -58,13 +60,13 @@ type Gateways struct {
 	Ports map[uint16]func(net.Listener)
 	// Listening reports whether the TCP ports are open on an address already.
 	Listening func(netip.Addr) bool
-	// ListenDNS answers queries on the addresses, in the group.
+	// ListenDNS starts DNS servers on the addresses, as goroutines of the group.
 	ListenDNS func(context.Context, *errgroup.Group, []netip.Addr) error
 	Logger    *slog.Logger
 }
 
-// Run publishes and listens on the gateway of each new network. Those in known are already served. The listeners of a
-// deleted network stay open until the member stops, which is harmless.
+// Run watches the networks until ctx ends. For each new gateway address, it updates the server's record and starts listening. The
+// addresses in known are already served. The listeners of a deleted network stay open until the server stops, which is harmless.
 func (g *Gateways) Run(ctx context.Context, known []netip.Addr) error {
 	served := slices.Clone(known)
 	group, ctx := errgroup.WithContext(ctx)

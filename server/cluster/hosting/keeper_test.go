@@ -54,6 +54,7 @@ func (r *eventLog) take() []string {
 	return lines
 }
 
+// simOf returns the object of a simulated provider that runs on the server owner. The tests change seed to change its spec.
 func simOf(name, owner string, seed uint64) *provisionrv1.Provider {
 	return &provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.ProviderSpec{
 		Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{Owner: owner, Seed: seed}},
@@ -103,6 +104,7 @@ func TestKeeperFollowsTheObjects(t *testing.T) {
 			}
 			return p.(fakeProvider).seed
 		}
+		// The keeper belongs to server a, so it must skip b's provider.
 		step("its own, another's and one without a kind", simOf("mine", "a", 1), simOf("theirs", "b", 2), &provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "none"}})
 		if names := registry.Names(); !slices.Equal(names, []string{"mine"}) || !slices.Equal(log.take(), []string{"start"}) {
 			t.Errorf("providers: %v, want only mine, started once", names)
@@ -169,7 +171,8 @@ func TestBrokenKeepsItsCapabilities(t *testing.T) {
 	}
 }
 
-// A build without clouds may be started on the data of a cluster that has machines there.
+// A server that was built without cloud providers may be started on a cluster that has AWS machines. Its calls must fail with an
+// unknown outcome, so that those machines are not taken to be gone.
 func TestMachinesOfAMissingKindAreUnknown(t *testing.T) {
 	store := state.New()
 	cloud := &provisionrv1.Provider{Metadata: &provisionrv1.Metadata{Name: "cloud"}, Spec: &provisionrv1.ProviderSpec{
