@@ -14,8 +14,9 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/ca"
 )
 
-// Join asks a member at address (host:port of its API) to admit this server. The token's pin authenticates the cluster. The
-// member's metadata name, addresses and sealing key must be set.
+// Join asks the existing server at address (host:port of its API) to admit this server to the cluster, and to sign its certificate
+// request, csr. This server trusts no CA yet, so it authenticates the cluster by the CA key hash (pin) in the token. member describes
+// this server. It must have a name, addresses and a sealing key, the public key to which the cluster encrypts its data key.
 func Join(ctx context.Context, address string, token ca.ServerToken, csr []byte, member *provisionrv1.Member,
 	options ...grpc.DialOption,
 ) (*memberv1.JoinResponse, error) {

@@ -200,7 +200,8 @@ func (l *Listener) closeMatching(which func(peer *x509.Certificate) bool) {
 	}
 }
 
-// Close stops accepting. Connections that were accepted belong to their servers.
+// Close stops accepting, and closes the connections that are still in their handshake. Established connections are left for Raft and
+// the gRPC server to close.
 func (l *Listener) Close() error {
 	l.mu.Lock()
 	first := !l.closed

@@ -15,7 +15,8 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Consensus serves other members' requests. On a follower, the methods named Local return Unavailable, and the caller finds the leader.
+// Consensus is this server's Raft node. The methods whose names end in Local work only on the leader. On a follower they return
+// Unavailable instead of forwarding the call, and the caller retries at the leader.
 type Consensus interface {
 	ProposeLocal(ctx context.Context, requests []*raftlogv1.Request) ([]*memberv1.Result, error)
 	ReadIndexLocal(ctx context.Context, verify bool) (uint64, error)
@@ -26,7 +27,7 @@ type Consensus interface {
 	Status() *provisionrv1.MemberStatus
 }
 
-// Sessions are the agents connected to this member. Exec, Verify and Ask are never forwarded to another member.
+// Sessions gives access to the agents that are connected to this server. Exec, Verify and Ask are never forwarded to another server.
 type Sessions interface {
 	// Sessions returns the IDs of the connected machines, and a non-zero revision that changes with them.
 	Sessions() (revision uint64, machines []string)
@@ -42,7 +43,7 @@ type Service struct {
 	memberv1.UnimplementedMemberServiceServer
 	consensus Consensus
 	sessions  Sessions
-	// ReadCopy reads this member's copy of a command's log. Default: it has none.
+	// ReadCopy reads this server's stored copy of a command's output. If it is nil, every output is reported as absent.
 	ReadCopy func(*agentv1.ReadOutput) (*agentv1.OutputPart, error)
 	// Trail is this member's audit trail. It is required if other members make backups.
 	Trail Trail
@@ -65,7 +66,7 @@ func NewServer(s *Service, options ...grpc.ServerOption) *grpc.Server {
 	return server
 }
 
-// Propose implements MemberService.
+// Propose commits the requests that a follower has forwarded, and returns one result for each.
 func (s *Service) Propose(ctx context.Context, req *memberv1.ProposeRequest) (*memberv1.ProposeResponse, error) {
 	results, err := s.consensus.ProposeLocal(ctx, req.GetRequests())
 	if err != nil {
@@ -74,7 +75,7 @@ func (s *Service) Propose(ctx context.Context, req *memberv1.ProposeRequest) (*m
 	return &memberv1.ProposeResponse{Results: results}, nil
 }
 
-// ReadIndex implements MemberService.
+// ReadIndex returns the log index that a follower must have applied before it serves a consistent read.
 func (s *Service) ReadIndex(ctx context.Context, req *memberv1.ReadIndexRequest) (*memberv1.ReadIndexResponse, error) {
 	index, err := s.consensus.ReadIndexLocal(ctx, req.GetVerify())
 	if err != nil {
@@ -83,22 +84,22 @@ func (s *Service) ReadIndex(ctx context.Context, req *memberv1.ReadIndexRequest)
 	return &memberv1.ReadIndexResponse{Index: index}, nil
 }
 
-// AddServer implements MemberService.
+// AddServer adds a server to the Raft configuration, or updates its address.
 func (s *Service) AddServer(ctx context.Context, req *memberv1.AddServerRequest) (*memberv1.ChangeServersResponse, error) {
 	return &memberv1.ChangeServersResponse{}, s.consensus.AddServerLocal(ctx, req.GetName(), req.GetRaftAddress())
 }
 
-// RemoveServer implements MemberService.
+// RemoveServer removes a server from the Raft configuration.
 func (s *Service) RemoveServer(ctx context.Context, req *memberv1.RemoveServerRequest) (*memberv1.ChangeServersResponse, error) {
 	return &memberv1.ChangeServersResponse{}, s.consensus.RemoveServerLocal(ctx, req.GetName())
 }
 
-// TransferLeadership implements MemberService.
+// TransferLeadership hands leadership to the named server, or to any up-to-date voter if none is named.
 func (s *Service) TransferLeadership(ctx context.Context, req *memberv1.TransferLeadershipRequest) (*memberv1.TransferLeadershipResponse, error) {
 	return &memberv1.TransferLeadershipResponse{}, s.consensus.TransferLocal(ctx, req.GetTo())
 }
 
-// Restore implements MemberService.
+// Restore replaces the cluster's state with the streamed snapshot.
 func (s *Service) Restore(stream grpc.ClientStreamingServer[provisionrv1.SnapshotChunk, provisionrv1.WriteResponse]) error {
 	version, err := s.consensus.RestoreLocal(stream.Context(), chunks.Reader(stream.Recv))
 	if err != nil {
@@ -107,7 +108,7 @@ func (s *Service) Restore(stream grpc.ClientStreamingServer[provisionrv1.Snapsho
 	return stream.SendAndClose(&provisionrv1.WriteResponse{Version: version})
 }
 
-// Status implements MemberService.
+// Status returns this server's Raft status and its number of connected agents.
 func (s *Service) Status(context.Context, *memberv1.StatusRequest) (*provisionrv1.MemberStatus, error) {
 	status := s.consensus.Status()
 	if s.sessions != nil {
@@ -117,7 +118,7 @@ func (s *Service) Status(context.Context, *memberv1.StatusRequest) (*provisionrv
 	return status, nil
 }
 
-// Sessions implements MemberService.
+// Sessions lists the machines whose agents are connected to this server. It omits the list if the caller already has its revision.
 func (s *Service) Sessions(_ context.Context, req *memberv1.SessionsRequest) (*memberv1.SessionsResponse, error) {
 	behind := s.sessions.Behind() != ""
 	revision, machines := s.sessions.Sessions()
@@ -127,26 +128,26 @@ func (s *Service) Sessions(_ context.Context, req *memberv1.SessionsRequest) (*m
 	return &memberv1.SessionsResponse{Revision: revision, Machines: machines, Behind: behind}, nil
 }
 
-// Exec implements MemberService.
+// Exec runs a command on a connected machine, and streams the output.
 func (s *Service) Exec(req *memberv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
 	return s.sessions.Exec(stream.Context(), req.GetMachineId(), req.GetSlot(), req.GetExec(), stream.Send)
 }
 
-// Verify implements MemberService.
+// Verify has a connected machine's agent run its checks again.
 func (s *Service) Verify(ctx context.Context, req *memberv1.VerifyRequest) (*memberv1.VerifyResponse, error) {
 	ctx, cancel := withOptionalTimeout(ctx, req.GetTimeout())
 	defer cancel()
 	return &memberv1.VerifyResponse{}, s.sessions.Verify(ctx, req.GetMachineId())
 }
 
-// Ask implements MemberService.
+// Ask passes a request, such as a reboot, to a connected machine's agent, and returns the response.
 func (s *Service) Ask(ctx context.Context, req *memberv1.AskRequest) (*agentv1.Answer, error) {
 	ctx, cancel := withOptionalTimeout(ctx, req.GetTimeout())
 	defer cancel()
 	return s.sessions.Ask(ctx, req.GetMachineId(), req.GetAsk())
 }
 
-// ReadOutput implements MemberService.
+// ReadOutput returns the requested parts of the commands' output that this server has stored.
 func (s *Service) ReadOutput(_ context.Context, req *memberv1.ReadOutputRequest) (*memberv1.ReadOutputResponse, error) {
 	resp := &memberv1.ReadOutputResponse{}
 	for _, log := range req.GetLogs() {
