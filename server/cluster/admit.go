@@ -38,8 +38,8 @@ func (a *admission) run(ctx context.Context) error {
 	return runOnChange(ctx, a.store, a.admitAll, state.TableMembers, state.TableCluster)
 }
 
-// admitAll adds every member to Raft, and returns the delay before a retry, or 0. It skips members without the data key, which have not
-// finished joining.
+// admitAll adds every member to Raft, and returns the delay before a retry, or 0. It skips members that have no copy of the data key
+// (the key that encrypts the cluster's secrets), because they have not finished joining.
 func (a *admission) admitAll(ctx context.Context) (again time.Duration) {
 	s := a.store.Read()
 	for m := range s.Members() {
@@ -49,7 +49,7 @@ func (a *admission) admitAll(ctx context.Context) (again time.Duration) {
 		}
 		err := a.raft.AddMember(ctx, name, m.GetRaftAddress())
 		if err == nil && a.store.Read().Member(name) == nil {
-			// It was removed meanwhile.
+			// The member's record was deleted during AddMember, so undo the addition.
 			err = a.raft.RemoveMember(ctx, name)
 		}
 		if err == nil {

@@ -87,7 +87,7 @@ func TestAdmission(t *testing.T) {
 		defer cancel()
 		a := &admission{store: store, raft: config, log: slog.New(slog.DiscardHandler)}
 		go func() { _ = a.run(ctx) }()
-		step := func(what string, want map[string]string) {
+		wantServers := func(what string, want map[string]string) {
 			t.Helper()
 			synctest.Wait()
 			config.mu.Lock()
@@ -96,15 +96,18 @@ func TestAdmission(t *testing.T) {
 				t.Errorf("%s: %v, want %v", what, config.servers, want)
 			}
 		}
-		step("refused", map[string]string{})
+		// The first three calls of AddMember fail, so a and b are added only by the retries. c stays out until it has a copy of the
+		// cluster's data key, which marks its join as complete.
+		wantServers("refused", map[string]string{})
 		<-time.After(admitRetry)
 		<-time.After(admitRetry)
-		step("tried again", map[string]string{"a": "a:1", "b": "b:1"})
+		wantServers("tried again", map[string]string{"a": "a:1", "b": "b:1"})
 		writeState(store, func(tx *state.Tx) { putDataKeyFor(tx, "a", "b", "c") })
-		step("join completed", map[string]string{"a": "a:1", "b": "b:1", "c": "c:1"})
+		wantServers("join completed", map[string]string{"a": "a:1", "b": "b:1", "c": "c:1"})
 		writeState(store, func(tx *state.Tx) { tx.Put(memberRow("b", "b:2")) })
-		step("moved", map[string]string{"a": "a:1", "b": "b:2", "c": "c:1"})
+		wantServers("moved", map[string]string{"a": "a:1", "b": "b:2", "c": "c:1"})
 
+		// Delete c's record after the loop has read the members but before it adds c. The loop must take c out of Raft again.
 		config.mu.Lock()
 		delete(config.servers, "c")
 		config.adding = func() {
@@ -114,6 +117,6 @@ func TestAdmission(t *testing.T) {
 		}
 		config.mu.Unlock()
 		writeState(store, func(tx *state.Tx) { tx.Put(memberRow("a", "a:2")) })
-		step("removed while it was added", map[string]string{"a": "a:2", "b": "b:2"})
+		wantServers("removed while it was added", map[string]string{"a": "a:2", "b": "b:2"})
 	})
 }

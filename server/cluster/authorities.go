@@ -18,10 +18,11 @@ import (
 // authorityRetry is the pause after a failed change of authorities, for example while a server is down.
 const authorityRetry = 10 * time.Second
 
-// followerLag is how long a healthy follower may take to apply what the leader has.
+// followerLag is how long a healthy follower may take to apply an entry that the leader has applied.
 const followerLag = time.Second
 
-// authorities looks after the cluster's certificate authorities, on the leader.
+// authorities runs the leader's loops that create, rotate and retire the cluster's certificate authorities (CAs). Package ca computes
+// the commands that are due, and these loops commit them to the Raft log.
 type authorities struct {
 	store   *state.Store
 	ca      *ca.CA
@@ -32,7 +33,7 @@ type authorities struct {
 
 // maintainSSH activates an SSH authority whenever there is none, while this member leads.
 func (a *authorities) maintainSSH(ctx context.Context) error {
-	return a.follow(ctx, func(ctx context.Context) (time.Duration, error) {
+	return a.runLoop(ctx, func(ctx context.Context) (time.Duration, error) {
 		command, err := a.ca.EnsureSSHAuthority()
 		if err != nil {
 			return authorityRetry, err
@@ -46,11 +47,12 @@ func (a *authorities) maintainSSH(ctx context.Context) error {
 
 // maintainRotation retires old authorities and replaces those that expire soon, while this member leads.
 func (a *authorities) maintainRotation(ctx context.Context) error {
-	return a.follow(ctx, a.applyDueChanges, state.TableCluster)
+	return a.runLoop(ctx, a.applyDueChanges, state.TableCluster)
 }
 
-// follow calls change when the authorities or another table change, or when it asked to be called. It logs each new error.
-func (a *authorities) follow(ctx context.Context, change func(context.Context) (time.Duration, error), table state.Table) error {
+// runLoop calls change until ctx ends: at once, whenever the table of authorities or the given table changes, and after the delay that
+// change last returned, unless that is 0. It logs errors, except conflicts and repeats of the previous error.
+func (a *authorities) runLoop(ctx context.Context, change func(context.Context) (time.Duration, error), table state.Table) error {
 	logged := ""
 	return runOnChange(ctx, a.store, func(ctx context.Context) time.Duration {
 		wait, err := change(ctx)
@@ -70,8 +72,8 @@ func (a *authorities) applyDueChanges(ctx context.Context) (wait time.Duration, 
 		return authorityRetry, err
 	}
 	if retires {
-		if away := a.laggingMembers(ctx); len(away) > 0 {
-			return authorityRetry, fmt.Errorf("the previous authority stays trusted until %s is back or removed", strings.Join(away, ", "))
+		if lagging := a.laggingMembers(ctx); len(lagging) > 0 {
+			return authorityRetry, fmt.Errorf("the previous authority stays trusted until %s is back or removed", strings.Join(lagging, ", "))
 		}
 	}
 	for _, command := range commands {

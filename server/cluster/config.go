@@ -29,13 +29,14 @@ type Config struct {
 	JoinToken, JoinAddress string
 	// NonVoting makes this member replicate the log without voting or leading. Default: it votes.
 	NonVoting bool
-	// HoldFeatureLevel keeps the cluster at its current feature level. Default: it rises.
+	// HoldFeatureLevel keeps the cluster at its current feature level, so that an upgrade can still be undone. Default: the level
+	// rises, which enables new features, as soon as all servers support a higher one.
 	HoldFeatureLevel bool
 	// RemoveDeadAfter is how long another member may be unreachable before this one, as the leader, removes it. Default: for ever.
 	RemoveDeadAfter time.Duration
 	// Listen opens the port for the other members.
 	Listen func() (net.Listener, error)
-	// Dial connects to them. Default: TCP.
+	// Dial connects to the other members. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Raft adjusts the configuration of consensus.
 	Raft func(*consensus.Config)
@@ -55,7 +56,7 @@ type Bootstrap struct {
 
 // Hooks connect a member's loops to the rest of its server. All are required.
 type Hooks struct {
-	// Check may refuse the state that the member has caught up with, which stops the member.
+	// Check is called with the state once the member has caught up with the leader. If it returns an error, the member stops.
 	Check func(*state.Snapshot) error
 	// Ready is called once the member has caught up, and its record and certificate are current. The loops start after it returns.
 	Ready func() error

@@ -8,8 +8,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// ContextOf returns a client context for calling the API as the member that owns a data directory. The member may be running. The
-// caller needs read access to its key.
+// ContextOf returns the client configuration (server addresses and TLS files, like a kubectl context) for calling the API as the server
+// that owns the data directory dir. That server's address is listed first. The server may be running. The caller needs read access to
+// the server's private key.
 func ContextOf(dir string) (contexts.Context, error) {
 	none := contexts.Context{}
 	dir, err := filepath.Abs(identityDir(dir))

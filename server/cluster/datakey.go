@@ -63,7 +63,9 @@ type keyRaft interface {
 
 // keyHolder wraps and rotates the data key.
 type keyHolder interface {
+	// Admit returns the command that wraps the data key with a member's public key.
 	Admit(member string, sealingKey []byte) (*raftlogv1.Command, error)
+	// Evict returns the commands that replace the data key with one that only the members other than the named one can unwrap.
 	Evict(member string) ([]*raftlogv1.Command, error)
 }
 

@@ -173,6 +173,9 @@ func (k *keyCluster) checkEvents(reason string, words ...string) {
 	}
 }
 
+// Each member runs a dataKeyRepairer, and together they ensure that exactly the members have the data key. Every case starts with the
+// members a, b and c, of which only the leader a has the key. A repairer acts once a fault has lasted for keyGrace. checkEvents without
+// any text expects no event.
 func TestDataKey(t *testing.T) {
 	for name, test := range map[string]func(k *keyCluster){
 		"the leader wraps": func(k *keyCluster) {
@@ -195,12 +198,13 @@ func TestDataKey(t *testing.T) {
 			k.checkKeyHolders("a", "b", "c")
 		},
 		"the leader cannot unwrap its copy": func(k *keyCluster) {
+			// b gets the key, and a's sealing key is replaced by a wrong one. b must then wrap the key for c in the leader's place.
 			k.commit(k.must(k.cas["a"].Admit("b", k.keys["b"].Public())))
-			stolen, err := seal.NewMemberKey()
+			wrongKey, err := seal.NewMemberKey()
 			if err != nil {
 				k.t.Fatal(err)
 			}
-			k.cas["a"] = k.authority("a", stolen)
+			k.cas["a"] = k.authority("a", wrongKey)
 			k.startRepairers()
 			k.sleep(time.Minute)
 			k.checkKeyHolders("b", "c")
@@ -214,6 +218,8 @@ func TestDataKey(t *testing.T) {
 			k.checkKeyHolders("a", "b")
 		},
 		"a removal under way": func(k *keyCluster) {
+			// A normal removal first takes the key from c and then deletes c's record. The gap is shorter than keyGrace, so no repair
+			// happens.
 			k.startRepairers()
 			k.sleep(time.Minute)
 			commands, err := k.cas["b"].Evict("c")
@@ -228,6 +234,7 @@ func TestDataKey(t *testing.T) {
 			k.checkEvents("DataKeyReplaced")
 		},
 		"a removed member knows it": func(k *keyCluster) {
+			// c's record is deleted while c still has the key, so key 1 must be replaced by key 2.
 			k.startRepairers()
 			k.sleep(time.Minute)
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_RemoveMember{RemoveMember: &raftlogv1.RemoveMember{Name: "c"}}})
@@ -262,6 +269,7 @@ func TestDataKey(t *testing.T) {
 			k.checkEvents("DataKeyFault", "no server has the data key")
 		},
 		"one whose sealing key is broken": func(k *keyCluster) {
+			// The key cannot be wrapped for b until b's record is corrected, but c must get it meanwhile.
 			broken := k.record("b")
 			broken.SealingKey = []byte("broken")
 			k.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: broken}}})
@@ -288,7 +296,8 @@ func (k *keyCluster) must(cmd *raftlogv1.Command, err error) *raftlogv1.Command 
 	return cmd
 }
 
-// Each member that has the key gets a distinct position, and the leader comes first. want lists the positions of a, b, c and d.
+// Members that have the key attempt a repair in a fixed order: the leader first, then by name. want lists the positions of a, b, c and
+// d. The position of c is always -1, because it lacks the key.
 func TestKeyHoldersRepairInOrder(t *testing.T) {
 	f := keyFaults{holders: []string{"a", "b", "d"}}
 	for leader, want := range map[string]string{"a": "0 1 -1 2", "b": "1 0 -1 2", "c": "0 1 -1 2", "d": "1 2 -1 0", "": "0 1 -1 2"} {

@@ -36,7 +36,8 @@ func (o outages) updated(members []*provisionrv1.MemberStatus, now time.Time) ou
 	return next
 }
 
-// removable returns the members that have been unreachable since before a time and that the cluster can spare.
+// removable returns the members whose outage began earlier than before. Voters are included only if at least minHealthyVoters voters
+// are healthy.
 func (o outages) removable(members []*provisionrv1.MemberStatus, before time.Time) (names []string) {
 	healthy := 0
 	for _, m := range members {
@@ -53,7 +54,7 @@ func (o outages) removable(members []*provisionrv1.MemberStatus, before time.Tim
 	return names
 }
 
-// deadMembers enforces [Config.RemoveDeadAfter].
+// deadMembers is the leader's loop that removes servers from the cluster once they have been unreachable for [Config.RemoveDeadAfter].
 type deadMembers struct {
 	after   time.Duration
 	members func(context.Context) ([]*provisionrv1.MemberStatus, error)

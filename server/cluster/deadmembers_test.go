@@ -14,12 +14,15 @@ import (
 // Safeguard: A dead voter is removed automatically only if three healthy voters remain.
 func TestDeadMemberPolicy(t *testing.T) {
 	for name, test := range map[string]struct{ probes, want string }{
-		"replaced":               {"vVV vVV vVVV", "a"},
-		"not replaced":           {"vVV vVV vVV", ""},
-		"replacement is behind":  {"vVV vVV vVVN", ""},
-		"a voter cannot write":   {"vVVV vVVV vVVF", ""},
-		"answered in between":    {"vVVV VVVV vVVV vVVV", ""},
-		"non-voter needs no one": {"Vn Vn Vn", "b"},
+		// In these four cases, a has been unreachable for two hours at the last probe. Only in the first do three healthy voters remain.
+		"replaced":              {probes: "vVV vVV vVVV", want: "a"},
+		"not replaced":          {probes: "vVV vVV vVV"},
+		"replacement is behind": {probes: "vVV vVV vVVN"},
+		"a voter cannot write":  {probes: "vVVV vVVV vVVF"},
+		// One successful probe restarts the 90 minutes.
+		"answered in between": {probes: "vVVV VVVV vVVV vVVV"},
+		// Removing a non-voter cannot affect the majority.
+		"dead non-voter": {probes: "Vn Vn Vn", want: "b"},
 	} {
 		var down outages
 		var got []string

@@ -148,7 +148,8 @@ func Lock(dir string) (unlock func(), err error) {
 		return nil, errs.New(errs.Conflict, "cannot start: another process runs on %s", dir).
 			WithHint("stop it, or give another --data")
 	}
-	// Record the pid for finding the process. This fails on a full disk, which the log reports with a remedy.
+	// Record the pid so that the process can be found. Errors are ignored: the write fails on a full disk, and the Raft log reports
+	// that problem with a better message.
 	if f.Truncate(0) == nil {
 		_, _ = fmt.Fprintln(f, os.Getpid())
 	}

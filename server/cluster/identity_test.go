@@ -8,7 +8,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// TestUnfinishedStart: only the log of a start that never ended is removed, never a cluster's.
+// A server may find a Raft log at startup but no member.json, the file that identifies its cluster. If the bootstrap mark (a file that
+// exists while a cluster is being created) is present, creation was interrupted and the log is deleted. Otherwise the log contains real
+// data, and the server refuses to start.
 // Safeguard: A log without an identity is kept, unless it is that of an unfinished bootstrap.
 func TestUnfinishedStart(t *testing.T) {
 	for _, test := range []struct {
@@ -20,10 +22,10 @@ func TestUnfinishedStart(t *testing.T) {
 		kept bool
 	}{
 		{name: "nothing there"},
-		{name: "cut off before the log", mark: true},
-		{name: "cut off", log: true, mark: true},
+		{name: "interrupted before the log was created", mark: true},
+		{name: "interrupted after the log was created", log: true, mark: true},
 		{name: "identity lost", log: true, want: errs.Conflict, kept: true},
-		{name: "cut off after the end, identity lost later", log: true, mark: true, lost: true, want: errs.Conflict, kept: true},
+		{name: "mark left by a completed bootstrap, identity lost later", log: true, mark: true, lost: true, want: errs.Conflict, kept: true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			data := t.TempDir()
@@ -47,7 +49,7 @@ func TestUnfinishedStart(t *testing.T) {
 					t.Fatal(err)
 				}
 				if id, err = openIdentity(dir); err != nil || id.member == nil || id.bootstrapping() {
-					t.Fatalf("settled: %+v, %v", id, err)
+					t.Fatalf("reopened identity = %+v, %v; want a member without the bootstrap mark", id, err)
 				}
 				if err := os.Remove(id.file()); err != nil {
 					t.Fatal(err)
@@ -58,7 +60,7 @@ func TestUnfinishedStart(t *testing.T) {
 				t.Errorf("error %v, want %q", err, test.want)
 			}
 			if _, err := os.Stat(raftDir(data)); (err == nil) != test.kept {
-				t.Errorf("log: %v, kept %v", err, test.kept)
+				t.Errorf("stat of the log: %v, want it to exist: %v", err, test.kept)
 			}
 		})
 	}

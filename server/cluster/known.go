@@ -128,7 +128,8 @@ func (r *knownServers) unrecordedServers() []string {
 	return slices.DeleteFunc(r.servers(), func(name string) bool { return r.store.Read().Member(name) != nil })
 }
 
-// admits rejects calls from non-members. Only a revoked certificate is denied for good: another may belong to a new member.
+// admits returns an error unless cert belongs to a member. A removed server gets the permanent error Denied. An unknown server gets the
+// retryable error Unavailable, because it may have just joined.
 func (r *knownServers) admits(cert *x509.Certificate) error {
 	id, err := pki.FromCert(cert)
 	if err != nil {

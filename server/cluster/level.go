@@ -11,9 +11,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// leveller raises the cluster's feature level, on the leader, as soon as every member supports a higher one, so a rolling upgrade
-// enables new commands automatically after the last member.
-type leveller struct {
+// featureLevelRaiser is the leader's loop that raises the cluster's feature level, the number that determines which commands may be
+// written to the Raft log. It raises the level as soon as every server supports a higher one, so a rolling upgrade enables new features
+// automatically once the last server is upgraded.
+type featureLevelRaiser struct {
 	store  *state.Store
 	raft   proposer
 	caller *provisionrv1.Caller
@@ -26,12 +27,12 @@ type proposer interface {
 }
 
 // run raises the level during one term as leader.
-func (l *leveller) run(ctx context.Context) error {
+func (l *featureLevelRaiser) run(ctx context.Context) error {
 	return runOnChange(ctx, l.store, l.raise, state.TableMembers, state.TableCluster)
 }
 
 // raise commits the next feature level if there is one, and returns the delay before a retry, or 0.
-func (l *leveller) raise(ctx context.Context) (again time.Duration) {
+func (l *featureLevelRaiser) raise(ctx context.Context) (again time.Duration) {
 	level := nextLevel(l.store.Read())
 	if level == 0 {
 		return 0

@@ -54,7 +54,7 @@ func (l *fakeRaft) Do(_ context.Context, caller *provisionrv1.Caller, id string,
 	return results[0].Version, nil
 }
 
-func (l *fakeRaft) must(commands ...*raftlogv1.Command) {
+func (l *fakeRaft) mustCommit(commands ...*raftlogv1.Command) {
 	l.t.Helper()
 	for _, cmd := range commands {
 		if _, err := l.Do(l.t.Context(), nil, rand.Text(), cmd); err != nil {
@@ -111,7 +111,7 @@ func newFakeRaft(t *testing.T, level uint32) (*fakeRaft, *ca.CA) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.must(m.Commands...)
+	l.mustCommit(m.Commands...)
 	authority, err := ca.New(ca.Config{State: func() ca.Records { return store.Read() }, Member: "a", Key: sealing})
 	if err != nil {
 		t.Fatal(err)
@@ -123,13 +123,13 @@ func memberAt(name string, level uint32, sealingKey []byte) *provisionrv1.Member
 	return &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name}, FeatureLevel: level, SealingKey: sealingKey, RaftAddress: "127.0.0.1:1"}
 }
 
-// TestRollingUpgrade: the feature level rises when the last member is upgraded.
+// The cluster's feature level, which determines the commands that may be used, rises only when the last member is upgraded.
 func TestRollingUpgrade(t *testing.T) {
 	l, _ := newFakeRaft(t, state.BaseLevel)
-	l.must(putMember(memberAt("b", state.BaseLevel, nil)), putMember(memberAt("c", state.BaseLevel, nil)))
+	l.mustCommit(putMember(memberAt("b", state.BaseLevel, nil)), putMember(memberAt("c", state.BaseLevel, nil)))
 	ctx, cancel := context.WithCancel(t.Context())
 	var loops sync.WaitGroup
-	levels := &leveller{store: l.store, raft: l, caller: &provisionrv1.Caller{Name: "a", Kind: "server"}, log: slog.New(slog.DiscardHandler)}
+	levels := &featureLevelRaiser{store: l.store, raft: l, caller: &provisionrv1.Caller{Name: "a", Kind: "server"}, log: slog.New(slog.DiscardHandler)}
 	loops.Go(func() { _ = levels.run(ctx) })
 	defer loops.Wait()
 	defer cancel()
@@ -139,7 +139,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		m := proto.CloneOf(l.store.Read().Member(name))
 		m.FeatureLevel = fsm.Level
-		l.must(putMember(m))
+		l.mustCommit(putMember(m))
 	}
 	l.waitUntil("the cluster is at the new level", func(s *state.Snapshot) bool { return s.FeatureLevel() == fsm.Level })
 }
@@ -161,15 +161,15 @@ func TestFuture(t *testing.T) {
 		t.Errorf("after: %v at %v, want size 2 at the next index", after.Pool("web"), after.Version())
 	}
 	if now := l.store.Read(); now.Pool("web") != nil || now.Version().GetIndex() != present.Version().GetIndex() {
-		t.Error("the present has changed")
+		t.Error("the preview changed the real state")
 	}
 	if _, err := Future(l.store.Read(), nil, pool(&provisionrv1.PoolSpec{Size: 2, Network: "none"})); !errs.Is(err, errs.Invalid) {
-		t.Errorf("what cannot be applied: %v, want Invalid", err)
+		t.Errorf("a pool in an unknown network: %v, want Invalid", err)
 	}
 	// A later write to the real state does not change the copy.
-	l.must(pool(&provisionrv1.PoolSpec{Size: 1}))
+	l.mustCommit(pool(&provisionrv1.PoolSpec{Size: 1}))
 	if after.Pool("web").GetSpec().GetSize() != 2 || l.store.Read().Pool("web").GetMetadata().GetGeneration() != 1 {
-		t.Error("the present has changed the copy")
+		t.Error("the real state and the preview are not independent")
 	}
 	old, _ := newFakeRaft(t, state.BaseLevel)
 	if _, err := Future(old.store.Read(), nil, pool(&provisionrv1.PoolSpec{KeepSize: true})); !errs.Is(err, errs.Unsupported) {
@@ -195,8 +195,8 @@ func (l *levelRecorder) Do(_ context.Context, _ *provisionrv1.Caller, _ string, 
 	return nil, nil
 }
 
-// The level rises with the last member that is upgraded, and not before.
-func TestLeveller(t *testing.T) {
+// The level rises to the lowest level that the members support: 2, once a supports 2 and b supports 3. A failed proposal is retried.
+func TestLevelRisesToLowestSupported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := state.New()
 		raft := &levelRecorder{store: store, refuse: 1}
@@ -212,7 +212,9 @@ func TestLeveller(t *testing.T) {
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		go func() { _ = (&leveller{store: store, raft: raft, log: slog.New(slog.DiscardHandler)}).run(ctx) }()
+		go func() {
+			_ = (&featureLevelRaiser{store: store, raft: raft, log: slog.New(slog.DiscardHandler)}).run(ctx)
+		}()
 		synctest.Wait()
 		if len(raft.asked) > 0 {
 			t.Errorf("proposed the levels %v before b was upgraded, want none", raft.asked)

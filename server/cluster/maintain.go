@@ -56,7 +56,7 @@ func (m *Member) startLoops(ctx context.Context, group *errgroup.Group, hooks Ho
 	c, caller := &m.config, m.self.caller()
 	log := c.Logger.With("part", "member")
 	members := &admission{store: c.Store, raft: m.Node, log: log}
-	levels := &leveller{store: c.Store, raft: m.Node, caller: caller, log: log}
+	levels := &featureLevelRaiser{store: c.Store, raft: m.Node, caller: caller, log: log}
 	key := &dataKeyRepairer{self: c.Name, store: c.Store, raft: m.Node, ca: m.CA, caller: caller, log: log}
 	group.Go(func() error { return key.run(ctx) })
 	roots := &authorities{store: c.Store, ca: m.CA, members: m.Node.Members, commit: m.Commit, log: c.Logger}

@@ -20,6 +20,9 @@ import (
 const movesFile = "moves.json"
 
 // move redirects connections to a member from its old address to its current one.
+//
+// For example, with From 10.0.0.1:7000 and To 10.0.1.1:7000, a dial of the first address connects to the second. The servers can then
+// elect a leader, and store the new address in the member's record in the replicated state.
 type move struct {
 	From string `json:"from"`
 	To   string `json:"to"`

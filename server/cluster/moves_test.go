@@ -7,6 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// An operator has told this server that server b moved from old:1 to new:1. The redirect applies while b's record in the cluster's
+// state still has the old address. Once the record has changed, the record decides, even if it later returns to old:1.
 func TestMovedServerCanReturnToItsOldAddress(t *testing.T) {
 	store := state.New()
 	book := &addressBook{id: &identity{dir: t.TempDir()}, known: &knownServers{store: store}}
@@ -26,6 +28,6 @@ func TestMovedServerCanReturnToItsOldAddress(t *testing.T) {
 		}
 	}
 	if saved, err := book.id.readMoves(); saved["b"].To != "old:1" {
-		t.Errorf("a restart would use %v (%v)", saved, err)
+		t.Errorf("a restart would use %v (%v), want old:1", saved, err)
 	}
 }

@@ -14,7 +14,7 @@ type ownRecord struct {
 	id     *identity
 }
 
-// wanted returns this member's record according to its configuration.
+// wanted returns the record that the cluster should have for this member, according to the member's configuration and keys.
 func (r *ownRecord) wanted() *provisionrv1.Member {
 	m := r.config.Record()
 	m.SealingKey, m.KeyFingerprint = r.id.seal.Public(), r.id.fingerprint
@@ -23,7 +23,8 @@ func (r *ownRecord) wanted() *provisionrv1.Member {
 	return m
 }
 
-// offeredLevel is the feature level in this member's record. The cluster's level never rises above it.
+// offeredLevel returns the highest feature level (version of the set of Raft commands) that this member declares that it supports. The
+// cluster's level never rises above any member's, so offering the current level prevents a rise.
 func (r *ownRecord) offeredLevel() uint32 {
 	if cluster := r.config.Store.Read().Cluster(); cluster != nil && r.config.HoldFeatureLevel {
 		return cluster.GetFeatureLevel()
@@ -31,8 +32,8 @@ func (r *ownRecord) offeredLevel() uint32 {
 	return fsm.Level
 }
 
-// moved returns this member's record with its new addresses, or nil if it has not moved.
-func (r *ownRecord) moved(old *provisionrv1.Member) *provisionrv1.Member {
+// withNewAddresses returns this member's record with its new addresses, or nil if it has not moved.
+func (r *ownRecord) withNewAddresses(old *provisionrv1.Member) *provisionrv1.Member {
 	now := r.config.Record()
 	if old == nil || old.GetRaftAddress() == now.GetRaftAddress() {
 		return nil

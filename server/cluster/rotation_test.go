@@ -17,8 +17,12 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/ca"
 )
 
-// newSharedKey returns a cluster in which all three members have the data key, which encrypts the private keys of the CAs
-// (authorities).
+// newSharedKey returns a cluster in which the members a, b and c all have the data key, which encrypts the private keys of the
+// certificate authorities.
+//
+// The tests below interleave two kinds of rotation. Rotate replaces an authority. Evict(name) replaces the data key, re-encrypts
+// (reseals) everything, and withholds the new key from the named member, if any. Both return a list of commands, so committing only the
+// first, [0], simulates an interruption.
 func newSharedKey(t *testing.T) *keyCluster {
 	k := newKeyCluster(t)
 	for _, name := range []string{"b", "c"} {
@@ -115,7 +119,8 @@ func TestFullRingOfDataKeysIsRepaired(t *testing.T) {
 	})
 }
 
-// The first release could lose an authority's key in overlapping rotations.
+// An authority whose private key cannot be decrypted must not prevent the removal of a server. The first release could produce such an
+// authority in overlapping rotations. The test simulates it by putting back a row that is encrypted with a discarded data key.
 func TestLostAuthorityBlocksNoRemoval(t *testing.T) {
 	k := newSharedKey(t)
 	lost := slices.Collect(k.store.Read().Authorities())[0]
@@ -154,6 +159,7 @@ func TestInterruptedSSHRotationCanBeRepeated(t *testing.T) {
 	}
 }
 
+// An immediate rotation also retires an authority that an earlier rotation would have trusted for another 30 days.
 func TestUrgentRotationShortensEarlierOnes(t *testing.T) {
 	k := newSharedKey(t)
 	k.commit(k.mustPlan(k.cas["a"].Rotate(time.Now().Add(30 * 24 * time.Hour)))...)
@@ -163,6 +169,8 @@ func TestUrgentRotationShortensEarlierOnes(t *testing.T) {
 	}
 }
 
+// A new machine's user-data has room for only MaxPins hashes of authorities. They must include the oldest authority, because it signs
+// the servers' certificates.
 func TestManyAuthoritiesFitIntoUserData(t *testing.T) {
 	k := newSharedKey(t)
 	first := k.cas["a"].Pins()[0]

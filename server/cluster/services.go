@@ -11,14 +11,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// maintainServiceCA creates the CA that certifies users' services when a pool first needs it, and completes its rotations. It runs
-// while this member leads.
+// maintainServiceCA manages the CA that issues TLS certificates to the services on users' machines. It creates the CA when a pool first
+// requests a certificate, and advances the CA's rotations step by step. It runs while this server is the leader.
 func (a *authorities) maintainServiceCA(ctx context.Context) error {
-	return a.follow(ctx, a.changeServices, state.TablePools)
+	return a.runLoop(ctx, a.updateServiceCA, state.TablePools)
 }
 
-// changeServices commits the changes that are due and returns the time until the next check, or zero if only a change needs one.
-func (a *authorities) changeServices(ctx context.Context) (time.Duration, error) {
+// updateServiceCA creates the service CA or commits the next step of its rotation, if either is due. It returns the time until the next
+// check, or zero if there is nothing to do until the state changes.
+func (a *authorities) updateServiceCA(ctx context.Context) (time.Duration, error) {
 	s := a.store.Read()
 	if len(state.ServiceAuthorities(s.Authorities())) == 0 {
 		if !wantsCertificates(s) {

@@ -21,6 +21,8 @@ func TestRotationWaitsForReadyMachines(t *testing.T) {
 			Status: &provisionrv1.MachineStatus{Phase: phase},
 		})
 	}
+	// A rotation of the CA for users' services waits for the machines that machinesBehind returns. None of these machines has reported
+	// that it has the current CAs, but only tls-1 delays the rotation: tls-2 is already broken, and plain-1 uses no certificates.
 	put("tls", "tls-1", provisionrv1.Phase_PHASE_READY)
 	put("tls", "tls-2", provisionrv1.Phase_PHASE_DEGRADED)
 	put("plain", "plain-1", provisionrv1.Phase_PHASE_READY)

@@ -29,7 +29,8 @@ const (
 // ErrRemoved ends a member that the others have removed. It is not a failure, since a restart would only stop again.
 var ErrRemoved = errors.New("this server was removed from the cluster")
 
-// strayWatch detects that this server was removed from the cluster, or that the other servers know it only by an old address.
+// strayWatch detects that this server has lost its place in the cluster. If the server was removed, strayWatch stops it. If the other
+// servers know it only by an old address, strayWatch sends the new address to the leader.
 type strayWatch struct {
 	config Config
 	id     *identity
@@ -46,7 +47,8 @@ func (s *strayWatch) run(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		leaderless := s.node.Leader() == ""
-		// The vote is removed after the record, and that change may still need this member's vote.
+		// A removal first deletes the Member record, and then takes the server out of the Raft configuration. Keep running between
+		// those steps, because committing the second may need this server's vote.
 		unrecorded := s.known.current.Load() && s.config.Store.Read().Member(s.config.Name) == nil
 		removed := unrecorded && (leaderless || !slices.Contains(s.node.Servers(), s.config.Name))
 		if !removed && leaderless {
@@ -65,8 +67,8 @@ func (s *strayWatch) run(ctx context.Context) error {
 	}
 }
 
-// askOthers announces this member's address to all known members. It reports whether this member was removed: at least one denies it
-// and none accepts it.
+// askOthers announces this server's address to all known members. It reports whether this server was removed, which is the case if at
+// least one call fails with Denied and no call succeeds.
 func (s *strayWatch) askOthers(ctx context.Context) (removed bool) {
 	known := s.known.newest()
 	if known == nil {
@@ -74,7 +76,7 @@ func (s *strayWatch) askOthers(ctx context.Context) (removed bool) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
-	self := s.self.moved(known.Member(s.config.Name))
+	self := s.self.withNewAddresses(known.Member(s.config.Name))
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	accepted := false
