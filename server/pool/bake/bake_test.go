@@ -27,7 +27,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// bakery is a cluster on a simulated cloud, in virtual time. The tests play the baking machines.
+// bakery is the fixture for tests of baking, in which a temporary machine installs a pool's packages and its disk is captured as an
+// image. It runs a cluster on a simulated cloud, in virtual time. The temporary machines run no software, so the tests post their
+// results for them (see finish).
 type bakery struct {
 	*reconciletest.World
 	t      *testing.T

@@ -23,11 +23,15 @@ import (
 )
 
 // beginNext starts a bake (the building of an image on a temporary machine) for the first needed image that is missing or too old. If
-// the provider has no capacity for that machine yet, beginNext schedules another pass.
+// the provider has no capacity for that machine yet, beginNext schedules another pass of the worker's loop.
+//
+// Starting a bake takes three steps. Each commits its result, so that a new leader can continue: begin stores the Bake record,
+// completeLaunchRequest chooses what to launch, and launch creates the instance. [providerWorker.build] calls the last two in later
+// passes.
 func (t *providerWorker) beginNext(ctx context.Context, s *state.Snapshot, needs map[string]*recipe.Need) error {
 	for _, key := range slices.Sorted(maps.Keys(needs)) {
 		switch need := needs[key]; {
-		case need.Recipe == nil, !t.dueOrSchedule(recipe.DueAt(s, t.providerName, key, need.RebakeAfter)):
+		case need.Recipe == nil, !t.dueOrSchedule(recipe.DueAt(s, t.providerName, key, need.RebakeAfter)): // No bake is due.
 		case recipe.Obstacle(s, need.Recipe, t.providerName, time.Now()) != "":
 			t.schedulePass(pollInterval)
 		default:

@@ -16,8 +16,11 @@ import (
 // fileTimeout bounds the transfer of one file to a baking machine.
 const fileTimeout = 10 * time.Minute
 
-// serveFile sends a file of a package lock to a machine that is baking an image. name is the file's SHA-256 in hexadecimal. Only files
-// of the lock that the bake's recipe refers to are served.
+// serveFile sends a package file to the temporary machine that is building ("baking") the image b. name is the file's SHA-256 in
+// hexadecimal.
+//
+// The bake's recipe, which says what to install, refers to a package lock: the list of the exact files that the pool's machines
+// install. Files outside that lock are refused, so that the machine cannot read the packages of other pools.
 func (h Handler) serveFile(w http.ResponseWriter, r *http.Request, b *raftlogv1.Bake, name string) {
 	digest, err := hex.DecodeString(name)
 	if err != nil || !recipeHasFile(h.Store.Read(), b, digest) {

@@ -22,6 +22,8 @@ type anyToken struct{ Tokens }
 
 func (anyToken) CheckMachineToken(string, uint32, string) error { return nil }
 
+// A machine that bakes (builds) an image may download only the files of its own package lock, which lists the exact files to install.
+// Here bake b-1 uses the lock "own". A request's path is BAKE/DIGEST.
 func TestBakeReadsOnlyTheFilesOfItsLock(t *testing.T) {
 	path, store := filepath.Join(t.TempDir(), "file"), state.New()
 	recipe, err := proto.Marshal(&agentv1.Recipe{Pool: &agentv1.PoolComponent{PackageLock: &agentv1.PackageLock{Id: "own"}}})
@@ -34,7 +36,12 @@ func TestBakeReadsOnlyTheFilesOfItsLock(t *testing.T) {
 	}
 	store.Publish()
 	handler := Handler{Config{Store: store, Tokens: anyToken{}, OpenFile: func(context.Context, []byte) (*os.File, error) { return os.Open(path) }}}
-	for name, allowed := range map[string]bool{"b-1/01": true, "b-1/02": false, "b-1/zz": false, "b-2/01": false} {
+	for name, allowed := range map[string]bool{
+		"b-1/01": true,  // The file is in the bake's lock.
+		"b-1/02": false, // The file is in the other lock.
+		"b-1/zz": false, // The digest is not hexadecimal.
+		"b-2/01": false, // The bake does not exist.
+	} {
 		response := httptest.NewRecorder()
 		handler.ServeHTTP(response, httptest.NewRequest(http.MethodGet, cloudinit.BakePath+name, nil))
 		if (response.Body.String() == "content") != allowed {

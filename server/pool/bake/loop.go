@@ -76,7 +76,8 @@ func (c Config) discard(ctx context.Context, b *raftlogv1.Bake, failed bool, rea
 // provider.
 type Loop struct{ Config }
 
-// Run works until ctx ends, which must happen when this member stops leading.
+// Run bakes and deletes images until ctx is cancelled. The caller must cancel ctx when this server stops being the Raft leader. Baking
+// is suspended while the cluster recovers from the restore of a snapshot.
 func (l Loop) Run(ctx context.Context) error { return l.Store.OutsideRecovery(ctx, l.run) }
 
 func (l Loop) run(ctx context.Context) error {
@@ -107,7 +108,8 @@ func (l Loop) run(ctx context.Context) error {
 	}
 }
 
-// providerWorker advances the bakes of one provider, one step at a time.
+// providerWorker advances the bakes of one provider. A bake is the stored record of one attempt to build an image. Each iteration of
+// the worker's loop, called a pass, takes at most one step of each bake, such as launching its machine or capturing the machine's disk.
 type providerWorker struct {
 	Config
 	providerName string

@@ -12,14 +12,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Describe returns a status line for each provider at which images are baked for a stored pool. The line says which image new machines
-// boot from and what happens next. Unless now is zero, it also says what a delayed bake is waiting for.
+// Describe returns the status of a pool's baked images, which have the pool's packages preinstalled, as one line per provider that
+// bakes them. A line says which image new machines boot from and what happens next. Unless now is zero, it also says what a delayed
+// bake is waiting for.
 func Describe(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) (lines []string) {
 	for _, provider := range spec.Providers(p.GetSpec()) {
 		if !Bakes(s, p, provider) {
 			continue
 		}
-		line := describe(s, p, provider)
+		line := statusLine(s, p, provider)
 		if why := waitReason(s, p, provider, now); why != "" {
 			line += "; the bake waits, because " + why
 		}
@@ -58,8 +59,8 @@ func baseImageLine(provider string) string {
 	return "new machines at provider " + provider + " boot from the base image"
 }
 
-// describe returns the status line for one provider, without the reason for a delay.
-func describe(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
+// statusLine returns the status line for one provider, without the reason for a delay.
+func statusLine(s *state.Snapshot, p *provisionrv1.Pool, provider string) string {
 	line := baseImageLine(provider)
 	r, err := Of(s, p, p.GetMetadata().GetGeneration(), provider)
 	if err != nil && !errors.Is(err, errUnpinned) && !errors.Is(err, errUnresolved) {
@@ -92,7 +93,7 @@ func Changes(before, after *state.Snapshot, pool string, refused map[string]stri
 		return []string{"new machines boot from the base image; baked images that no pool needs any more are deleted"}
 	}
 	for provider, why := range refused {
-		if i := slices.Index(newLines, describe(after, after.Pool(pool), provider)); i >= 0 {
+		if i := slices.Index(newLines, statusLine(after, after.Pool(pool), provider)); i >= 0 {
 			newLines[i] = baseImageLine(provider) + "; no image can be baked: " + why
 		}
 	}
