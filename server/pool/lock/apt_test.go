@@ -101,7 +101,9 @@ func (w *aptFixture) publish(suite string, packages ...string) {
 	}
 }
 
-// expect resolves the pool's packages, compares the resulting lock with want, and makes it the pool's lock.
+// expect resolves the pool's packages into a lock (a list of exact versions), compares the lock with want, and makes it the pool's
+// lock. want has "NAME VERSION" for each package, followed by "optional" if the pool's packages do not depend on it, and by "security"
+// if it is a security update.
 func (w *aptFixture) expect(upgrade agentv1.ResolvePackages_Upgrade, want string) {
 	w.t.Helper()
 	lock, err := w.resolve(w.t.Context(), w.pool, &agentv1.ResolvePackages{Upgrade: upgrade}, 0)
@@ -161,6 +163,7 @@ func TestAptSecurityUpdateSkipsAptHoldsAndUnmanagedPackages(t *testing.T) {
 	w.publish("stable", "app 1 lib, ssl", "lib 1", "lib 2", "ssl 1", "theirs 1")
 	w.publish("stable-security", "app 2 lib, ssl", "ssl 2", "theirs 2")
 	w.expect(noUpgrades, "app 1, lib 1, ssl 1")
+	// Only ssl is upgraded: app has an apt hold, lib 2 is not a security update, and the pool does not manage "theirs".
 	w.expect(securityUpgrades, "app 1, lib 1, ssl 2 security")
 }
 
@@ -179,6 +182,7 @@ func TestAptKeepsADownloadWhoseURLIsGone(t *testing.T) {
 	w.expect(allUpgrades, "app 2")
 }
 
+// After the repository's signing key is replaced, the locked version is verified with the new key, and is not upgraded.
 func TestAptFollowsANewKey(t *testing.T) {
 	w := newAptFixture(t)
 	w.publish("stable", "app 1")
@@ -195,5 +199,6 @@ func TestAptLocksTightlyVersionedReverseDependencies(t *testing.T) {
 	w := newAptFixture(t)
 	w.publish("stable", "app 1 lib", "lib 1", "other 1", "lib-loose 1 lib (>= 1)", "lib-dev 1 lib (= 1)",
 		"lib-range 1 lib (>= 1), lib (<< 1.1~)", "lib-tool 1 lib (= 1), lib-data (= 1), other", "lib-data 1", "lib-plugin 1 lib-tool (= 1)")
+	// lib-loose is left out because it accepts newer versions of lib. Development packages such as lib-dev are left out too.
 	w.expect(noUpgrades, "app 1, lib 1, lib-data 1 optional, lib-plugin 1 optional, lib-range 1 optional, lib-tool 1 optional")
 }

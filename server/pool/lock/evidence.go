@@ -30,8 +30,9 @@ const (
 	maxEvidence = 1024     // number of lists and keys
 )
 
-// findings is the result of checking the packages of a lock against its evidence: the apt package lists, signed Release files and keys
-// that authenticate the packages' files.
+// findings is the result of verifying a package lock, which lists the exact package files that a pool's machines install. A machine
+// proposes the files, so the server checks them against "evidence" that forms apt's chain of trust: a trusted key signs a Release file,
+// the Release file has the digest of a package list, and the list has the digest of the package's file.
 type findings struct {
 	// stanzas maps the name of each verified package to its entry in a signed list.
 	stanzas map[string][]byte
@@ -43,7 +44,7 @@ type findings struct {
 	rejections []string
 }
 
-// examiner checks evidence against the inputs of a lock.
+// examiner has the state of one call of examine. inputs says which distribution, repositories and packages the pool requests.
 type examiner struct {
 	findings
 	store
@@ -55,7 +56,8 @@ type examiner struct {
 	systemKeys     openpgp.EntityList
 }
 
-// examine looks for the packages' files in the signed lists. Earlier lists are preferred, so that old ones drop out of a lock.
+// examine looks up each package's file in the signed lists of the given evidence. It uses the first list that has the file. Callers can
+// therefore put new lists first, so that old lists that are not needed are left out of findings.used.
 func (s store) examine(ctx context.Context, in inputs, packages []*provisionrv1.LockedPackage, given *agentv1.PackageEvidence) (findings, error) {
 	if len(given.GetIndexes())+len(given.GetKeys()) > maxEvidence {
 		return findings{}, errs.New(errs.Exhausted, "the lock rests on more than %d package lists and keys", maxEvidence)

@@ -23,7 +23,7 @@ type Files interface {
 	Replicate(ctx context.Context, digests [][]byte) error
 }
 
-// store reads, checks and writes the files of locks.
+// store reads, checks and writes the files of package locks. A package lock lists the exact files that a pool's machines install.
 type store struct{ Files }
 
 // read returns the content of a file. Content beyond maxSigned bytes is truncated, so that an oversized file fails verification.
@@ -52,7 +52,8 @@ func (s store) stat(ctx context.Context, digest []byte) (*provisionrv1.LockedFil
 	return &provisionrv1.LockedFile{Sha256: digest, Size: size}, err
 }
 
-// hasMissingFile reports whether a file of a lock is on no server, as after a restore of the state alone.
+// hasMissingFile reports whether one of a lock's files is missing from all servers. This happens if the cluster's state was restored
+// from a backup without the package files.
 func (s store) hasMissingFile(ctx context.Context, lock *provisionrv1.PackageLock) bool {
 	for f := range state.LockFiles(lock) {
 		if _, err := s.stat(ctx, f.Sha256); err != nil {
@@ -62,8 +63,8 @@ func (s store) hasMissingFile(ctx context.Context, lock *provisionrv1.PackageLoc
 	return false
 }
 
-// findDownloads returns the files that match a download that the inputs request. The map's keys are the digests in the inputs' form,
-// "sha256:HEX" or "sha512:HEX".
+// findDownloads matches stored files to the downloads that the pool's manifest requests by checksum (in.downloads). It returns the
+// matching files by that checksum, which has the form "sha256:HEX" or "sha512:HEX".
 func (s store) findDownloads(ctx context.Context, in inputs, files []*provisionrv1.LockedFile) (map[string]*provisionrv1.LockedFile, error) {
 	usesSHA512 := slices.ContainsFunc(in.downloads, func(digest string) bool { return strings.HasPrefix(digest, "sha512:") })
 	found := map[string]*provisionrv1.LockedFile{}

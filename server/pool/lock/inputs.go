@@ -31,6 +31,7 @@ type repositoryInput struct {
 	key string
 }
 
+// parseInputs parses lines of the form "KIND NAME SETTINGS", such as "os debian 12" or "package nginx version=1.22.1-9".
 func parseInputs(lines []string) inputs {
 	in := inputs{packages: map[string]packageInput{}, repositories: map[string]repositoryInput{}}
 	for _, line := range lines {

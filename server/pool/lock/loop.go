@@ -60,8 +60,9 @@ type loop struct {
 	wake time.Time
 }
 
-// Run resolves pending generations, starts automatic upgrades and forgets unused locks. It works until ctx ends, which must happen when
-// this member stops leading.
+// Run maintains the pools' package locks, which list the exact package files that machines install. It creates a lock for each
+// generation (version of a pool's spec) that lacks one, starts automatic upgrades, and deletes unused locks. The caller must cancel ctx
+// when this server stops being the Raft leader.
 func (r *Resolver) Run(ctx context.Context) error {
 	l := &loop{Resolver: r, tasks: map[task]*taskState{}, busy: map[string]bool{}, outcomes: make(chan outcome, maxResolving)}
 	defer l.workers.Wait()
@@ -175,7 +176,8 @@ func (r *Resolver) resolvePending(ctx context.Context, p *provisionrv1.Pool, fai
 	if err == nil {
 		err = r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SetLock{SetLock: &raftlogv1.SetLock{Pool: name, Id: lock.Id}}})
 	}
-	// Recording a failure ends the user's wait for the pool, so an attempt whose session broke is first retried once.
+	// A recorded failure makes clients that wait for the pool give up. So if the first attempt only lost its connection to the agent,
+	// retry before recording anything.
 	interrupted := failures == 0 && (errs.Is(err, errs.Canceled) || errs.Is(err, errs.Unavailable))
 	if err == nil || ctx.Err() != nil || interrupted || errorWithHint(err) == r.Store.Read().CurrentRevision(p).GetLockFailure() {
 		return err

@@ -24,6 +24,8 @@ func runLoop[C any](t *testing.T, w *fixture, d time.Duration, kind func(*raftlo
 	return slices.DeleteFunc(commands, func(c *C) bool { return c == nil })
 }
 
+// The loop asks one of a pool's machines to resolve the packages into a lock, which is a list of exact versions. If m-1 fails, the loop
+// must get the lock from m-2.
 func TestAnotherMachineResolvesAfterAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
@@ -51,6 +53,9 @@ func TestFailuresAreRecordedAndRetriedWithBackoff(t *testing.T) {
 	})
 }
 
+// The pool's packages are locked at app 1, and app 2 is available. The daily automatic upgrade must apply app 2 only in the case "at
+// rest". It must not interfere with a rollout that is paused, halted or in progress, override a lock that the manifest names, or bring
+// back versions that the user has rolled back ("undone").
 func TestAutomaticUpgradeNeedsAPoolAtRest(t *testing.T) {
 	for name, prepare := range map[string]func(w *fixture, old, next *provisionrv1.PackageLock){
 		"at rest": func(*fixture, *provisionrv1.PackageLock, *provisionrv1.PackageLock) {},

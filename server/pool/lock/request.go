@@ -14,8 +14,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// completeRequest fills in the request with which an agent resolves a pool's package versions. It adds the pool's configuration and the
-// reusable parts of the pool's previous package lock, which may be nil.
+// completeRequest fills in the request that asks an agent to choose exact versions for a pool's packages. The result becomes a package
+// lock: the list of files that all the pool's machines install.
+//
+// The request gets the pool's configuration and the reusable parts of the previous lock, which may be nil. The agent can then keep the
+// versions that are already locked, and skip the downloads that the servers have stored.
 func (s store) completeRequest(
 	ctx context.Context, request *agentv1.ResolvePackages, snapshot *state.Snapshot, p *provisionrv1.Pool, previous *provisionrv1.PackageLock,
 ) error {
@@ -71,8 +74,8 @@ func (s store) clearUntrustedFiles(ctx context.Context, offered *agentv1.Package
 	return err
 }
 
-// hasAdoptedMachines reports whether a pool uses a static provider, whose machines are adopted. On such machines, only the pool's own
-// packages may be locked or upgraded.
+// hasAdoptedMachines reports whether a pool uses a static provider, whose machines already existed and were added ("adopted") by an
+// operator. On such machines, only the pool's own packages may be locked or upgraded.
 func hasAdoptedMachines(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	for provider := range s.Providers() {
 		if provider.GetSpec().GetStatic() != nil && state.Names(p, provider.GetMetadata().GetName()) {

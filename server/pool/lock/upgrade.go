@@ -15,8 +15,9 @@ import (
 // upgradeEvery is the time between two automatic upgrades of a pool, and upgradeRetry the pause after one that failed.
 const upgradeEvery, upgradeRetry = 24 * time.Hour, time.Hour
 
-// wantsAutoUpgrades reports whether a pool's locked packages are upgraded automatically. A pool whose manifest names a specific lock is
-// not: it changes only when the manifest names another lock.
+// wantsAutoUpgrades reports whether the servers periodically renew a pool's package lock, which lists the exact package versions that
+// its machines install. The manifest must enable unattended upgrades and set packageLock to "auto". If it names a specific lock
+// instead, the versions change only when the manifest does.
 func wantsAutoUpgrades(p *provisionrv1.Pool) bool {
 	policy := p.GetSpec().GetOsPolicy().GetUnattendedUpgrades()
 	return p.GetSpec().GetPackageLock() == spec.AutoLock && (policy == "security" || policy == "all")

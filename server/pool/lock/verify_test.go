@@ -13,7 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Each case tampers with an agent's valid resolution, or makes the pool disagree with it. No lock may be committed.
+// An agent proposes the package files for its pool in a "resolution", with signed apt lists as evidence. The server verifies the
+// resolution before it stores the files' list as a package lock. Each case tampers with a valid resolution, or makes the pool disagree
+// with it, so no lock may be committed.
 func TestUnverifiedAnswerIsRefused(t *testing.T) {
 	type answer = agentv1.Resolution
 	for name, c := range map[string]struct {
@@ -30,6 +32,8 @@ func TestUnverifiedAnswerIsRefused(t *testing.T) {
 		"ignored pin":      {"pinned version 2", func(w *fixture, _ *answer) { w.pool.Spec.Packages[0].Version = "2" }},
 		"unneeded package": {"requires tool", func(_ *fixture, r *answer) { r.Packages[1].Required = true }},
 		"no packages":      {"no signed file of package app", func(_ *fixture, r *answer) { r.Packages = nil }},
+		// In the next two cases the servers already store the file, but the agent does not prove that it has the content. Knowing a
+		// digest must not give access to another pool's file.
 		"another pool's download": {"has not fetched it", func(w *fixture, r *answer) {
 			r.Downloads = map[string][]byte{"/opt/tool": w.files.add([]byte("theirs"))}
 			w.pool.Spec.Downloads = []*provisionrv1.Download{{Path: "/opt/tool", Sha256: hex.EncodeToString(r.Downloads["/opt/tool"])}}

@@ -38,7 +38,7 @@ func check(err error) {
 	}
 }
 
-// directory implements Files.
+// directory is a fake of the servers' file store. It keeps each file in a local directory, named by its SHA-256.
 type directory string
 
 func (d directory) path(digest []byte) string {
@@ -195,6 +195,7 @@ func (w *fixture) resolution(v vendor, suite string, packages ...string) *agentv
 		file := w.files.add([]byte(f[0] + "_" + f[1] + ".deb"))
 		r.Packages = append(r.Packages, &agentv1.ResolvedPackage{Name: f[0], Version: f[1], Architecture: "all", Required: true, Sha256: file})
 	}
+	// Add an HMAC of every stored file, with which a real agent proves that it has the file's content.
 	for _, file := range must(os.ReadDir(string(w.files))) {
 		r.Possessions = append(r.Possessions, must(store{w.files}.possessionOf(context.Background(), "web", must(hex.DecodeString(file.Name())))))
 	}
