@@ -15,6 +15,9 @@ const UpgradeGrace = 3 * time.Minute
 
 // upgradeOldAgents plans to upgrade agents that lack a feature which the pool needs, one machine of the pool at a time. If an upgrade
 // has not taken effect after UpgradeGrace, it warns and upgrades no further agents.
+//
+// Agents and the cluster each have a feature level, a number that rises with new features. An agent is also too old if it does not
+// "take turns", which means waiting for the leader's permission before it restarts services.
 func (ps *poolState) upgradeOldAgents(p *planner) {
 	if !p.hasTurns || p.AgentProgram == nil {
 		return

@@ -18,6 +18,7 @@ func TestOnlyAnUnfinishedUpgradeIsRemembered(t *testing.T) {
 		tx.Put(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Size: 1}})
 		tx.Put(&provisionrv1.Machine{
 			Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: "web-1", Index: 1},
+			// An agent that reports TakesTurns has all the features of this cluster, and so is up to date.
 			Status: &provisionrv1.MachineStatus{Phase: ready, Agent: &provisionrv1.AgentStatus{TakesTurns: upgraded}},
 		})
 		if err := tx.Commit(); err != nil {

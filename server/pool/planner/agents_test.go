@@ -21,7 +21,8 @@ func TestOldAgentsAreUpgradedOneAtATime(t *testing.T) {
 		owner string
 		// asked is when the agent of web-2 was told to upgrade. It has not been seen since.
 		asked time.Time
-		want  []string
+		// want lists the machines that are told to upgrade, and the warning events about agents.
+		want []string
 	}{
 		"the spec needs nothing new": {owner: "www"},
 		"the first that is too old":  {owner: "999", want: []string{"m-web-2"}},
@@ -31,6 +32,7 @@ func TestOldAgentsAreUpgradedOneAtATime(t *testing.T) {
 		s := newTurnScene(3, func(p *provisionrv1.PoolSpec) { p.Files = []*provisionrv1.File{{Path: "/srv/a", Owner: tt.owner}} })
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelAgents})
 		s.view.AgentProgram = func(string) []byte { return []byte("new") }
+		// web-1 has a current agent. The agents of web-2 and web-3 are old (feature level 0).
 		for i, level := range []uint32{state.LevelAgents, 0, 0} {
 			s.machine(uint32(i+1), readyPhase, func(m *provisionrv1.Machine) { m.Status.Agent.TakesTurns, m.Status.Agent.Level = true, level })
 		}

@@ -8,7 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A machine becomes ready only when every assumption in its pool's spec is proven: here the time zone and one check.
+// A machine becomes ready only when its agent has reported a passing result (a proof) for every requirement (assumption) of its pool's
+// spec. Here the spec requires a time zone and the check "quorum". The pool has one converging machine, whose other proofs pass.
 func TestMissingProofIsWaitedFor(t *testing.T) {
 	const converging, proven = provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.ProofState_PROOF_STATE_PROVEN
 	planWithProofs := func(assumptions ...string) []string {

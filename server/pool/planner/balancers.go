@@ -10,18 +10,25 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// forgetMemberAfter replaces ForgetAfter for a machine that is gone and could not be taken out of a load balancer yet.
+// forgetMemberAfter is how long the record of a deleted machine is retained while the machine is still registered with a load balancer.
+// Other records are removed after ForgetAfter.
 const forgetMemberAfter = 7 * 24 * time.Hour
 
-// planTurnStages advances the turns of machines behind load balancers. A turn (a machine's permission to interrupt its services) has three
-// stages: LEAVING the balancers, the interruption itself (UNSPECIFIED), and RETURNING to the balancers.
+// planTurnStages takes machines out of their load balancers before their services are interrupted. A turn, which is a machine's
+// permission for such an interruption, has three stages:
+//
+//   - LEAVING: the balancers drain the machine's connections.
+//
+//   - UNSPECIFIED (the zero value): the machine applies its change.
+//
+//   - RETURNING: the machine waits until the balancers use it again (see endTurn).
 //
 // A returning machine leaves again if it needs another interruption, for example to correct a change that the balancer rejects.
 func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 	balanced := spec.Balanced(ps.pool.GetSpec())
 	for _, s := range slots {
 		switch stage := s.Turn.GetStage(); {
-		case p.busy[s.Machine]:
+		case p.busy[s.Machine]: // The plan already has an action for this machine.
 		case stage == provisionrv1.Turn_STAGE_LEAVING && balanced && s.Works() && healthyInBalancer(s.Holder): // It still serves, so wait.
 		case stage == provisionrv1.Turn_STAGE_LEAVING && p.due(poolview.DrainedAt(p.Snapshot, s.Holder, s.Turn.GetSince().AsTime())):
 			p.addTurnAction(StageTurn, s.Holder, provisionrv1.Turn_STAGE_UNSPECIFIED)

@@ -7,9 +7,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Gather batches the Move actions that only record a proven generation into a few [RecordProven] actions, if the feature level allows
-// it. The actions must have been planned from s. A machine that also has another action keeps its own Move, so that the two actions
-// still cannot run concurrently.
+// Gather merges per-machine actions into batches, so that a large pool needs few Raft commands. The actions must have been planned from
+// s.
+//
+// When a ready machine passes all checks of a new version of its pool's spec (it "proves the generation"), the planner emits a [Move]
+// action, which updates that machine's status. Gather replaces these actions by [RecordProven] actions, each for many machines of one
+// pool and generation. It does nothing until all servers support such batches. A machine that has a second action is not batched,
+// because the two actions could then run concurrently.
 func Gather(s *state.Snapshot, actions []Action) []Action {
 	if s.FeatureLevel() < state.LevelProvenTogether {
 		return actions
@@ -26,7 +30,7 @@ func Gather(s *state.Snapshot, actions []Action) []Action {
 	var targets []target
 	machines := map[target][]string{}
 	for _, a := range actions {
-		if a.Phase.GetProvenGeneration() == 0 || actionsPerMachine[a.Machine] > 1 || !onlyProves(a, s.Machine(a.Machine)) {
+		if a.Phase.GetProvenGeneration() == 0 || actionsPerMachine[a.Machine] > 1 || !onlyRecordsProof(a, s.Machine(a.Machine)) {
 			rest = append(rest, a)
 			continue
 		}
@@ -48,8 +52,8 @@ func Gather(s *state.Snapshot, actions []Action) []Action {
 	return append(gathered, rest...)
 }
 
-// onlyProves reports whether an action of [planner.markReady] leaves a machine's phase and diagnosis as they are.
-func onlyProves(a Action, m *provisionrv1.Machine) bool {
+// onlyRecordsProof reports whether action a only records a proven generation: m is already ready, and its failure and warnings stay the same.
+func onlyRecordsProof(a Action, m *provisionrv1.Machine) bool {
 	set := a.Phase
 	return m.GetStatus().GetPhase() == ready && set.GetReason() == allProven &&
 		storedDiagnosis(m).equal(diagnosis{set.GetFailure(), set.GetWarnings(), set.GetStillServes()})

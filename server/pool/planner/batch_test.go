@@ -11,7 +11,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// provingMoves returns a state with the given number of ready machines, and for each a Move action that records generation 2 as proven.
+// provingMoves returns a state with the given feature level and number of ready machines, and one Move action (a status update) for
+// each machine. The action records that the machine has passed the checks of ("proven") generation 2 of its pool's spec. Gather merges
+// such actions into batches.
 func provingMoves(t *testing.T, level uint32, machines int) (*state.Snapshot, []Action) {
 	store := state.New()
 	tx := store.Begin()
@@ -59,6 +61,7 @@ func TestGatherSplitsLargeBatches(t *testing.T) {
 	}
 }
 
+// Gather must not batch until the cluster's feature level shows that all servers understand the batch command.
 func TestGatherWaitsForItsLevel(t *testing.T) {
 	if got := Gather(provingMoves(t, state.LevelProvenTogether-1, 2)); len(got) != 2 || got[0].Op != Move {
 		t.Errorf("got %v, want two moves", got)

@@ -15,7 +15,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// changedScene has a pool of three whose proven generation 1 is followed by generation 2, with other hardware.
+// changedScene returns the planner's input for a pool of three in the middle of a rollout. Generation 1 of its spec has been verified
+// (proven) on all machines. Generation 2 changes the hardware, and so requires replacing them. Rollout.Settled is the generation that
+// has been released to the whole pool.
+//
+// Tests add web-N with machine(N, phase, edit), and the result of a check with proof(observer, subject, state).
 func changedScene(edit func(*provisionrv1.Pool)) *scene {
 	var changed *provisionrv1.Pool
 	s := newScene(3, func(p *provisionrv1.Pool) {
@@ -51,7 +55,7 @@ func TestStoppedRolloutReplacesNoFailingMachine(t *testing.T) {
 func TestFailedSlotsRespectPauseAndApproval(t *testing.T) {
 	for name, tt := range map[string]struct {
 		edit func(*provisionrv1.Pool)
-		want []uint64
+		want []uint64 // the generations of the new web-1, web-2 and web-3
 	}{
 		"running":    {func(*provisionrv1.Pool) {}, []uint64{2, 2, 2}},
 		"unapproved": {func(p *provisionrv1.Pool) { p.Spec.Rollout = &provisionrv1.RolloutPolicy{Pause: true} }, []uint64{2, 1, 1}},
@@ -80,7 +84,7 @@ func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
 	for name, tt := range map[string]struct {
 		generation uint64
 		objects    bool
-	}{"with the same rules": {1, true}, "in the first wave of other rules": {2, false}} {
+	}{"with the same rules": {generation: 1, objects: true}, "in the first wave of other rules": {generation: 2}} {
 		runs := func(generation uint64) func(*provisionrv1.Machine) {
 			return func(m *provisionrv1.Machine) {
 				m.Status.ProvenGeneration, m.Status.Agent.PoolGeneration = generation, generation
@@ -96,19 +100,21 @@ func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
 	}
 }
 
+// web-1 reports that it cannot resolve the name of web-2. That degrades web-2 only if the failure lasts and web-1 has been resolving
+// its own name for a while. Otherwise web-1 may merely be overloaded.
 func TestOverloadedMachineDegradesNoPeer(t *testing.T) {
 	const proven, failed = provisionrv1.ProofState_PROOF_STATE_PROVEN, provisionrv1.ProofState_PROOF_STATE_FAILED
 	now := epoch.Add(10 * time.Minute)
 	ago := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(now.Add(-d)) }
 	for name, tt := range map[string]struct {
-		own                provisionrv1.ProofState
-		ownFor, objectsFor time.Duration
+		own                provisionrv1.ProofState // the result of web-1's lookup of its own name
+		ownFor, objectsFor time.Duration           // the ages of that result and of the failed lookup of web-2
 		degraded           bool
 	}{
-		"one probe is lost":                {proven, time.Minute, time.Second, false},
-		"the observer misses its own name": {failed, time.Minute, time.Minute, false},
-		"the observer has just recovered":  {proven, time.Second, time.Minute, false},
-		"a sound observer keeps objecting": {proven, time.Minute, time.Minute, true},
+		"one probe is lost":                {own: proven, ownFor: time.Minute, objectsFor: time.Second},
+		"the observer misses its own name": {own: failed, ownFor: time.Minute, objectsFor: time.Minute},
+		"the observer has just recovered":  {own: proven, ownFor: time.Second, objectsFor: time.Minute},
+		"a sound observer keeps objecting": {own: proven, ownFor: time.Minute, objectsFor: time.Minute, degraded: true},
 	} {
 		s := changedScene(func(*provisionrv1.Pool) {}).
 			machine(1, provisionrv1.Phase_PHASE_READY, nil).machine(2, provisionrv1.Phase_PHASE_READY, nil).proof(2, 2, proven)

@@ -15,19 +15,20 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// diagnosis is what the leader finds wrong with a machine that has an agent. It is stored in the machine's status.
+// diagnosis lists the problems of a machine, in the form in which they are stored in its status and shown to users. It is derived from
+// the agent's reports and from the machine's proofs, which are the results of checks such as "nginx is running".
 type diagnosis struct {
-	failure     *provisionrv1.Failure
-	warnings    []*provisionrv1.Failure
-	stillServes bool
+	failure     *provisionrv1.Failure   // the main problem, or nil
+	warnings    []*provisionrv1.Failure // problems that leave the machine in service
+	stillServes bool                    // whether the machine serves clients despite the failure
 }
 
-// diagnose returns the failure and the warnings of a machine whose agent is connected. objection is the failure that the machine's
+// diagnose returns the failure and the warnings of a machine whose agent is connected. proofFailure is the failure that the machine's
 // proofs show, or nil.
-func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
+func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, proofFailure *provisionrv1.Failure) diagnosis {
 	d := diagnosis{warnings: p.warnings(ps, m)}
 	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
-	f := poolview.Root(step, objection)
+	f := poolview.Root(step, proofFailure)
 	if f == nil && ps.agentTooOld(p, m) {
 		f = oldAgentFailure(ps.pool, m)
 	}
@@ -66,7 +67,7 @@ func (p *planner) failureStart(m *provisionrv1.Machine, f *provisionrv1.Failure)
 	switch behind := p.memoryOf(m.GetMetadata().GetName()).BehindSince; {
 	case before != nil && before.GetKind() != silent && poolview.SeverityOf(before) == poolview.SeverityOf(f):
 		return before.GetSince()
-	case p.storesFailures:
+	case p.storesFailures: // The cases below estimate the time in clusters that are too old to store failures.
 	case status.GetPhase() == degraded:
 		return status.GetSince()
 	case f.GetSince() == nil && !behind.IsZero():
@@ -99,7 +100,7 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	// Some failed proofs do not affect readiness, such as a timer's failed job or a certificate that is about to expire.
 	for proof := range p.Snapshot.Proofs(id) {
 		if proof.GetFailure() != nil && proof.GetObserver() == id && poolview.Objection(proof, nil) == nil {
-			if v, _ := p.judgeEndpoint(ps.poolOn(p, m), m, proof); v == proven {
+			if v, _ := p.judgeEndpoint(ps.activePool(p, m), m, proof); v == proven {
 				add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
 			}
 		}

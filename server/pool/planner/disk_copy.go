@@ -21,11 +21,12 @@ const (
 	strandedAfter = 30 * time.Second
 )
 
-// copyObstacle returns why a slot's move must wait for the copy of its disks, or "".
+// copyObstacle returns the reason why a move must wait for the copy of its disks, or "". In a move, a slot (a stable identity such as
+// db-1) passes from its current machine, the holder, to a replacement at another provider or in another network.
 //
-// The agents copy the data from the old machine (the holder) to its replacement in two passes, driven by their desired states. The
-// first pass runs while the holder serves, and must finish before the holder is interrupted. The final pass runs with the services
-// stopped, and must finish before the replacement takes over the slot.
+// The two agents copy the data in two passes; the planner only follows their reports. The first pass runs while the holder serves, and
+// must finish before the holder is interrupted. The final pass runs with the services stopped, and must finish before the replacement
+// takes over the slot.
 func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	if !s.copying() {
 		return ""
@@ -64,8 +65,9 @@ func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 	return f
 }
 
-// stranded reports whether a machine has its slot's data at a provider that its pool has left, and does not get ready there. It may have
-// taken writes, so it must not be deleted: it is degraded, and moves like any other.
+// stranded reports whether a starting machine is stuck with failure f at a provider that its pool does not use any more, while it has
+// the slot's data. A machine that fails to start is normally deleted, but this machine may have accepted writes. The caller therefore
+// marks it degraded, so that its data is copied to the new provider.
 func (p *planner) stranded(ps *poolState, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
 	return f != nil && p.replaceDecision(ps, m).Recovers &&
 		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))

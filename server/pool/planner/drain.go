@@ -19,10 +19,11 @@ const (
 	defaultLeaveWithin = 5 * time.Minute
 )
 
-// exitPhase returns the next phase of a machine that is being removed. The phase is draining if the machine still serves although it is
-// degraded, could be running a job, or could have data that rollout.mustDrain protects. Otherwise it is terminating.
+// exitPhase returns the next phase of a machine that is being removed: draining, in which it is out of service but keeps running until
+// its clients and jobs are done, or terminating, in which it is deleted. The machine drains if it still serves although it is degraded,
+// could be running a job, or could have data that the setting rollout.mustDrain protects.
 func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1.Phase {
-	// The phase counts too, because the previous release recorded no proven generations.
+	// state.Served relies on a field that the previous release did not record, so check the phase as well.
 	phase := m.GetStatus().GetPhase()
 	mayHaveData := state.Served(m) || phase == ready || phase == degraded
 	mustDrainData := mayHaveData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns
@@ -33,7 +34,8 @@ func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1
 }
 
 // removeMachine plans to remove a machine because the pool has shrunk or the machine is being replaced. A serving machine drains first,
-// because clients may have cached its address: every pool has at least one shared DNS name.
+// because clients may have cached its address: every pool has at least one shared DNS name. If inTurn is true, the removal must fit the
+// pool's disruption budget.
 func (p *planner) removeMachine(ps *poolState, m *provisionrv1.Machine, why string, inTurn bool) {
 	to := p.exitPhase(ps, m)
 	if p.hasTurns && (m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes()) {

@@ -57,6 +57,8 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 		return s
 	}
 	const drains = provisionrv1.Phase_PHASE_DRAINING
+	// The pool has size 0, so web-1 must go. want is the planned actions: "leave" runs beforeLeaving, and "survey" asks workers whether
+	// they are busy.
 	for name, tt := range map[string]struct {
 		scene *scene
 		want  []string
@@ -64,10 +66,12 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 		"leaves its pool's name": {newTurnScene(0, none).machine(1, readyPhase, served), []string{"move m-web-1 to draining: the pool was scaled to 0"}},
 		"silent, but it serves": {newTurnScene(0, none).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) { m.Status.StillServes = true }),
 			[]string{"move m-web-1 to draining: the pool was scaled to 0"}},
+		// A role gives workers a shared DNS name, so the machine waits for DNS caches.
 		"a worker has a role": {newTurnScene(0, worker).machine(1, drains, draining(29*time.Second)), []string{"survey web"}},
 		"it serves nobody":    {newTurnScene(0, none).machine(1, provisionrv1.Phase_PHASE_DEGRADED, served), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 		"DNS still cached":    {newTurnScene(0, named).machine(1, drains, draining(29*time.Second)), nil},
 		"DNS caches expired":  {newTurnScene(0, named).machine(1, drains, draining(30*time.Second)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		// A failed workflow delays the deletion until the timeout.
 		"workflow has failed": {withWorkflow("failed", time.Minute).machine(1, drains, draining(time.Minute)), nil},
 		"workflow succeeded":  {withWorkflow("succeeded", time.Minute).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 		"workflow timed out":  {withWorkflow("failed", 6*time.Minute).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
@@ -87,10 +91,11 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 func TestMustDrain(t *testing.T) {
 	now := epoch.Add(time.Hour)
 	for name, tt := range map[string]struct {
-		size      uint32
-		phase     provisionrv1.Phase
-		proven    uint64
-		run, want string
+		size   uint32 // of the pool: 0 removes web-1, and 1 replaces it
+		phase  provisionrv1.Phase
+		proven uint64 // the machine's last verified generation, or 0 if it has never served
+		run    string // the state of the draining workflow's run
+		want   string // a part of the planned action, or "" if the machine must wait
 	}{
 		"removed while degraded":    {0, provisionrv1.Phase_PHASE_DEGRADED, 1, "failed", "to draining"},
 		"removed while converging":  {0, provisionrv1.Phase_PHASE_CONVERGING, 1, "failed", "to draining"},

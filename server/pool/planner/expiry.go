@@ -8,7 +8,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// planExpiry plans to end a pool whose ttl is over, and warns before that.
+// planExpiry handles a temporary pool, whose manifest sets a time to live (spec.ttl). It plans a warning event shortly before the pool
+// expires, and an [Expire] action, which leads to the pool's deletion, once the time has passed. A paused pool does not expire.
 func (p *planner) planExpiry(ps *poolState) {
 	name, spec, fleet := ps.name, ps.pool.GetSpec(), ps.pool.GetFleet()
 	if fleet.GetExpires() == nil || p.Snapshot.Paused(ps.pool) {

@@ -63,7 +63,7 @@ type Groups struct {
 // firewallPace returns the intervals for updating and checking the groups of a provider with the given number of pools. Assuming three
 // API calls per pool, updates use at most a tenth of the provider's rate limit, and checks a twentieth. For example, 10 pools at 3600
 // calls per hour are updated at most every 5 minutes and checked every 10.
-func firewallPace(c provider.Capabilities, pools int) (rest, drift time.Duration) {
+func firewallPace(c provider.Capabilities, pools int) (updateInterval, checkInterval time.Duration) {
 	if c.CallsPerHour <= 0 {
 		return firewallUpdateInterval, firewallCheckInterval
 	}
@@ -111,18 +111,18 @@ func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, gro
 		c.firewall = new(FirewallOf(p.Snapshot, pool, c.Provider, network))
 		c.hash = firewallHash(uid, *c.firewall)
 	}
-	done, ok := p.Firewalls[GroupKey{name, c.Place}]
-	rest, drift := firewallPace(listing.Capabilities, groups)
+	applied, ok := p.Firewalls[GroupKey{name, c.Place}]
+	updateInterval, checkInterval := firewallPace(listing.Capabilities, groups)
 	switch {
-	case !ok || !done.isCurrentFor(pool):
-	case done.Hash != c.hash && p.due(done.At.Add(rest)):
-	case p.due(done.At.Add(drift)):
+	case !ok || !applied.isCurrentFor(pool): // The group is missing, or the pool has changed.
+	case applied.Hash != c.hash && p.due(applied.At.Add(updateInterval)): // The rules have changed.
+	case p.due(applied.At.Add(checkInterval)): // Someone may have edited the group at the provider.
 	default:
 		return
 	}
 	p.add(Action{
 		Op: EnsureFirewall, Pool: name, Provider: c.Provider, Network: c.Network, Generation: generation, Firewall: c.firewall,
-		Ensured: &EnsuredFirewall{Hash: c.hash, UID: uid, Generation: generation, firewall: c.firewall, Previous: done.firewall},
+		Ensured: &EnsuredFirewall{Hash: c.hash, UID: uid, Generation: generation, firewall: c.firewall, Previous: applied.firewall},
 	})
 }
 
@@ -163,7 +163,7 @@ func (e EnsuredFirewall) isCurrentFor(pool *provisionrv1.Pool) bool {
 	return e.UID == pool.GetMetadata().GetUid() && e.Generation == pool.GetMetadata().GetGeneration()
 }
 
-// FirewallOf returns [reach.GroupOf] in the provider's terms.
+// FirewallOf returns the firewall group, with its rules and labels, that a pool should have at a provider and in a network.
 func FirewallOf(s *state.Snapshot, pool *provisionrv1.Pool, providerName string, network *provisionrv1.Network) provider.Firewall {
 	g := reach.GroupOf(s, pool, providerName, network)
 	return provider.Firewall{

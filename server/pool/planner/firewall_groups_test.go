@@ -23,7 +23,8 @@ func TestEachPlaceHasItsGroup(t *testing.T) {
 	v, now := s.view, epoch.Add(10*time.Minute)
 	v.Snapshot, v.Listings["other"] = s.store.Read(), planner.Listing{Known: true, Started: epoch, Grouped: true}
 	v.Groups["local"] = planner.Groups{Known: true, Pools: []string{"web"}}
-	// Plan three times, and complete the first action of each plan.
+	// The launch of web-2 ("begin") must wait until the cloud firewall group exists at both providers. Plan three times, and complete
+	// the first action of each plan.
 	for _, want := range [][]string{{"ensure firewall local", "ensure firewall other"}, {"ensure firewall other"}, {"begin other"}} {
 		actions, _ := planner.Plan(v, now)
 		actions = slices.DeleteFunc(actions, func(a planner.Action) bool {

@@ -12,6 +12,8 @@ import (
 
 // Safeguard: A cloud's firewall group does not admit what the pool's rules drop.
 func TestFirewallOf(t *testing.T) {
+	// Every enabled firewall allows ICMP and the ports on which agents probe each other. The cases set the firewall of the pool web.
+	// The pools near (same network) and far (another provider) both have the role "data".
 	needed := []string{"allow tcp 7446-7447 from pool web", "allow icmp from 0.0.0.0/0", "allow icmp6 from ::/0", "allow tcp 7446 from 10.88.0.0/24"}
 	for name, test := range map[string]struct {
 		firewall *provisionrv1.Firewall
@@ -20,11 +22,14 @@ func TestFirewallOf(t *testing.T) {
 	}{
 		"none":     {nil, "", append(needed[:4:4], "allow tcp 22 from 0.0.0.0/0", "allow tcp 22 from ::/0")},
 		"disabled": {&provisionrv1.Firewall{Disabled: true}, "", []string{"allow all from 0.0.0.0/0", "allow all from ::/0"}},
+		// near can be matched by its group, but far only by address. The SSH sources match nothing, so SSH gets no rule.
 		"pools and roles": {&provisionrv1.Firewall{SshFrom: []string{"vpn", "pool:nosuch"}, Rules: []*provisionrv1.FirewallRule{
 			{Ports: []string{"5432"}, From: []string{"role:data", "machine:far-1"}},
 		}}, "", append(needed[:4:4], "allow tcp 5432 from pool near", "allow tcp 5432 from 10.99.0.5/32", "allow tcp 5432 from 2001:db8::5/128")},
+		// The cloud sees only the VPN's UDP tunnel, not the SSH traffic inside it.
 		"vpn":  {&provisionrv1.Firewall{SshFrom: []string{"vpn"}}, "mesh", append(needed[:4:4], "allow udp 5555 from 0.0.0.0/0", "allow udp 5555 from ::/0")},
 		"drop": {&provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Ports: []string{"22"}, From: []string{"any"}, Drop: true}}}, "", needed},
+		// A source that cannot be parsed allows nothing.
 		"junk": {&provisionrv1.Firewall{SshFrom: []string{"junk"}}, "", nil},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -72,6 +77,8 @@ func TestGroupKeepsARemovedRuleUntilTheLastWave(t *testing.T) {
 		t.Fatal(err)
 	}
 	store.Publish()
+	// Generation 2 changes the SSH source. It becomes the settled generation when its last wave begins; until then, both sources are
+	// allowed.
 	for settled, want := range map[uint64][]string{1: {"192.0.2.2/32", "192.0.2.1/32"}, 2: {"192.0.2.2/32"}} {
 		web := &provisionrv1.Pool{
 			Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2}, Spec: sshFrom("192.0.2.2"), Rollout: &provisionrv1.Rollout{Settled: settled},

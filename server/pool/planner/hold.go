@@ -16,7 +16,8 @@ const (
 	reportWithin = 5 * time.Minute
 )
 
-// trackMaintenance notes when a machine's maintenance ends.
+// trackMaintenance records whether a machine is in maintenance, and sets Released to the time at which the maintenance ends. A machine
+// is in maintenance while an operator or a workflow works on it, so that its services may be down on purpose.
 func (known *MachineMemory) trackMaintenance(inMaintenance bool, now time.Time) {
 	if known.InMaintenance && !inMaintenance {
 		known.Released = now

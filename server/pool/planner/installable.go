@@ -12,7 +12,9 @@ import (
 // installCheckTTL is how long the result of a CheckInstall action is cached.
 const installCheckTTL = time.Minute
 
-// InstallCheck is the result of a CheckInstall.
+// InstallCheck is an agent's cached answer to the question whether a new machine could install the pool's packages. The leader asks
+// (with a [CheckInstall] action) before it deletes a working machine in order to replace it. If a pinned version has left its
+// repository, for example, the replacement could never start, so the old machine stays.
 type InstallCheck struct {
 	At         time.Time
 	Generation uint64
@@ -24,7 +26,7 @@ type InstallCheck struct {
 // packages. It plans that check unless a result is cached. Checking just before the deletion keeps the result fresh, and avoids
 // refreshing the package lists of a whole large pool at once.
 func (p *planner) awaitsInstallCheck(ps *poolState, m *provisionrv1.Machine) bool {
-	if !poolview.Works(m) || len(replace.PackagesToCheck(p.Snapshot, ps.poolFor(p, m), m)) == 0 {
+	if !poolview.Works(m) || len(replace.PackagesToCheck(p.Snapshot, ps.targetPool(p, m), m)) == 0 {
 		return false
 	}
 	id, generation := m.GetMetadata().GetName(), state.Wanted(ps.pool, m)

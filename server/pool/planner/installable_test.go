@@ -11,20 +11,25 @@ import (
 
 // Safeguard: No working machine is deleted for a replacement whose packages are known not to install.
 func TestReplacementWaitsForItsPackages(t *testing.T) {
+	// An operator has asked to replace web-1. Before it is deleted, its agent must check that a new machine could install the packages.
 	now := epoch.Add(10 * time.Minute)
 	withdrawn := planner.InstallCheck{At: now, Generation: 1, Obstacle: "app 1 is gone"}
 	for name, tt := range map[string]struct {
-		check                        planner.InstallCheck
-		lock                         string
-		broken, asks, warns, deletes bool
+		check  planner.InstallCheck // the cached result; a result from the epoch has expired
+		lock   string               // the ID of the pool's package lock
+		broken bool                 // whether web-1 is out of service
+		// The expected plan: whether it requests a check, warns of the obstacle, and deletes web-1.
+		asks, warns, deletes bool
 	}{
-		"not asked yet":    {asks: true},
-		"no obstacle":      {check: planner.InstallCheck{At: now, Generation: 1}, deletes: true},
-		"an old answer":    {check: planner.InstallCheck{At: epoch, Generation: 1}, asks: true},
-		"an obstacle":      {check: withdrawn, warns: true},
-		"an old obstacle":  {check: planner.InstallCheck{At: epoch, Generation: 1, Obstacle: withdrawn.Obstacle}, asks: true, warns: true},
+		"not asked yet":   {asks: true},
+		"no obstacle":     {check: planner.InstallCheck{At: now, Generation: 1}, deletes: true},
+		"an old answer":   {check: planner.InstallCheck{At: epoch, Generation: 1}, asks: true},
+		"an obstacle":     {check: withdrawn, warns: true},
+		"an old obstacle": {check: planner.InstallCheck{At: epoch, Generation: 1, Obstacle: withdrawn.Obstacle}, asks: true, warns: true},
+		// A machine that is out of service is not worth preserving.
 		"a broken machine": {check: withdrawn, broken: true, deletes: true},
-		"a lock":           {lock: "0123456789ab", deletes: true},
+		// The servers store the files of a package lock, so no check is needed.
+		"a lock": {lock: "0123456789ab", deletes: true},
 	} {
 		var settings *provisionrv1.PoolSpec
 		s := newTurnScene(1, func(p *provisionrv1.PoolSpec) {

@@ -8,12 +8,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// duplicated reports whether a machine has several instances, at least one of them live.
+// duplicated reports whether the provider lists several instances for one machine record, at least one of which is starting or running.
+// This can happen when a launch call is retried.
 func (p *planner) duplicated(m *provisionrv1.Machine) bool {
 	return len(p.Listings[m.GetSpec().GetProvider()].Duplicates[m.GetMetadata().GetName()]) > 0
 }
 
-// prune plans to delete all but one live instance of a machine. It keeps the recorded one, or else the one with the lowest id.
+// prune plans to delete the duplicate instances of a machine. It keeps the instance whose ID is in the machine's record, or else the
+// live instance with the lowest ID. After a deletion, it waits for a newer list of instances before it plans another.
 func (p *planner) prune(m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	listing := p.Listings[m.GetSpec().GetProvider()]
@@ -27,7 +29,8 @@ func (p *planner) prune(m *provisionrv1.Machine) {
 	p.add(Action{Op: Prune, Machine: id, Provider: m.GetSpec().GetProvider(), ProviderID: keep})
 }
 
-// identify plans to update a machine's record if pruning left a different instance than the recorded one, or it has a new public address.
+// identify plans to copy the instance's ID and addresses from the provider's list into the machine's record. This is needed if the
+// instance that survived prune is not the recorded instance, or if its public address has changed.
 func (p *planner) identify(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	listing := p.Listings[m.GetSpec().GetProvider()]

@@ -42,8 +42,8 @@ func mayRunJob(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 func (p *planner) planSurvey(ps *poolState) {
 	name, every := ps.name, max(minPolling, ps.pool.GetSpec().GetJobs().GetEvery().AsDuration())
 	relevant := func(m *provisionrv1.Machine) bool { return TakesJobs(ps.pool, m) || m.GetStatus().GetJob() != nil }
-	asks := slices.ContainsFunc(ps.considered, func(s *slot) bool { return slices.ContainsFunc(s.machines, relevant) })
-	if asks && p.due(p.Surveys[name].Ended.Add(every)) {
+	needsSurvey := slices.ContainsFunc(ps.considered, func(s *slot) bool { return slices.ContainsFunc(s.machines, relevant) })
+	if needsSurvey && p.due(p.Surveys[name].Ended.Add(every)) {
 		p.add(Action{Op: Survey, Pool: name})
 	}
 }
@@ -55,8 +55,8 @@ func (p *planner) seenIdle(m *provisionrv1.Machine, after time.Time) bool {
 	return survey.Idle[m.GetMetadata().GetName()] && survey.Started.After(after) && p.now.Sub(survey.Ended) < surveyTTL
 }
 
-// awaitsSurvey reports whether a restart or reboot must wait until the machine is seen idle. A failing machine does not wait for that,
-// because the change may be what lets it answer.
+// awaitsSurvey reports whether a restart or reboot must wait until a survey finds the machine idle. A failing machine does not wait,
+// because it may be unable to answer surveys until the change has fixed it.
 func (p *planner) awaitsSurvey(ps *poolState, m *provisionrv1.Machine, kind rollout.Kind) bool {
 	return (kind == rollout.InPlace || kind == rollout.Reboot) && TakesJobs(ps.pool, m) && poolview.Works(m) && !p.seenIdle(m, time.Time{})
 }

@@ -21,9 +21,9 @@ const (
 	restoreWithin = time.Minute
 )
 
-// awaitsBackupBeforeTurn reports whether a machine that is next to be replaced must be backed up first, and plans the backup. The
-// backup stays valid for backups.maxAge like any other, because it may have used up the maintenance window, so that the replacement
-// comes later.
+// awaitsBackupBeforeTurn reports whether the next machine to be replaced must be backed up before it is taken out of service, and plans
+// the backup. A backup younger than backups.maxAge suffices. A stricter limit would not work, because a long backup can use up the
+// maintenance window and push the replacement into a later window.
 func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine) bool {
 	if p.downForBackup(m) {
 		return true
@@ -35,7 +35,8 @@ func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine)
 	return true
 }
 
-// awaitsBackupForSuccessor reports whether a slot's holder must be backed up before a replacement is launched beside it, and plans that.
+// awaitsBackupForSuccessor reports whether a slot's current machine (its holder) must be backed up before its replacement is launched,
+// because the replacement starts from that backup. It also plans the backup.
 func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
 	m := s.holder
 	if s.Announced != "" || !poolview.RestoresEarly(ps.pool, s.Decision) {
@@ -68,7 +69,7 @@ func (p *planner) awaitsBackupOfDeletedPool(ps *poolState, m *provisionrv1.Machi
 	if ps.pool.GetSpec().GetBackups().GetOncePer() != "pool" || m.GetMetadata().GetDeleted() != nil || !poolview.Works(m) {
 		return false
 	}
-	ps.slots[m.GetSpec().GetIndex()].staysStale = true
+	ps.slots[m.GetSpec().GetIndex()].staysStale = true // Examine this slot again in the next plan.
 	return slices.ContainsFunc(ps.ordered, func(s *slot) bool {
 		return p.staysForLastBackup(ps, s.holder) && s.holder.GetStatus().GetLastBackup().GetError() == ""
 	})
@@ -94,7 +95,7 @@ func (p *planner) backupsOf(m *provisionrv1.Machine) *provisionrv1.Backups {
 
 // beginLastBackup plans a new attempt, unless one is under way or has just failed.
 func (p *planner) beginLastBackup(ps *poolState, m *provisionrv1.Machine) {
-	ps.slots[m.GetSpec().GetIndex()].staysStale = true
+	ps.slots[m.GetSpec().GetIndex()].staysStale = true // Examine this slot again in the next plan.
 	if !state.LastBackupRuns(m) && (m.GetStatus().GetLastBackup().GetError() == "" || p.due(p.nextBackupAttempt(m))) {
 		p.addBackUp(m, p.now.Add(p.backupsOf(m).GetTimeout().AsDuration()))
 	}

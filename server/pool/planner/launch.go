@@ -7,7 +7,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// beginLaunch plans to commit a launch request once network, firewall group and disks are ready. No deadline runs until then.
+// beginLaunch plans the first of the two steps that launch a machine: a [Begin] action, which chooses an offer of the provider and
+// commits the launch request. The second step, planned by launch, sends that request to the provider.
+//
+// The machine's network, firewall group and disks must be ready first. Until they are, its status shows what it waits for, and its boot
+// deadline does not run.
 func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 	if why := p.supersededReason(ps, m); why != "" {
 		p.move(m, terminating, why, time.Time{})

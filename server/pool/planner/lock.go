@@ -5,10 +5,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// awaitsLock reports whether the package lock (the exact package versions) of m's target generation is still unresolved, and m has the
-// right platform to resolve it. While that is true, m cannot prove the generation, its converge deadline does not apply, and it is not
-// interrupted for that generation.
+// awaitsLock reports whether machine m is waiting for its pool's package versions to be chosen.
+//
+// Each generation (version) of a pool's spec can have a package lock, which lists the exact packages to install. One of the pool's
+// machines resolves the lock after the spec is applied. Only a machine with that generation's platform waits for the lock. While it
+// waits, callers do not record the generation as proven on it, do not enforce its converge deadline, and do not interrupt it for that
+// generation.
 func (p *planner) awaitsLock(ps *poolState, m *provisionrv1.Machine) bool {
-	pool := ps.poolFor(p, m)
+	pool := ps.targetPool(p, m)
 	return p.Snapshot.LockPending(pool) && state.SamePlatform(pool.GetSpec(), m.GetSpec())
 }

@@ -10,6 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A machine that is still being configured (converging) an hour after its deadline normally fails. With packageLock "auto", it first
+// has to wait until the pool's exact package versions are resolved. They are not resolved here, so the deadline must not apply.
 func TestNoDeadlineWhileTheLockIsPending(t *testing.T) {
 	for lock, fails := range map[string]bool{"": true, "auto": false} {
 		s := newScene(1, func(p *provisionrv1.Pool) { p.Spec.PackageLock = lock })

@@ -13,7 +13,12 @@ import (
 )
 
 // planMachine plans the next step in one machine's life cycle. It first handles machines that are being removed, and then dispatches on
-// the phase: pending, launching, booting, joining, converging, and finally ready, degraded, unreachable or failed.
+// the phase: pending, launching, booting, joining, converging, and finally ready, degraded, unreachable or failed. p.move plans a
+// change of phase.
+//
+// A machine is ready when its agent has converged (applied the desired state) and its proofs (the results of checks such as "nginx is
+// running") pass. Each machine belongs to a slot, a stable identity such as web-1. The slot's current machine is its holder, and a
+// machine that is starting in order to take over the slot is its replacement.
 func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	status := m.GetStatus()
 	switch status.GetPhase() {
@@ -59,7 +64,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		p.removeMachine(ps, m, fmt.Sprintf("the pool was scaled to %d", ps.pool.GetSpec().GetSize()), false)
 		return
 	case state.Spent(ps.pool, m):
-		// It serves nobody any more, so it needs no turn.
+		// A single-use worker that has finished its job serves nobody, so it is removed regardless of the disruption budget.
 		p.removeMachine(ps, m, "replaced: it has served its job", false)
 		return
 	case status.GetPhase() != pending && status.GetPhase() != launching:
@@ -135,25 +140,25 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		d = p.diagnoseReplacement(ps, m)
 	}
 	if status.GetPhase() == converging && !ps.replacements[id] {
-		v, objection := p.evaluateProofs(ps.poolOn(p, m), m)
+		v, proofFailure := p.evaluateProofs(ps.activePool(p, m), m)
 		if v == proven && p.serves(m) {
 			p.markReady(ps, m, allProven)
 			return
 		}
 		if v == refuted && p.stillServes(ps, m) { // Its agent has reconnected. Staying in converging would keep it out of DNS.
-			p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
+			p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
 			return
 		}
 		// Proofs are expected to fail until the agent has converged.
-		if v != refuted || !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
-			objection = nil
+		if v != refuted || !p.converged(m) && poolview.SeverityOf(proofFailure) != poolview.Final {
+			proofFailure = nil
 		}
-		if d = p.diagnose(ps, m, objection); p.stranded(ps, m, d.failure) || d.failure != nil && p.beingRestored(m) {
+		if d = p.diagnose(ps, m, proofFailure); p.stranded(ps, m, d.failure) || d.failure != nil && p.beingRestored(m) {
 			p.moveWithDiagnosis(m, degraded, d, time.Time{})
 			return
 		}
 		// The cause may be outside the machine, such as a time server. Show it as the reason.
-		if objection != nil && status.GetReason() != findings.Line(d.failure) && !p.passed(status.GetDeadline()) {
+		if proofFailure != nil && status.GetReason() != findings.Line(d.failure) && !p.passed(status.GetDeadline()) {
 			p.moveWithDiagnosis(m, converging, d, status.GetDeadline().AsTime())
 			return
 		}
@@ -230,8 +235,8 @@ func (p *planner) missedDeadline(ps *poolState, m *provisionrv1.Machine) string 
 	case joining:
 		return fmt.Sprintf("the agent has not connected in time; the last sign of life was %q", m.GetStatus().GetBootStage())
 	}
-	_, objection := p.evaluateProofs(ps.poolOn(p, m), m)
-	why := findings.Line(objection)
+	_, proofFailure := p.evaluateProofs(ps.activePool(p, m), m)
+	why := findings.Line(proofFailure)
 	if message := m.GetStatus().GetAgent().GetMessage(); message != "" && !m.GetStatus().GetAgent().GetConverged() {
 		why = message
 	}
@@ -258,7 +263,8 @@ func (p *planner) converged(m *provisionrv1.Machine) bool {
 	return agent.ProvenHash != nil || p.due(agent.GetReported().AsTime().Add(provingTime))
 }
 
-// serves reports whether a proven machine is in service: it has converged, or was ready before and has put a change off.
+// serves reports whether a machine whose proofs pass is in service. It must have converged, or have been ready before and still run its
+// previous configuration.
 func (p *planner) serves(m *provisionrv1.Machine) bool {
 	agent := m.GetStatus().GetAgent()
 	// If a systemd unit has failed although the current proofs pass, its new files must have been rejected.
@@ -274,7 +280,7 @@ func (p *planner) hasUnprovenGeneration(ps *poolState, m *provisionrv1.Machine) 
 // markReady plans to mark a machine ready, and records its target generation as proven if it has converged to it.
 func (p *planner) markReady(ps *poolState, m *provisionrv1.Machine, reason string) {
 	set := p.diagnose(ps, m, nil).attachTo(SetPhase(m, ready, reason, time.Time{}))
-	if v, _ := p.evaluateProofs(ps.poolOn(p, m), m); v == proven && p.provesGeneration(ps, m) {
+	if v, _ := p.evaluateProofs(ps.activePool(p, m), m); v == proven && p.provesGeneration(ps, m) {
 		set.ProvenGeneration = state.Wanted(ps.pool, m)
 	}
 	p.setPhase(set)
@@ -292,31 +298,31 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 		p.markUnreachable(ps, m)
 		return
 	}
-	v, objection := p.evaluateProofs(ps.poolOn(p, m), m)
+	v, proofFailure := p.evaluateProofs(ps.activePool(p, m), m)
 	if late := p.overdueRebootFailure(m); late != nil {
-		v, objection = refuted, late
+		v, proofFailure = refuted, late
 	}
 	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder {
 		s.proven = v == proven
 	}
 	switch phase := m.GetStatus().GetPhase(); {
 	case phase == ready && v == refuted:
-		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
+		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
 		p.markReady(ps, m, "every assumption is proven again")
 	case phase == ready && v == proven && p.provesGeneration(ps, m):
 		p.markReady(ps, m, allProven)
 	case phase == degraded:
 		if v == proven || v == waiting {
-			objection = recoveringFailure(m, objection)
+			proofFailure = recoveringFailure(m, proofFailure)
 		}
 		// Nothing new is known of it while its agent is away.
 		if p.Presence[m.GetMetadata().GetName()].Connected || m.GetStatus().GetFailure() == nil {
-			p.storeDiagnosis(m, p.diagnoseDegraded(ps, m, objection))
+			p.storeDiagnosis(m, p.diagnoseDegraded(ps, m, proofFailure))
 		}
 		ps.queueIfOutdated(p, m)
 	case v == unmet && p.connectedAndConverged(m):
-		p.storeDiagnosis(m, p.diagnose(ps, m, objection))
+		p.storeDiagnosis(m, p.diagnose(ps, m, proofFailure))
 	default:
 		p.storeDiagnosis(m, p.diagnose(ps, m, nil))
 	}
@@ -341,9 +347,9 @@ func (p *planner) planUnreachable(ps *poolState, m *provisionrv1.Machine) {
 	if p.awaitsReportOfBoot(m) {
 		return
 	}
-	switch v, objection := p.evaluateProofs(ps.poolOn(p, m), m); {
+	switch v, proofFailure := p.evaluateProofs(ps.activePool(p, m), m); {
 	case v == refuted:
-		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, objection), time.Time{})
+		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
 	case m.GetStatus().GetStillServes(), v == proven && p.serves(m):
 		p.markReady(ps, m, "the agent is back")
 	default:

@@ -58,9 +58,9 @@ type MachineMemory struct {
 	RouteFailure *provisionrv1.Failure
 	// Install is the result of the latest check that a replacement could install the pool's packages.
 	Install InstallCheck
-	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
-	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
-	// assumes that this may have happened to any machine.
+	// MayInterrupt is set if the agent may have permission to restart services. It has that permission while the machine is starting or
+	// has its turn in a rollout. The flag stays set until the agent has reported on the current desired state, because a change
+	// committed just before the permission ended still carries it. A new leader assumes that this may have happened to any machine.
 	MayInterrupt bool
 	// OwnLaunch is set if this leader committed every launch attempt, so that no call of another leader can be in flight.
 	// LaunchEnded is then when the last call that may have created an instance returned.

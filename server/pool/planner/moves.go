@@ -30,8 +30,8 @@ func (s *slot) awaitsReplacement(m *provisionrv1.Machine) bool {
 	return m == s.holder && s.Moves && s.outdated != ""
 }
 
-// planArrival plans a replacement in another place that is converging, and shows in its status what keeps it from taking over. Once it is
-// prepared it has no deadline, because its turn may be days away.
+// planArrival plans the next step of a replacement that is being configured at the destination, and records in its status why it cannot
+// take over yet. Once the replacement is prepared it has no deadline, because the holder's turn may be days away.
 func (p *planner) planArrival(ps *poolState, s *slot) {
 	m := s.replacement
 	if s.prepared = p.prepared(ps, m); !s.prepared {
@@ -103,7 +103,7 @@ func (ps *poolState) advanceMove(p *planner, s *slot) {
 		return
 	}
 	s.cleared = true
-	// A silent holder may still serve, and is left to repair.
+	// Only a drained holder hands over here. A holder with a disconnected agent may still serve, so planRepair decides about it.
 	if phase == draining {
 		p.handOver(s, s.outdated)
 	}
@@ -143,6 +143,7 @@ func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int
 			repairs++
 		}
 	}
+	// Visit the slots twice, so that the machines selected by rollout.last move after all others.
 	for _, last := range []bool{false, true} {
 		for _, s := range slots {
 			wanted := state.Wanted(ps.pool, s.holder)
@@ -151,7 +152,7 @@ func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int
 			switch {
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
-				if !rolloutStopped && drains { // The waves wait for a machine that leaves.
+				if !rolloutStopped && drains { // The next wave waits for this drain, so release the change here.
 					p.add(Action{Op: Release, Pool: ps.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
 				}
 			case rolloutStopped && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
@@ -177,12 +178,13 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		}
 	}
 	if s.Recovers {
-		out.Failure = nil // What fails in a place that the generation has left says nothing about it.
+		out.Failure = nil // A failure at the old place is not the new generation's fault.
 	}
 	if !s.awaitsReplacement(s.holder) {
 		return
 	}
-	// It is at rest only to end a turn that it has for something else, such as a workflow's step.
+	// A holder that has yet to move is reported as idle (AtRest) only so that a turn for another purpose, such as a workflow step, can
+	// end.
 	out.Wanted, out.AtRest, out.Behind = state.Wanted(ps.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
 	if out.Proven == out.Wanted {
 		out.Proven = 0 // It has recovered the slot's data with that generation.
@@ -228,13 +230,13 @@ func (ps *poolState) reportMoveWithoutRoom(p *planner, slots []rollout.Slot) {
 	if ps.crowded == nil {
 		return
 	}
-	pool := state.At(ps.poolFor(p, ps.crowded.holder), ps.crowded.To.GetProvider())
+	pool := state.At(ps.targetPool(p, ps.crowded.holder), ps.crowded.To.GetProvider())
 	if i := slices.IndexFunc(slots, func(s rollout.Slot) bool { return s.Index == ps.crowded.index }); i >= 0 {
 		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: ps.rollout.Since, Doing: state.Sentence(p.Snapshot.Room(pool))}
 	}
 }
 
-// successorGeneration returns the generation that a machine which has not come up would be made again with.
+// successorGeneration returns the generation that the next machine would get if m, which has not finished starting, were discarded.
 func (ps *poolState) successorGeneration(p *planner, m *provisionrv1.Machine) uint64 {
 	switch s := ps.slots[m.GetSpec().GetIndex()]; {
 	case m == s.replacement && s.Moves:

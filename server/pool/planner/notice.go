@@ -19,7 +19,7 @@ func (p *planner) recordNotice(m *provisionrv1.Machine) {
 	instance, listed := listing.Instances[m.GetMetadata().GetName()]
 	switch recorded := m.GetStatus().GetNotice(); {
 	case !listing.Known, !listed, !startingOrRunning(instance), sameNotice(instance.Notice, recorded):
-	case recorded.GetFromAgent(): // The list may never show it.
+	case recorded.GetFromAgent(): // The provider's list may never show a notice that the agent reported.
 	case m.GetStatus().GetPhase() == draining && !provider.Reclaims(instance.Notice): // Only a reclaim affects a draining machine.
 	default:
 		p.add(Action{Op: Notice, Machine: m.GetMetadata().GetName(), Notice: instance.Notice})

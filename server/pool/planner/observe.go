@@ -17,8 +17,11 @@ type sessions struct {
 	complete  bool
 }
 
-// observe updates the leader's memory before a plan. It visits only the stale slots, which are those that must be planned again. They
-// include all machines with a disconnected (silent) agent, except ready machines whose agents are known to be in reconnect backoff.
+// observe updates the leader's in-memory observations before a plan, such as since when an agent has been disconnected ("silent") and
+// since when a machine has differed from its desired state. The planner's timeouts are measured from these times.
+//
+// It visits only the stale slots, which are those that must be planned again. They include all machines with a silent agent, except
+// ready machines whose agents are known to be in reconnect backoff.
 func (mem *Memory) observe(v View, pools []*poolState, agents sessions, now time.Time) {
 	var silent []*provisionrv1.Machine
 	for _, ps := range pools {
@@ -129,7 +132,8 @@ func hasAppliedGeneration(m *provisionrv1.Machine, generation uint64, desiredHas
 	return agent.GetPoolGeneration() == generation || agent.GetDesiredHash() == desiredHash(m.GetMetadata().GetName())
 }
 
-// mayInterrupt returns the next value of [MachineMemory.MayInterrupt].
+// mayInterrupt reports whether m's agent may still have permission to restart services. before is the previous result. See
+// [MachineMemory.MayInterrupt].
 func mayInterrupt(m *provisionrv1.Machine, desiredHash func(machineID string) string, before bool) bool {
 	status := m.GetStatus()
 	switch {

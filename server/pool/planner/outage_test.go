@@ -15,12 +15,13 @@ import (
 func TestDeadMachineToReboot(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	for name, tt := range map[string]struct {
-		asked time.Duration
+		asked time.Duration // when the reboot was requested, relative to now
 		want  []string
 	}{
 		"asked when it was dead": {-time.Minute, []string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running"}},
 		"asked, then silent":     {-4 * time.Minute, nil},
 	} {
+		// The agent of web-1 disconnected three minutes ago, and the provider does not list the instance.
 		s := newRebootScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
 			m.Status.Since = timestamppb.New(now.Add(-150 * time.Second))
 			m.Status.Reboot = &provisionrv1.Reboot{BootId: "b1", Since: timestamppb.New(now.Add(tt.asked)), Deadline: timestamppb.New(now.Add(5 * time.Minute))}

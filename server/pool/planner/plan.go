@@ -13,9 +13,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Plan returns the actions to take now, and the time at which the plan changes even if the view does not (zero for never). It has
-// no side effects: the same view yields the same actions, and the caller skips those that are already in flight. It looks at every
-// machine, and so defines what a [Tracker] must yield.
+// Plan returns the actions that the leader should take now to bring the pools to their desired state, such as launching or replacing
+// machines. wake is when a timeout next changes the result even if v does not change, or zero for never.
+//
+// Plan has no side effects: the same view yields the same actions, and the caller skips actions that are already in flight. It examines
+// every machine, and is the reference for [Tracker], its incremental version.
 func Plan(v View, now time.Time) (actions []Action, wake time.Time) {
 	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(readAll(v.Snapshot))
 }
@@ -76,8 +78,9 @@ type planner struct {
 	now     time.Time
 	actions []Action
 	wake    time.Time
-	// hasTurns is set once the cluster's feature level supports proven generations and turns, and storesFailures once it
-	// supports failures as values.
+	// These flags say which features all servers support. With hasTurns, machines record the generation that they have proven, and wait
+	// for permission (a turn) to interrupt services. With storesFailures, a machine's status has a structured failure besides its
+	// message.
 	hasTurns, storesFailures bool
 	// failures contains the failures that this plan has diagnosed, by machine id. They are newer than those in the machines' status.
 	failures map[string]*provisionrv1.Failure

@@ -78,6 +78,10 @@ func (s *scene) editListing(change func(*planner.Listing)) *scene {
 
 // TestPlanForClouds checks the exact actions planned for refused launches, firewall groups, duplicate instances, providers' notices,
 // and replacements that come up beside the old machine.
+//
+// Each case builds the planner's input with the helpers of plan_test.go: newScene(size, editPool) creates the pool web, machine(N,
+// phase, edit) adds web-N, and proof(observer, subject, state) adds the result of a check. Among the actions, "begin" prepares a new
+// launch attempt, "launch" calls the provider, "move" changes a phase, and "say" records an event.
 func TestPlanForClouds(t *testing.T) {
 	const (
 		pending     = provisionrv1.Phase_PHASE_PENDING
@@ -108,6 +112,7 @@ func TestPlanForClouds(t *testing.T) {
 		s.view.Listings["local"].Instances[id] = i
 		return s
 	}
+	// surge changes the pool's hardware, and allows n extra machines during the replacement. fresh gives a machine the new hardware.
 	surge := func(n uint32) func(*provisionrv1.Pool) {
 		return func(p *provisionrv1.Pool) {
 			p.Spec.Safety.MaxSurge, p.Spec.Hardware = &n, &provisionrv1.Hardware{Cpus: 2}
@@ -118,6 +123,7 @@ func TestPlanForClouds(t *testing.T) {
 	}
 	old := timestamppb.New(now.Add(-time.Hour))
 	grouped := func(l *planner.Listing) { l.Grouped = true }
+	// ensured records that the firewall group was set up at the given time, with rules that have changed since.
 	ensured := func(generation uint64, at time.Time) func(*planner.View) {
 		return func(v *planner.View) {
 			v.Firewalls[planner.GroupKey{Pool: "web", Place: state.Place{Provider: "local", Network: "local"}}] =
@@ -133,6 +139,7 @@ func TestPlanForClouds(t *testing.T) {
 		scene *scene
 		want  []string
 	}{
+		// A new attempt begins only if the provider has refused the current attempt.
 		"refused takes the next choice": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = old }).
 			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"begin m-web-1"}},
 		"another attempt was refused": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
@@ -145,11 +152,13 @@ func TestPlanForClouds(t *testing.T) {
 		"credentials are still refused": {newScene(1, nil).machine(1, pending, func(m *provisionrv1.Machine) { m.Status.Reason = "waiting: bad key" }).
 			editListing(func(l *planner.Listing) { *l = planner.Listing{} }).editView(func(v *planner.View) { v.Unauthorized["local"] = "bad key" }), nil},
 
+		// A launch waits for the group of the pool's current generation. Other updates of the group are two seconds apart.
 		"firewall first": {newScene(1, nil).machine(1, pending, nil).editListing(grouped), []string{"ensure firewall web"}},
 		"firewall of an older generation": {newScene(1, nil).machine(1, pending, nil).editListing(grouped).editView(ensured(0, now)),
 			[]string{"ensure firewall web"}},
 		"firewall update is batched": {newScene(1, nil).machine(1, pending, nil).editListing(grouped).editView(ensured(1, now.Add(-time.Second))), []string{"begin m-web-1"}},
 		"firewall update is due":     {newScene(1, nil).machine(1, pending, nil).editListing(grouped).editView(ensured(1, now.Add(-2*time.Second))), []string{"ensure firewall web", "begin m-web-1"}},
+		// A group is deleted only when it is certain that no machine uses it.
 		"deleted pool keeps its group while it has machines": {newScene(1, deleted).machine(1, terminating, nil).editListing(grouped).editView(groups).
 			listed(epoch), []string{"terminate m-web-1"}},
 		"group without pool": {newScene(0, nil).editListing(grouped).editView(func(v *planner.View) {
@@ -166,6 +175,7 @@ func TestPlanForClouds(t *testing.T) {
 			machine(1, gone, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-time.Second)) }).
 			editListing(grouped).editListing(func(l *planner.Listing) { l.Capabilities.SettleWindow = time.Minute }).editView(groups), nil},
 
+		// Of several instances, the recorded one (i-web-1) survives, or else the lowest ID.
 		"duplicates are pruned": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven).editListing(twice("m-web-1", "i-a", "i-web-1")),
 			[]string{"prune m-web-1 to i-web-1"}},
 		"duplicates of an unrecorded instance": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(twice("m-web-1", "i-a", "i-b")),
@@ -175,10 +185,12 @@ func TestPlanForClouds(t *testing.T) {
 		"duplicates of what is launching": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
 			editListing(twice("m-web-1", "i-a", "i-b")), []string{"launch m-web-1"}},
 
+		// An adopted machine was added by an operator, so it cannot be launched again.
 		"adopted may be absent": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = nil }).down(1).editListing(adopted), nil},
 		"adopted is not repaired": {newScene(1, nil).machine(1, unreachable, func(m *provisionrv1.Machine) { m.Status.Deadline = old }).silent(1, epoch.Add(-24*time.Hour)).down(1).
 			editListing(adopted), nil},
 
+		// A notice announces that the provider will take a machine away. The replacement starts ten minutes before that.
 		"notice is recorded": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", State: provider.Running, Notice: spot}
 		}), []string{"notice m-web-1"}},
@@ -193,6 +205,8 @@ func TestPlanForClouds(t *testing.T) {
 		"no replacement if repair is disabled": {noticed(newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.RepairDisabled = true }), 1, spot), nil},
 		"replacement begins":                   {noticed(newScene(1, nil), 1, spot).replacement(1, pending, nil), []string{"begin m-web-1-replacement"}},
 		"replacement is late":                  {noticed(newScene(1, nil), 1, spot).replacement(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-replacement to failed: no sign of life within the boot deadline"}},
+		// To take over, a replacement must have converged and pass its checks. DNS checks are ignored, because it lacks the slot's
+		// name.
 		"replacement is never ready": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).
 			replacementProof(1, "clock", proven), nil},
 		"replacement lacks a proof": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).replacementProof(1, "clock", refuted), nil},
@@ -201,6 +215,7 @@ func TestPlanForClouds(t *testing.T) {
 			[]string{"hand over web-1 to m-web-1-replacement: the provider announces spot"}},
 		"prepared replacement does not fail": {newScene(2, surge(1)).machine(2, converging, fresh).machine(1, ready, nil).
 			replacement(1, converging, func(m *provisionrv1.Machine) { fresh(m); m.Status.Deadline = old }).replacementProof(1, "clock", proven), nil},
+		// If the old machine is out of service, the replacement takes over without being ready.
 		"replacement of a lost machine": {noticed(newScene(1, nil), 1, spot).machine(1, failed, announced(spot)).replacement(1, booting, nil),
 			[]string{"notice m-web-1", "move m-web-1 to terminating: replaced after a failure: ", "hand over web-1 to m-web-1-replacement: its machine is failed"}},
 		"replacement of a terminating machine": {newScene(1, nil).machine(1, terminating, nil).replacement(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).listed(epoch),
@@ -216,12 +231,14 @@ func TestPlanForClouds(t *testing.T) {
 		}), []string{"move m-web-1-replacement to terminating: the agent of this replacement is silent"}},
 		"replacement is back":           {noticed(newScene(1, nil), 1, spot).replacement(1, unreachable, nil), []string{"move m-web-1-replacement to converging: the agent is back"}},
 		"nobody waits for replacements": {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, terminating, nil).replacement(2, converging, nil).editListing(func(l *planner.Listing) { *l = planner.Listing{} }), []string{"hand over web-2 to m-web-2-replacement: its machine is terminating", "move m-web-1 to ready: every assumption is proven"}},
-		"former drains":                 {newScene(1, nil).machine(1, ready, nil).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-29 * time.Second)) }), nil},
-		"former has drained":            {newScene(1, nil).machine(1, ready, nil).formerHolder(1, draining, nil), []string{"move m-web-1-replacement to terminating: "}},
-		"former of a deleted pool":      {newScene(1, deleted).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }), []string{"move m-web-1-replacement to terminating: the pool was deleted"}},
+		// After a hand-over, the old machine drains for the DNS TTL of 30 seconds.
+		"former drains":            {newScene(1, nil).machine(1, ready, nil).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-29 * time.Second)) }), nil},
+		"former has drained":       {newScene(1, nil).machine(1, ready, nil).formerHolder(1, draining, nil), []string{"move m-web-1-replacement to terminating: "}},
+		"former of a deleted pool": {newScene(1, deleted).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }), []string{"move m-web-1-replacement to terminating: the pool was deleted"}},
 		"has taken over, no deadline": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Deadline = nil }),
 			[]string{"move m-web-1 to converging: "}},
 
+		// maxSurge limits the extra machines, including old machines that still drain.
 		"surge makes one replacement":  {newScene(3, surge(1)).machine(1, ready, nil).machine(2, ready, nil).machine(3, ready, nil), []string{"create replacement of web-1"}},
 		"surge makes two replacements": {newScene(3, surge(2)).machine(1, ready, nil).machine(2, ready, nil).machine(3, ready, nil), []string{"create replacement of web-1", "create replacement of web-2"}},
 		"surge waits for the last":     {newScene(3, surge(1)).machine(1, ready, fresh).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }).machine(2, ready, nil).machine(3, ready, nil), nil},
@@ -245,6 +262,7 @@ func TestPlanForClouds(t *testing.T) {
 			}), []string{"create replacement of web-3",
 			"say RepairHeld: the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (2): the others wait"}},
 
+		// A refusal may answer the retry of a call that succeeded, so the same attempt is repeated if there is any sign of an instance.
 		"refused, but the instance is listed": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
 			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-late", State: provider.Running}
@@ -259,6 +277,7 @@ func TestPlanForClouds(t *testing.T) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-a", State: provider.Running}
 		}).editView(func(v *planner.View) { v.Machine("m-web-1").Pruned = now }), nil},
 
+		// A machine is recorded as gone only when no launch call can still create an instance for it.
 		"attempts of another leader": {newScene(0, deleted).machine(1, terminating, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.LaunchedAt = 2, timestamppb.New(now.Add(-9*time.Minute))
 		}).down(1).terminated(1, now.Add(-2)).listed(now.Add(-1)), nil},

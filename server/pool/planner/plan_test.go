@@ -22,7 +22,8 @@ var (
 	debian = &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
 )
 
-// scene builds a view row by row. Machines are named after their slots: m-web-1.
+// scene builds the planner's input for a test: a pool named web at the provider "local", its machines, and the leader's observations.
+// Machines are identified by number: machine 1 is m-web-1, in slot web-1. The hash of every machine's current desired state is "h".
 type scene struct {
 	store *state.Store
 	tx    *state.Tx
@@ -101,6 +102,7 @@ func (s *scene) machine(index uint32, phase provisionrv1.Phase, change func(*pro
 	return s
 }
 
+// proof adds the result of a DNS check that machine number observer has run on machine number machine. A machine also checks itself.
 func (s *scene) proof(observer, machine uint32, outcome provisionrv1.ProofState) *scene {
 	s.tx.Put(&provisionrv1.Proof{
 		Machine: fmt.Sprintf("m-web-%d", machine), Observer: fmt.Sprintf("m-web-%d", observer), Assumption: "dns", State: outcome, DesiredHash: "h",
@@ -146,6 +148,7 @@ func (s *scene) down(index uint32) *scene {
 	return s.listed(epoch.Add(9*time.Minute + 45*time.Second))
 }
 
+// listed sets the time at which the provider's latest list of instances began.
 func (s *scene) listed(at time.Time) *scene {
 	l := s.view.Listings["local"]
 	l.Started = at
@@ -183,6 +186,8 @@ func TestPlan(t *testing.T) {
 	withProvenHash := func(hash string) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Agent.ProvenHash = &hash }
 	}
+	// want is the exact plan, and nil means waiting. "begin" prepares a launch request, "launch" sends it, "move" changes a machine's
+	// phase, "steer" updates the rollout, and "say" records an event.
 	for name, test := range map[string]struct {
 		scene *scene
 		want  []string
@@ -202,6 +207,7 @@ func TestPlan(t *testing.T) {
 		"launching is repeated": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }), []string{"launch m-web-1"}},
 		"launching too long": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }),
 			[]string{"fail m-web-1 to failed: the provider did not launch it in time"}},
+		// Any contact from a booting machine advances its phase.
 		"beacon":  {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.BootStage = "started" }), []string{"move m-web-1 to joining: cloud-init has contacted a server"}},
 		"key":     {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.KeyFingerprint = "k" }), []string{"move m-web-1 to joining: cloud-init has contacted a server"}},
 		"session": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.SessionSeen = true }), []string{"move m-web-1 to converging: the agent is applying the configuration"}},
@@ -211,6 +217,8 @@ func TestPlan(t *testing.T) {
 		"join deadline": {newScene(1, nil).machine(1, joining, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now); m.Status.BootStage = "x" }),
 			[]string{`fail m-web-1 to failed: the agent has not connected in time; the last sign of life was "x"`}},
 
+		// To become ready, a machine must apply its current desired state, pass its own checks, and be confirmed by one peer if it has
+		// any.
 		"ready alone":             {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
 		"not ready without proof": {newScene(1, nil).machine(1, converging, nil), nil},
 		"not ready with old hash": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }).proof(1, 1, proven), nil},
@@ -232,6 +240,7 @@ func TestPlan(t *testing.T) {
 		"proof is back":                       {newScene(1, nil).machine(1, degraded, nil).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven again"}},
 		"ready stays while it converges anew": {newScene(1, nil).machine(1, ready, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }).proof(1, 1, proven), nil},
 
+		// A new generation is recorded as proven only by checks that ran on the current desired state.
 		"the generation changes nothing": {atSecondGeneration().machine(1, ready, withProvenHash("h")).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
 		"the generation is not proven":   {atSecondGeneration().machine(1, ready, withProvenHash("before")).proof(1, 1, proven), nil},
 		"the generation is known to be proven": {atSecondGeneration().machine(1, ready, func(m *provisionrv1.Machine) {
@@ -243,6 +252,8 @@ func TestPlan(t *testing.T) {
 			m.Status.Agent.Reported = timestamppb.New(now.Add(-time.Second))
 		}).proof(1, 1, proven), nil},
 
+		// A machine whose agent is disconnected is unreachable after 30 seconds. It is replaced after 120 seconds if a recent list
+		// lacks it, and after ten times silentAfter if it still runs.
 		"silent":           {newScene(1, nil).machine(1, ready, nil).silent(1, now.Add(-30*time.Second)), []string{"move m-web-1 to unreachable: the agent is silent"}},
 		"not yet silent":   {newScene(1, nil).machine(1, ready, nil).silent(1, now.Add(-29*time.Second)), nil},
 		"unknown presence": {func() *scene { s := newScene(1, nil).machine(1, ready, nil); clear(s.view.Presence); return s }(), nil},
@@ -270,6 +281,7 @@ func TestPlan(t *testing.T) {
 		"budget is used by a replacement": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),
 			[]string{"move m-web-2 to gone: ", "say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
 
+		// A machine that has served before, or was adopted, may have data. A missed deadline therefore only degrades it.
 		"back, and late": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) {
 			m.Status.ProvenGeneration, m.Status.Deadline = 1, timestamppb.New(now)
 		}), []string{"move m-web-1 to degraded: not ready within the converge deadline: nothing is proven yet"}},
@@ -282,6 +294,7 @@ func TestPlan(t *testing.T) {
 		"back, and outdated": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).
 			machine(1, converging, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 }).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
 
+		// A failed machine is replaced after a backoff of ten seconds.
 		"failed waits": {newScene(1, nil).machine(1, failed, func(m *provisionrv1.Machine) {
 			m.Status.Since = timestamppb.New(now.Add(-9 * time.Second))
 			m.Status.Evidence = &provisionrv1.BootEvidence{}
@@ -299,6 +312,7 @@ func TestPlan(t *testing.T) {
 		"rollout waits": {newScene(3, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, ready, nil).machine(2, ready, nil).
 			machine(3, converging, func(m *provisionrv1.Machine) { m.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }), nil},
 
+		// A machine is gone once it is missing from a list that began after the deletion, and after any launch call has timed out.
 		"terminate":                 {newScene(0, deleted).machine(1, terminating, nil), []string{"terminate m-web-1"}},
 		"terminate although absent": {newScene(0, deleted).machine(1, terminating, nil).down(1), []string{"terminate m-web-1"}},
 		"terminate, unknown list": {func() *scene {
@@ -328,6 +342,7 @@ func TestPlan(t *testing.T) {
 //
 // Safeguard: After a restore below feature level 8, an unrecorded instance outlasts the usual grace period, and an event announces an hour.
 func TestOrphansOfARestore(t *testing.T) {
+	// A restore raises the cluster's incarnation, so 1 means never restored.
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
 		s := newScene(0, nil)
@@ -355,6 +370,7 @@ func TestDeadlinesOfARestore(t *testing.T) {
 	}
 }
 
+// terminated records when the provider accepted the deletion of a machine.
 func (s *scene) terminated(index uint32, at time.Time) *scene {
 	s.view.Machine(fmt.Sprintf("m-web-%d", index)).Terminated = at
 	return s

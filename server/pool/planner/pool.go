@@ -12,8 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// planPool plans one pool: first its machines, then its free slots, then repairs and rollouts. Planning is incremental, so it visits
-// only the machines of stale slots, whose inputs may have changed since the previous plan.
+// planPool plans one pool: first its machines, then its free slots, then repairs and rollouts. A slot is a position such as web-2, and
+// its holder is its current machine. A slot is a member unless scaling down has removed it.
+//
+// Planning is incremental. One call, a round, visits only the machines of stale slots, whose inputs may have changed since the previous
+// plan. Pool-wide decisions also read the unsettled slots, which have work pending. The wake fields say when a timeout requires another
+// plan.
 func (p *planner) planPool(ps *poolState) {
 	outerWake := p.wake
 	p.wake, p.current = time.Time{}, ps
@@ -73,7 +77,7 @@ func (p *planner) trackWitnesses(ps *poolState) {
 		}
 		s.witness = now
 	}
-	// A machine without any live peer is proven by itself.
+	// A machine needs a peer's confirmation only if it has a live peer, so the first and the last peer affect every slot.
 	if peers != ps.peers && min(peers, ps.peers) <= 1 {
 		for _, s := range ps.ordered {
 			ps.markStale(s)
@@ -154,7 +158,8 @@ func (ps *poolState) countLeavers(s *slot) {
 	}
 }
 
-// rejoins reports whether a machine that was scaled away is wanted again, and waits for its step of the resize.
+// rejoins reports whether a machine that scaling down has removed is needed again, because the pool has grown back before the machine
+// began to leave.
 func (ps *poolState) rejoins(m *provisionrv1.Machine) bool {
 	return state.Stays(ps.pool, m.GetSpec().GetIndex()) && state.Served(m) && !findings.Leaves(m)
 }
@@ -166,7 +171,7 @@ func (p *planner) endRound(ps *poolState) {
 			p.wake = times.Earliest(p.wake, s.wake)
 			return false
 		}
-		p.withinSlot(s, func() { s.unsettled = s.unsettled && !p.calm(ps, s) })
+		p.withinSlot(s, func() { s.unsettled = s.unsettled && !p.isIdle(ps, s) })
 		s.stale, s.hash, ps.slotsWake = false, s.desiredHash(p.View), times.Earliest(ps.slotsWake, s.wake)
 		return true
 	})

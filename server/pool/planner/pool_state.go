@@ -38,9 +38,9 @@ type poolState struct {
 	holders      map[string]*provisionrv1.Machine
 	replacements map[string]bool
 	peers        int
-	// stale are the slots that must be planned again. unsettled are the slots that pool-wide decisions cannot skip: see [planner.calm].
+	// stale are the slots that must be planned again. unsettled are the slots that pool-wide decisions cannot skip: see [planner.isIdle].
 	stale, unsettled []*slot
-	// needsAll is set if the decisions for the whole pool depend on calm slots too, as during a first wave.
+	// needsAll is set if the decisions for the whole pool depend on idle slots too, as during a first wave.
 	needsAll bool
 	// ending is set if needsAll is set only because the rollout may be about to finish: see [poolState.mayEnd].
 	ending bool
@@ -61,10 +61,11 @@ type round struct {
 	leaving int
 	// leavers are scaled-away machines that keep running until the remaining members are reconfigured.
 	leavers []*provisionrv1.Machine
-	// watched holds until when machines are watched, by id. firstWave and tried are made on demand.
+	// watched has the end of each canary machine's observation period, by ID. firstWave caches whether the rollout is in its first
+	// wave, and tried caches anyTried.
 	watched          map[string]time.Time
 	firstWave, tried *bool
-	// upgrading is set while old agents are being upgraded, and none has failed to be.
+	// upgrading is set while old agents are being upgraded and no upgrade has failed.
 	upgrading bool
 	// served caches hasServingMachine, and lasting hasLastingServer.
 	served, lasting *bool
@@ -138,14 +139,15 @@ func (ps *poolState) poolAt(p *planner, generation uint64) *provisionrv1.Pool {
 	return ps.past[generation]
 }
 
-// poolFor returns the pool at the machine's target generation.
-func (ps *poolState) poolFor(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
+// targetPool returns the pool at the machine's target generation.
+func (ps *poolState) targetPool(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
 	return ps.poolAt(p, state.Wanted(ps.pool, m))
 }
 
-// poolOn returns the pool at the machine's [state.Snapshot.GenerationOn].
-func (ps *poolState) poolOn(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
-	return ps.poolAt(p, p.Snapshot.GenerationOn(ps.poolFor(p, m), m))
+// activePool returns the pool at the generation against which the machine's proofs are evaluated, which may be older than its target. See
+// [state.Snapshot.GenerationOn].
+func (ps *poolState) activePool(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
+	return ps.poolAt(p, p.Snapshot.GenerationOn(ps.targetPool(p, m), m))
 }
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.

@@ -139,7 +139,7 @@ func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Mac
 	id := m.GetMetadata().GetName()
 	allowed := pool.GetSpec().GetVerify().GetUnprovable()
 	own := 0
-	var wrong, lacks *provisionrv1.Failure
+	var refutingFailure, unmetFailure *provisionrv1.Failure
 	// A machine has few observers, and there are many machines: a short list is quicker than a map.
 	peers := p.peerReports[:0]
 	for proof := range p.Snapshot.Proofs(id) {
@@ -157,22 +157,22 @@ func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Mac
 			}
 		case state.IsEndpoint(proof.GetAssumption()):
 			if v, f := p.judgeEndpoint(pool, m, proof); v == refuted {
-				wrong = poolview.Root(wrong, f)
+				refutingFailure = poolview.Root(refutingFailure, f)
 			} else {
-				lacks = cmp.Or(lacks, f)
+				unmetFailure = cmp.Or(unmetFailure, f)
 			}
 		case bad != nil && (p.isNewCheck(pool, m, proof) || proof.GetAssumption() == "disks"):
-			lacks = cmp.Or(lacks, bad)
+			unmetFailure = cmp.Or(unmetFailure, bad)
 		case bad != nil:
-			wrong = poolview.Root(wrong, bad)
+			refutingFailure = poolview.Root(refutingFailure, bad)
 		default:
 			own++
 		}
 	}
 	p.peerReports = peers
 	switch {
-	case wrong != nil:
-		return refuted, wrong, peers
+	case refutingFailure != nil:
+		return refuted, refutingFailure, peers
 	case own == 0:
 		return waiting, missingProofFailure("nothing is proven yet"), peers
 	}
@@ -182,8 +182,8 @@ func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Mac
 		}
 	}
 	// The check may depend on a change that is waiting for the machine's turn.
-	if lacks != nil && len(m.GetStatus().GetAgent().GetInterrupts()) == 0 {
-		return unmet, lacks, peers
+	if unmetFailure != nil && len(m.GetStatus().GetAgent().GetInterrupts()) == 0 {
+		return unmet, unmetFailure, peers
 	}
 	return proven, nil, peers
 }
@@ -237,7 +237,8 @@ func (ps *poolState) provableFirst(lost []lostMachine) []lostMachine {
 	return append(first, last...)
 }
 
-// isProbed reports whether a slot has a live machine close enough before it in the ring: see [roster.AppendPeers].
+// isProbed reports whether a working peer would probe a slot's machine. In a small pool, all machines probe each other. In a large
+// pool, the slots form a ring, and a machine is probed only by the few slots before it: see [roster.AppendPeers].
 func (ps *poolState) isProbed(s *slot) bool {
 	size := len(ps.ordered)
 	if size <= roster.AllPeers {

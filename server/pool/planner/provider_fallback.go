@@ -24,7 +24,7 @@ func (p *planner) fallBack(ps *poolState, m *provisionrv1.Machine) bool {
 	if !p.memoryOf(m.GetMetadata().GetName()).SoldOut {
 		return false
 	}
-	pool, s := ps.poolFor(p, m), ps.slots[m.GetSpec().GetIndex()]
+	pool, s := ps.targetPool(p, m), ps.slots[m.GetSpec().GetIndex()]
 	all, here := pool.GetSpec().GetProviders(), m.GetSpec().GetProvider()
 	i := slices.Index(all, here)
 	if !state.FallsBack(pool) || i < 0 || replace.TiedTo(p.Snapshot, pool, m.GetSpec().GetSlot()) != "" {

@@ -83,6 +83,8 @@ func TestLostMachineReturns(t *testing.T) {
 	}
 }
 
+// The stored error follows the latest failure for two minutes and is then frozen, so that changing details do not rewrite every
+// machine's status. The third error arrives at two minutes and is ignored.
 func TestOutageKeepsTheCauseThatWasLatestWhenItShowed(t *testing.T) {
 	var u planner.Unanswered
 	began := time.Unix(1000, 0)

@@ -7,14 +7,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// judgeEndpoint evaluates the proof that a port in spec.endpoints listens on the right addresses. Unless the verdict is proven, it also
-// returns the failure. Other kinds of proof always yield proven. A port can fail only a generation that m has not proven yet and whose
-// revision lists the port:
+// judgeEndpoint decides how a problem with a published port (an entry of spec.endpoints) affects machine m. proof is the agent's report
+// of the addresses on which the port listens. The result is one of:
 //
-//   - A new machine listens on the wrong addresses: refuted. The machine does not enter service.
-//   - A port that was open before the change is on the wrong addresses: refuted. The rollout halts and the machine leaves service.
-//   - A port that was not known to be open is on the wrong addresses: unmet. The rollout halts and the machine stays in service.
-//   - Nothing listens on a port that was open: unmet, because it may open later. The rollout halts at its deadline.
+//   - refuted, which keeps m out of service and halts a rollout. The port listens on the wrong addresses, such as only on loopback, and
+//     either m is new or the port was open before the change.
+//
+//   - unmet, which halts a rollout but leaves m in service. Either a port that was not known to be open listens on the wrong addresses,
+//     or nothing listens on a port that was open. In the second case the rollout halts only at its deadline, because the port may open
+//     later.
+//
+//   - proven, with a nil failure, in all other cases, including proofs that are not about ports.
+//
+// Only a change can fail in this way: m must not yet have been verified on this generation (version) of the pool, and the generation's
+// stored revision must list the port as enforced or open.
 func (p *planner) judgeEndpoint(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) (verdict, *provisionrv1.Failure) {
 	name, provenGeneration := proof.GetAssumption(), m.GetStatus().GetProvenGeneration()
 	if !state.IsEndpoint(name) || proof.GetHolds() || provenGeneration == pool.GetMetadata().GetGeneration() {

@@ -8,26 +8,35 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// A published port that is closed or on the wrong address fails a machine only while the machine is proving a new generation (here 2).
+// The pool publishes port 80, and its spec is at generation (version) 2. In every case the port is closed or listens on the wrong
+// address. That fails the machine only if generation 2 may be the cause: the machine has not yet been verified ("proven") on it, and
+// the generation enforces the port.
 func TestClosedPortCountsOnlyAgainstTheChangeThatClosedIt(t *testing.T) {
 	listed := []string{"endpoint.80"}
 	for name, tt := range map[string]struct {
 		// provenGeneration is 0 for a new machine.
 		provenGeneration uint64
-		wrongAddress     bool
+		wrongAddress     bool // otherwise nothing listens
 		// enforced are the endpoints that generation 2 enforces, and open those that were open before it.
 		enforced, open []string
-		want           string
+		// want is the machine's next phase, followed by whether generation 2 is recorded as proven, a failure is set, and a warning is
+		// set.
+		want string
 	}{
-		"after an upgrade":          {2, true, nil, nil, "ready, warned"},
-		"replaced after an upgrade": {0, true, nil, nil, "ready, proves 2, warned"},
-		"without a change":          {2, true, listed, listed, "ready, warned"},
-		"a new machine":             {0, true, listed, nil, "converging, fails"},
-		"a new machine opens later": {0, false, listed, listed, "ready, proves 2"},
-		"a follower":                {1, false, listed, nil, "ready, proves 2"},
-		"newly published":           {1, true, listed, nil, "ready, fails"},
-		"closed by the change":      {1, false, listed, listed, "ready, fails"},
-		"moved by the change":       {1, true, listed, listed, "degraded, fails"},
+		// A generation that an older release stored enforces no ports, so there is only a warning.
+		"after an upgrade":          {provenGeneration: 2, wrongAddress: true, want: "ready, warned"},
+		"replaced after an upgrade": {wrongAddress: true, want: "ready, proves 2, warned"},
+		// The machine has already proven generation 2, so the change is not the cause.
+		"without a change": {provenGeneration: 2, wrongAddress: true, enforced: listed, open: listed, want: "ready, warned"},
+		// A wrong address keeps a new machine out of service, but a closed port may still open.
+		"a new machine":             {wrongAddress: true, enforced: listed, want: "converging, fails"},
+		"a new machine opens later": {enforced: listed, open: listed, want: "ready, proves 2"},
+		// The port was closed before the change too.
+		"a follower": {provenGeneration: 1, enforced: listed, want: "ready, proves 2"},
+		// The change is at fault. The machine leaves service only if an open port has moved to a wrong address.
+		"newly published":      {provenGeneration: 1, wrongAddress: true, enforced: listed, want: "ready, fails"},
+		"closed by the change": {provenGeneration: 1, enforced: listed, open: listed, want: "ready, fails"},
+		"moved by the change":  {provenGeneration: 1, wrongAddress: true, enforced: listed, open: listed, want: "degraded, fails"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var spec *provisionrv1.PoolSpec

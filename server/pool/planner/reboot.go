@@ -23,7 +23,8 @@ func (p *planner) rebooting(m *provisionrv1.Machine) bool {
 	return r != nil && !p.passed(r.GetDeadline())
 }
 
-// silentBeforeReboot reports whether a machine was already silent when its reboot was requested, so that it cannot be rebooting.
+// silentBeforeReboot reports whether a machine's agent was already disconnected when the reboot was requested, so that the reboot does
+// not explain the disconnection.
 func silentBeforeReboot(m *provisionrv1.Machine, seen Presence) bool {
 	asked := m.GetStatus().GetReboot().GetSince().AsTime()
 	return seen.SilentSince.Before(asked) || m.GetStatus().GetPhase() == unreachable && m.GetStatus().GetSince().AsTime().Before(asked)
@@ -43,8 +44,8 @@ func (p *planner) requestReboot(ps *poolState, m *provisionrv1.Machine) {
 	}
 }
 
-// overdueRebootFailure returns the failure of a missed reboot deadline, or nil. It applies until the machine reboots or, if no reboot
-// is required, until the record is closed.
+// overdueRebootFailure returns a failure if m has missed its reboot deadline, or nil. The failure lasts while the reboot request is
+// open. After the request is closed, it lasts only while m has the same boot ID and still requires a reboot.
 func (p *planner) overdueRebootFailure(m *provisionrv1.Machine) *provisionrv1.Failure {
 	r, last := m.GetStatus().GetReboot(), m.GetStatus().GetLastReboot()
 	switch {
@@ -60,12 +61,13 @@ func (p *planner) overdueRebootFailure(m *provisionrv1.Machine) *provisionrv1.Fa
 	}
 }
 
-// rebootReason returns why a machine needs a coordinated reboot now, or "".
+// rebootReason returns why the leader should reboot m, or "". With the policy "coordinated", the leader reboots a ready machine whose
+// operating system requires a reboot, at most once per minRebootInterval.
 func (ps *poolState) rebootReason(p *planner, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
 	switch {
-	case why == "" || ps.poolFor(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
+	case why == "" || ps.targetPool(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
 	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.connectedAndConverged(m):
 	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(minRebootInterval))):
 	default:

@@ -36,6 +36,7 @@ func newRebootScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 // With the coordinated policy, machines that need a reboot get it one at a time, within maxUnavailable, and at most once a day.
 func TestPlanReboots(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
+	// booting gives a machine an open reboot request. Both times are relative to now.
 	booting := func(since, deadline time.Duration) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) {
 			needsReboot(m)
@@ -44,6 +45,7 @@ func TestPlanReboots(t *testing.T) {
 			}
 		}
 	}
+	// lastRebooted records an earlier request to end the given boot. The current boot ID is b1, so b0 means that the reboot happened.
 	lastRebooted := func(boot string, since time.Duration) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) {
 			needsReboot(m)
@@ -61,7 +63,8 @@ func TestPlanReboots(t *testing.T) {
 		"the lowest one first":  {twoMachines(coordinated, needsReboot, needsReboot), []string{"reboot m-web-1: a new kernel"}},
 		"the one that needs it": {twoMachines(coordinated, nil, needsReboot), []string{"reboot m-web-2: a new kernel"}},
 		"one at a time":         {twoMachines(coordinated, booting(-5*time.Second, time.Minute), needsReboot), nil},
-		"asked again":           {twoMachines(coordinated, booting(-20*time.Second, time.Minute), needsReboot), []string{"reboot m-web-1: a new kernel"}},
+		// The leader repeats a request that has had no effect after 15 seconds.
+		"asked again": {twoMachines(coordinated, booting(-20*time.Second, time.Minute), needsReboot), []string{"reboot m-web-1: a new kernel"}},
 		"not in time": {twoMachines(coordinated, booting(-11*time.Minute, -time.Second), needsReboot), []string{
 			"move m-web-1 to degraded: it did not reboot by 2026-01-01T00:09:59Z",
 		}},
@@ -76,6 +79,7 @@ func TestPlanReboots(t *testing.T) {
 			newRebootScene(2, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, needsReboot).
 				machine(2, provisionrv1.Phase_PHASE_CONVERGING, nil), nil,
 		},
+		// web-2 is applying a change, which uses up the default maxUnavailable of 1.
 		"another converges": {twoMachines(coordinated, needsReboot, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }), nil},
 		"a higher budget": {twoMachines(func(p *provisionrv1.Pool) {
 			coordinated(p)

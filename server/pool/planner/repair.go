@@ -122,7 +122,8 @@ func (p *planner) repairWaitReason(ps *poolState, m *provisionrv1.Machine, serve
 	return ""
 }
 
-// planRepair plans the start or restart of a silent machine, or queues it for replacement, if that is due.
+// planRepair plans the start or restart of a silent machine once step r is due. For a replacement, it only appends the machine to
+// ps.lost, from which spendBudget takes as many machines as the pool's disruption budget allows. The empty cases wait.
 func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
@@ -143,6 +144,7 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 		ps.lost = append(ps.lost, lostMachine{m, "the agent is still silent after a restart", seen.SilentSince})
 	case !p.stopped(m):
 		ps.lost = append(ps.lost, lostMachine{m, "the agent has been silent for too long", seen.SilentSince})
+	// Before a stopped machine is replaced, a recent list of instances and a probe of its ports must confirm that it is down.
 	case !listing.Started.After(m.GetStatus().GetSince().AsTime()), !p.dueWithRecentList(listing, r.at), p.awaitsPortProbe(ps, m):
 	case r.starts:
 		ps.lost = append(ps.lost, lostMachine{m, "it had stopped and could not be started", seen.SilentSince})

@@ -32,8 +32,8 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 	if m == nil {
 		return
 	}
-	s.Decision = replace.Decide(p.Snapshot, replace.Slot{Pool: ps.poolFor(p, m), Index: s.index, Old: m, New: s.replacement, Now: p.now})
-	p.due(s.Until)
+	s.Decision = replace.Decide(p.Snapshot, replace.Slot{Pool: ps.targetPool(p, m), Index: s.index, Old: m, New: s.replacement, Now: p.now})
+	p.due(s.Until) // Schedules another plan for when the decision expires.
 	// A replacement that is outdated itself will not take over, so what the slot would lose with it needs no approval.
 	if s.Cause != replace.None && (s.replacement == nil || p.outdatedReason(ps, s.replacement) == "") {
 		s.unapproved = loss.Of(ps.pool, m, s.Decision).Wait(p.Snapshot, p.now)
@@ -92,7 +92,9 @@ func handOverAction(s *slot, reason string) Action {
 	}
 }
 
-// planReplacement plans the next step of a slot's replacement.
+// planReplacement plans the next step of a replacement: a new machine that starts while the slot's current machine, the holder, still
+// runs. For example, after a change of hardware, a second machine for web-1 is launched and configured. Once it is prepared, a
+// hand-over gives it the name web-1, and the old machine is removed.
 func (p *planner) planReplacement(ps *poolState, s *slot) {
 	m, status := s.replacement, s.replacement.GetStatus()
 	if s.keepsName() && s.Announced == "" && s.outdated == "" && !s.returnsWithReplacement() {
@@ -159,8 +161,10 @@ func (p *planner) judgeReplacement(ps *poolState, m *provisionrv1.Machine) (obje
 	return objection, proofs
 }
 
-// planReplacements plans to create replacements and to hand slots over to them. Replacements for machines that the provider will take away
-// count against maxUnavailable, but one is always allowed, and so are all for reclaimed spot machines. Other replacements count against
+// planReplacements plans to create replacements and to hand slots over to them.
+//
+// If the provider has announced that it will take a machine away (s.Announced), the replacement counts against maxUnavailable. One such
+// replacement is always allowed, and replacements of reclaimed spot machines are never limited. All other replacements count against
 // maxSurge.
 func (ps *poolState) planReplacements(p *planner) {
 	announced, surge := 0, 0

@@ -43,7 +43,8 @@ func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.Re
 	return c
 }
 
-// goneSinceSnapshot returns the restored machines that a complete list lacks. Once the cluster has resumed, repairs deal with them.
+// goneSinceSnapshot returns the IDs of the machines that are in the restored state but missing from the provider's list. It returns nil
+// once the cluster has resumed after the restore, because ordinary repairs then handle missing machines.
 func goneSinceSnapshot(s *state.Snapshot, provider string, l Listing) (ids []string) {
 	if !s.Recovering() {
 		return nil
@@ -53,11 +54,11 @@ func goneSinceSnapshot(s *state.Snapshot, provider string, l Listing) (ids []str
 		if _, listed := l.Instances[id]; listed || m.GetSpec().GetProvider() != provider || !LiveRecord(m) || s.Compared(m) {
 			continue
 		}
-		settled := status.GetProviderId() != "" && !l.Started.Before(status.GetLaunchedAt().AsTime().Add(l.Capabilities.SettleWindow))
-		// If m were recorded as gone, its replacement would take over. Only the replacement's signed receipt can show that it has all
-		// the data.
+		shouldBeListed := status.GetProviderId() != "" && !l.Started.Before(status.GetLaunchedAt().AsTime().Add(l.Capabilities.SettleWindow))
+		// Recording m as gone would give its slot to its replacement (the heir). That is safe only once the replacement's receipt, a
+		// signed record that its agent presents after a restore, shows that it has all the data.
 		hasReplacement := slot.GetHolder() == id && slot.GetHeir() != ""
-		if settled && !hasReplacement {
+		if shouldBeListed && !hasReplacement {
 			ids = append(ids, id)
 		}
 	}

@@ -29,6 +29,8 @@ func TestOrphanOutlastsAPauseAndARestore(t *testing.T) {
 	}
 }
 
+// After the cluster's state is restored from a snapshot, the provider lacks web-2 and has an instance that the snapshot does not know.
+// Both differences are recorded, but only if the provider's list is complete.
 func TestOnlyACompleteListRetiresRestoredRecords(t *testing.T) {
 	s := newScene(2, nil).machine(1, provisionrv1.Phase_PHASE_READY, nil).machine(2, provisionrv1.Phase_PHASE_READY, nil)
 	s.tx.PutCluster(&provisionrv1.Cluster{Recovery: &provisionrv1.Recovery{}, LastRestore: &provisionrv1.LastRestore{Id: 1}})
@@ -46,7 +48,8 @@ func TestOnlyACompleteListRetiresRestoredRecords(t *testing.T) {
 	}
 }
 
-// A machine that is taken back after a restore can have proofs but no agent status yet. A failed proof must still degrade it.
+// A machine whose record is recreated after a restore can have check results (proofs) but no agent status yet. A failed check must
+// still degrade it.
 func TestTakenBackMachineFailsAProofBeforeItsAgentReports(t *testing.T) {
 	s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) { m.Status.Agent = nil })
 	s.proof(1, 1, provisionrv1.ProofState_PROOF_STATE_FAILED)

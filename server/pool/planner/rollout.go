@@ -22,7 +22,7 @@ import (
 func (ps *poolState) planRollout(p *planner) {
 	input := ps.rolloutInput(p)
 	plan := input.Plan(p.now)
-	p.due(plan.Wake)
+	p.due(plan.Wake) // Schedules the next plan.
 	name, generation := ps.name, ps.pool.GetMetadata().GetGeneration()
 	if plan.Warning != "" {
 		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Warning)
@@ -178,7 +178,8 @@ func (ps *poolState) allUpToDate(p *planner) bool {
 	return !slices.ContainsFunc(ps.rolloutInput(p).Slots, func(s rollout.Slot) bool { return !s.AtRest || s.Turn != nil })
 }
 
-// rolloutSlot adds what only the leader knows to a slot of the view. proven is the last generation that was proven on all machines.
+// rolloutSlot returns the description of a slot for package rollout. It combines view, which is derived from the stored state, with
+// this leader's observations. proven is the last generation that was proven on all machines.
 func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) rollout.Slot {
 	out, m := rollout.Slot{Slot: view}, view.Holder
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
@@ -187,7 +188,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = ps.generationOf(p, view.Index), 0, nil, nil, false
 		return out
 	}
-	s, known, settled := ps.slots[view.Index], p.memoryOf(id), p.connectedAndConverged(m)
+	s, known, converged := ps.slots[view.Index], p.memoryOf(id), p.connectedAndConverged(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
 	out.Released, out.Unapproved = known.Released, cmp.Or(s.unapproved, s.uninstallable)
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watched[id]
@@ -202,7 +203,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 		out.Proven = out.Wanted // This feature level does not record proven generations.
 	}
 	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
-	if !settled && (!p.hasTurns || out.IgnoresTurns) {
+	if !converged && (!p.hasTurns || out.IgnoresTurns) {
 		out.Ready = false // An agent that predates turns may interrupt its service whenever it converges.
 	}
 	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
@@ -218,7 +219,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
 	// If a halted change fails on a machine that still serves, its turn must end anyway, or it would block the workflow run for ever.
 	yields := p.works[id].Settles && ps.rollout.Halted != "" && out.Failure != nil
-	out.AtRest = view.Ready && (settled && !pending || yields)
+	out.AtRest = view.Ready && (converged && !pending || yields)
 	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.finishedAttempt(m)
 	if s.outdated != "" && s.failedLaunches(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
@@ -229,8 +230,8 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	return out
 }
 
-// stillWatched reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
-// to a first wave and has started a service, which may yet crash.
+// stillWatched reports whether a canary machine is still under observation. A machine in the first wave of a rollout that has restarted
+// a service must stay healthy for a while before the generation is recorded as proven on it, because the service may yet crash.
 func (ps *poolState) stillWatched(p *planner, m *provisionrv1.Machine) bool {
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
 	known := p.memoryOf(id)
@@ -269,9 +270,9 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 		if want.Kind == rollout.Replace && p.awaitsLock(ps, m) {
 			return rollout.Want{}
 		}
-		// Only a report on the present state shows what the agent has put off.
+		// The agent's list of postponed restarts is reliable only if it has reported on the current desired state.
 		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || ps.rollout.Failed == m.GetSpec().GetSlot()
-		want.PassesHalt = known && !rollout.HaltKeeps(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
+		want.PassesHalt = known && !rollout.HaltBlocksWorkflow(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
 		return want
 	}
 	if p.Snapshot.RunHold(m) != nil || poolview.Works(m) && p.awaitsLock(ps, m) {

@@ -18,9 +18,11 @@ const (
 // RouteSubject is the subject of failures of the route between two places. A place is a provider and a network.
 const RouteSubject = "path"
 
-// routeObstacle plans to probe whether a prepared replacement and the pool's machines in other places can reach each other. proven is
-// true if they can; otherwise f is the failure, or nil if there is no result yet. The check is skipped once the old machine is
-// draining, because stopping the move then would do more harm than finishing it.
+// routeObstacle checks connectivity before a slot moves to another provider or network. It plans to probe whether the slot's new
+// machine (s.replacement) and the pool's machines in other places can reach each other.
+//
+// proven is true if they can. Otherwise f is the failure, or nil if there is no result yet. The check is skipped once the old machine
+// (s.holder) is draining, because stopping the move then would do more harm than finishing it.
 func (p *planner) routeObstacle(s *slot) (f *provisionrv1.Failure, proven bool) {
 	if s.holder.GetStatus().GetPhase() == draining {
 		return nil, true
@@ -38,7 +40,7 @@ func (p *planner) routeObstacle(s *slot) (f *provisionrv1.Failure, proven bool) 
 		shown = nil
 	}
 	if known.RoutesTried.IsZero() {
-		return shown, false // An earlier leader may have found it.
+		return shown, false // Until this leader has probed, keep the failure that an earlier leader stored.
 	}
 	if known.RouteFailure == nil {
 		return nil, true

@@ -18,6 +18,7 @@ func (s *scene) phases(t *testing.T) []planner.Action {
 	return slices.DeleteFunc(actions, func(a planner.Action) bool { return a.Machine != "m-web-1" || a.Phase == nil })
 }
 
+// The provider lists the public address 192.0.2.7. The plan must store it unless the machine's record already has it.
 func TestAPublicAddressIsRecordedOnce(t *testing.T) {
 	for recorded, want := range map[string]bool{"": true, "192.0.2.1": true, "192.0.2.7": false} {
 		s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) { m.Status.PublicAddress = recorded })
@@ -31,6 +32,8 @@ func TestAPublicAddressIsRecordedOnce(t *testing.T) {
 	}
 }
 
+// web-1 passes its own checks and those of web-3 at the same provider, but web-2 at the provider "far" cannot reach it. The link
+// between the providers may be at fault, so web-1 stays ready and only gets a warning.
 func TestAMachineThatOnlyItsOwnPlaceReachesGetsAWarning(t *testing.T) {
 	const ready, proven = provisionrv1.Phase_PHASE_READY, provisionrv1.ProofState_PROOF_STATE_PROVEN
 	s := newScene(3, func(p *provisionrv1.Pool) { p.Spec.Providers = []string{"local", "far"} }).

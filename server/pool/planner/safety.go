@@ -32,11 +32,13 @@ const (
 	defaultConvergeDeadline = 1800 * time.Second
 )
 
-// safety is a pool's Safety with its defaults.
+// safety contains the settings of a pool's spec.safety, which limit automatic repairs, with the defaults filled in.
 type safety struct {
-	maxUnavailable                              int
-	repair                                      bool
-	silentAfter, bootDeadline, convergeDeadline time.Duration
+	maxUnavailable   int           // how many machines may be out of service at once
+	repair           bool          // whether lost machines are repaired automatically
+	silentAfter      time.Duration // how long an agent must be disconnected ("silent") before any replacement
+	bootDeadline     time.Duration // how long a machine may take to boot
+	convergeDeadline time.Duration // how long a booted machine may take to become ready
 }
 
 func safetyOf(p *provisionrv1.Pool) safety {
@@ -65,7 +67,8 @@ func (s safety) unreachableAfter() time.Duration {
 
 const maxUnreachableAfter = 30 * time.Second
 
-// startWithin is how long a stopped machine is kept if it cannot be started. A silent machine that runs is kept just as long.
+// startWithin returns how long the leader tries to start a stopped machine before it replaces the machine. It equals the time that a
+// running machine with a silent agent gets: the wait before its restart, plus the time to boot.
 func (s safety) startWithin() time.Duration {
 	return runningSilenceFactor*s.silentAfter + s.bootDeadline
 }

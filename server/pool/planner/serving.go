@@ -6,9 +6,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// diagnoseDegraded returns what is wrong with a machine that fails a proof, and whether it stays in service.
-func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
-	d := p.diagnose(ps, m, objection)
+// diagnoseDegraded returns the problems of a degraded machine, and whether it stays in service. A machine is degraded if one of its
+// proofs fails. A proof is the result of a check, run by the machine's own agent or by a peer in its pool (the proof's observer).
+func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, proofFailure *provisionrv1.Failure) diagnosis {
+	d := p.diagnose(ps, m, proofFailure)
 	d.stillServes = p.stillServes(ps, m)
 	return d
 }
@@ -29,7 +30,7 @@ func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) b
 	if p.Snapshot.FeatureLevel() < state.LevelServing || !state.Served(m) || m.GetStatus().GetStandby() != nil {
 		return false
 	}
-	id, pool := m.GetMetadata().GetName(), ps.poolOn(p, m)
+	id, pool := m.GetMetadata().GetName(), ps.activePool(p, m)
 	for proof := range p.Snapshot.Proofs(id) {
 		switch name := proof.GetAssumption(); {
 		case proof.GetObserver() == id && state.IsEndpoint(name):
@@ -52,7 +53,8 @@ func showsService(proof *provisionrv1.Proof) bool {
 	return proof.GetStillServes() || poolview.Objection(proof, nil) == nil
 }
 
-// cutOffFromPeers reports whether no peer reaches a machine's allowed port, and a peer that is itself reachable says so.
+// cutOffFromPeers reports whether m is isolated: no peer can connect to it through its firewall, and at least one peer that fails to
+// connect is itself reachable. The empty cases ignore failures with a harmless explanation, such as a firewall change in progress.
 func (p *planner) cutOffFromPeers(ps *poolState, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
 	if p.reachedByPeer(id) {

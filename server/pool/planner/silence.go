@@ -52,7 +52,8 @@ func (p *planner) agentMissing(m *provisionrv1.Machine, s safety) bool {
 	return p.due(seen.SilentSince.Add(least))
 }
 
-// stopped reports whether the provider does not list a machine as running. [planner.instanceState] tells whether it lists it at all.
+// stopped reports whether the provider's list shows a machine as not running, or lacks it. [planner.instanceState] distinguishes the
+// two cases.
 func (p *planner) stopped(m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	return listing.Known && !p.memoryOf(id).DownSince.IsZero() && !listing.running(id)
@@ -129,13 +130,14 @@ func (p *planner) assessSilentMachine(ps *poolState, m *provisionrv1.Machine) (s
 	return s, cause, r
 }
 
-// observeService returns what the provider and a silent machine's ports show of its service, and says that in words.
+// observeService estimates from the provider's list and from port probes whether a silent machine still serves. It also returns the
+// evidence as a message for users.
 func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (serviceState, string) {
 	const cause = "the agent is silent"
 	status, probe := m.GetStatus(), p.memoryOf(m.GetMetadata().GetName()).PortProbe
 	switch unlisted := p.instanceState(m) == findings.InstanceUnlisted; {
 	case unlisted && p.portsAnswer(ps, m) && p.mayStillServe(ps, m):
-		s, why := probe.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
+		s, why := probe.verdict(portsOf(ps.targetPool(p, m).GetSpec()))
 		return s, cause + "; the provider does not list the machine; " + why
 	case unlisted:
 		return serviceDown, cause + "; the provider does not list the machine"
@@ -148,7 +150,7 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	case p.bootsAfterStart(ps, m):
 		return serviceDown, cause + "; the machine had stopped, and has been started"
 	case probe != nil && p.mayStillServe(ps, m):
-		s, why := probe.verdict(portsOf(ps.poolFor(p, m).GetSpec()))
+		s, why := probe.verdict(portsOf(ps.targetPool(p, m).GetSpec()))
 		return s, cause + "; " + why
 	case status.GetStillServes():
 		return serviceUp, cmp.Or(status.GetFailure().GetCause(), cause)
@@ -156,7 +158,8 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	return serviceDown, cmp.Or(status.GetFailure().GetCause(), cause)
 }
 
-// hasServingMachine reports whether the pool's shared names have a machine that is not in doubt.
+// hasServingMachine reports whether the pool's shared DNS names contain a machine other than those that are serviceDoubtful or
+// serviceDown.
 func (ps *poolState) hasServingMachine(p *planner) bool {
 	if ps.served == nil {
 		ps.served = new(ps.anySlot(func(slot poolview.Slot) bool {
@@ -170,8 +173,8 @@ func (ps *poolState) hasServingMachine(p *planner) bool {
 	return *ps.served
 }
 
-// mayStillServe reports whether a silent machine served, by its own proofs, when it was last heard of.
+// mayStillServe reports whether the last check results (proofs) that a silent machine's agent sent showed the machine as serving.
 func (p *planner) mayStillServe(ps *poolState, m *provisionrv1.Machine) bool {
-	own, _, _ := p.evaluateOwnProofs(ps.poolFor(p, m), m)
+	own, _, _ := p.evaluateOwnProofs(ps.targetPool(p, m), m)
 	return state.Served(m) && (own != refuted || p.ownProofsShowService(ps, m))
 }

@@ -38,8 +38,8 @@ func (p *planner) planPortProbe(ps *poolState, m *provisionrv1.Machine) {
 	}
 }
 
-// shouldProbePorts reports whether a silent machine's ports are tried. That includes one that its provider does not list as running, because it
-// may have been moved to where the provider does not look.
+// shouldProbePorts reports whether a silent machine's ports should be probed. They are probed even if the provider does not list the
+// machine as running, because the machine may have been moved to a host that the provider does not list.
 func (p *planner) shouldProbePorts(ps *poolState, m *provisionrv1.Machine) bool {
 	ended := p.stopped(m) && (p.endedAsPlanned(ps, m) || p.simulationEnded(m))
 	return p.CanProbePorts && p.storesFailures && state.Served(m) && !ended

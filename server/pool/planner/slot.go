@@ -68,13 +68,13 @@ type witness struct {
 
 func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
 
-// copying reports whether the slot has a replacement that is of no use without the holder's data.
+// copying reports whether the slot has a replacement that needs a copy of the holder's disks.
 func (s *slot) copying() bool { return s.replacement != nil && s.Copies }
 
 // mustStay reports whether the holder should be replaced, but cannot be yet.
 func (s *slot) mustStay() bool { return s.blocked() || s.unapproved != nil || s.uninstallable != nil }
 
-// blocked reports whether the holder should be replaced, but its data could not follow.
+// blocked reports whether the holder should be replaced, but its data could not be passed to the new machine.
 func (s *slot) blocked() bool {
 	return (s.Cause != replace.None || s.outdated != "") && s.Block.Ambiguous()
 }
@@ -95,7 +95,7 @@ func (s *slot) tried(generation uint64) bool {
 	return s.member && slices.ContainsFunc(s.machines, received)
 }
 
-// markStale makes a slot stale.
+// markStale queues a slot to be planned again.
 func (ps *poolState) markStale(s *slot) {
 	if !s.stale {
 		s.stale, ps.stale = true, append(ps.stale, s)

@@ -71,7 +71,7 @@ func (ps *poolState) undisturbed(m *provisionrv1.Machine) bool {
 	return s.Member && s.Works() && s.Serving && s.Turn == nil && s.Hold == nil
 }
 
-// hasLastingServer reports whether the pool's shared names have a machine that is not reclaimed.
+// hasLastingServer reports whether the pool has a serving machine that the provider is not reclaiming.
 func (ps *poolState) hasLastingServer(p *planner) bool {
 	if ps.lasting == nil {
 		ps.lasting = new(ps.anySlot(func(s poolview.Slot) bool { return poolview.Serves(s.Holder) && !p.reclaimed(s.Holder) }))
@@ -79,7 +79,8 @@ func (ps *poolState) hasLastingServer(p *planner) bool {
 	return *ps.lasting
 }
 
-// drainReclaimed plans the next step of a reclaimed machine that drains, for that reason or another.
+// drainReclaimed plans the next step of a spot machine that is draining and that its provider is reclaiming. The drain may have begun
+// before the provider's notice, for another reason.
 func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	s, since := ps.slots[m.GetSpec().GetIndex()], status.GetSince().AsTime()

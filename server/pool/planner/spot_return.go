@@ -14,24 +14,27 @@ const (
 	spotReturnRetryAfter = 30 * time.Minute
 )
 
-// mayReturnToSpot reports whether a slot's machine, which fell back to on-demand capacity, may be replaced by a spot machine. It must have
-// run for spot.returnAfter, and no other change may be in progress. If this stops being true, the spot replacement is abandoned.
+// mayReturnToSpot reports whether a slot may go back to spot capacity. When spot capacity is sold out, a slot (a position in a pool,
+// such as web-2) can get a more expensive on-demand machine. After spot.returnAfter, the planner tries to launch a spot replacement
+// beside that machine, which is the slot's holder.
+//
+// The return requires that no other change is in progress. If a change begins, planReplacement abandons the spot replacement.
 func (p *planner) mayReturnToSpot(ps *poolState, s *slot) bool {
 	atRest := ps.rollout.Settled == ps.rollout.Generation && ps.rollout.Halted == "" && !p.Snapshot.Paused(ps.pool)
 	return s.BackToSpot && atRest && s.keepsName() && ps.undisturbed(s.holder)
 }
 
-// returnsWithReplacement reports whether a slot's replacement is of use for its return: it is a spot machine, or has yet to be launched as
-// one.
+// returnsWithReplacement reports whether a slot is returning to spot capacity, and its replacement is a spot machine or is not launched
+// yet.
 func (s *slot) returnsWithReplacement() bool {
 	return s.returnsToSpot && (s.replacement.GetStatus().GetLaunch() == nil || state.IsSpot(s.replacement))
 }
 
-// planReturnToSpot plans a spot replacement for the first slot that may return. It is called only while the pool has no replacement and no former
-// holder, so machines return one at a time.
+// planReturnToSpot plans a spot replacement for the first slot that may return. Machines return one at a time, because planReplacements
+// calls it only while no other replacement is in progress in the pool.
 func (ps *poolState) planReturnToSpot(p *planner) {
 	var first *slot
-	var tried time.Time
+	var lastAttempt time.Time
 	for _, s := range ps.considered {
 		if !s.returnsToSpot {
 			continue
@@ -39,19 +42,20 @@ func (ps *poolState) planReturnToSpot(p *planner) {
 		if first == nil {
 			first = s
 		}
-		tried = later(tried, s.lastReplacementEnded())
+		lastAttempt = later(lastAttempt, s.lastReplacementEnded())
 	}
-	if first == nil || !p.due(tried.Add(spotReturnRetryAfter)) || !ps.view.Budget.MayHandOver() || !ps.mayHandOver(p, first) {
+	if first == nil || !p.due(lastAttempt.Add(spotReturnRetryAfter)) || !ps.view.Budget.MayHandOver() || !ps.mayHandOver(p, first) {
 		return
 	}
 	if open, next := rollout.Within(ps.rollout.Policy.GetWindows(), p.now); !open {
-		p.due(next)
+		p.due(next) // Plan again when the next maintenance window opens.
 		return
 	}
 	ps.makeReplacement(p, first.index)
 }
 
-// lastReplacementEnded returns when the slot last lost a machine that was younger than its holder, or zero.
+// lastReplacementEnded returns when the slot's latest abandoned replacement ended, or zero. Such a machine is recognized by having been
+// created after the holder.
 func (s *slot) lastReplacementEnded() (at time.Time) {
 	for _, m := range s.machines {
 		if m.GetMetadata().GetCreated().AsTime().After(s.holder.GetMetadata().GetCreated().AsTime()) {

@@ -18,7 +18,9 @@ const (
 	warnOfStartsFor = time.Hour
 )
 
-// instanceState returns what the provider says of a machine that it does not list as running, or "" for any other machine.
+// instanceState distinguishes the two ways in which a machine can be down at its provider. It returns InstanceStopped if the provider
+// lists the instance as not running, InstanceUnlisted if the instance is missing from the list, and "" if the machine is not known to
+// be down.
 func (p *planner) instanceState(m *provisionrv1.Machine) string {
 	if !p.stopped(m) {
 		return ""
@@ -32,7 +34,7 @@ func (p *planner) instanceState(m *provisionrv1.Machine) string {
 // endedAsPlanned reports whether a machine that is not running was expected to end.
 func (p *planner) endedAsPlanned(ps *poolState, m *provisionrv1.Machine) bool {
 	if at := m.GetStatus().GetNotice().GetAt(); at != nil {
-		p.due(at.AsTime())
+		p.due(at.AsTime()) // Schedules another plan for the announced time.
 	}
 	return loss.PlannedEnd(ps.pool, m, p.instanceState(m), p.now) != loss.None
 }
@@ -42,7 +44,8 @@ func (p *planner) simulationEnded(m *provisionrv1.Machine) bool {
 	return p.instanceState(m) == findings.InstanceUnlisted && spec.ProviderKind(p.Snapshot.Provider(m.GetSpec().GetProvider())) == "sim"
 }
 
-// surelyDown reports whether more than its agent's silence shows that a machine is down, so that a lost server need not delay its repair.
+// surelyDown reports whether the provider or a port probe confirms that a machine is down. Its repair then need not wait for an
+// unresponsive server to which the agent might be connected.
 func (p *planner) surelyDown(m *provisionrv1.Machine) bool {
 	if p.instanceState(m) == findings.InstanceUnlisted {
 		return p.simulationEnded(m) || p.probeSinceStop(m).unanswered()
@@ -55,7 +58,9 @@ func (p *planner) awaitsStart(ps *poolState, m *provisionrv1.Machine) bool {
 	return p.instanceState(m) == findings.InstanceStopped && state.StartsStopped(ps.pool) && state.Served(m) && !p.endedAsPlanned(ps, m)
 }
 
-// repairOfStopped returns the repair of a silent machine that its provider does not list as running.
+// repairOfStopped decides what happens to a machine whose agent is disconnected ("silent") and that its provider does not list as
+// running. If the machine is only switched off and its pool allows it, the machine is started, which preserves its disks, and is
+// replaced only if starting keeps failing. Other machines are replaced at the returned time.
 func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair {
 	r := repair{at: p.repairDueAt(ps, m)}
 	if hold := m.GetStatus().GetHold(); hold != nil {
@@ -138,7 +143,7 @@ func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (f
 		// If the replacement has to wait for other machines, the attempts go on.
 		failed, next = listing.Started.After(shownBy), shownBy.Add(ps.safety.bootDeadline)
 	}
-	// The status shows the stop first, so that people and runs learn of it.
+	// Wait until the stop is recorded in the machine's status, so that operators and workflows can see it.
 	if !findings.Stopped(m) || !p.due(next) {
 		return failed
 	}

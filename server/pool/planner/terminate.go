@@ -50,21 +50,23 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 	p.setPhase(set)
 }
 
-// lastLaunch returns the latest time at which a launch call could still take effect, or zero if none can. Even after a committed
-// answer, a former leader may have calls for earlier attempts in flight. No call starts after the machine has left the launching
-// phase, and none outlasts LaunchTimeout.
+// lastLaunch returns the latest time at which a launch call for m could still create an instance, or zero if none can.
+//
+// If this leader made all the attempts (OwnLaunch), it knows when they ended. Otherwise a former leader may have calls in flight, even
+// after a later attempt has succeeded. Two facts bound those calls: none starts after the machine has left the launching phase, and
+// none outlasts LaunchTimeout.
 func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
 	known := p.memoryOf(m.GetMetadata().GetName())
-	switch answered := status.GetProviderId() != ""; {
-	case answered && known.OwnLaunch:
+	switch hasInstanceID := status.GetProviderId() != ""; {
+	case hasInstanceID && known.OwnLaunch:
 		return time.Time{}
-	case answered && status.GetAttempt() <= 1:
-		// Reads may not show a new instance yet, and only the server that launched it can make up for that.
+	case hasInstanceID && status.GetAttempt() <= 1:
+		// The provider's API is eventually consistent, and only the server that launched the instance can compensate for that.
 		return status.GetLaunchedAt().AsTime()
 	case known.OwnLaunch:
 		return known.LaunchEnded
-	case answered:
+	case hasInstanceID:
 		// The calls of earlier attempts began before the last one was committed.
 		return status.GetLaunchedAt().AsTime().Add(LaunchTimeout)
 	}

@@ -19,7 +19,7 @@ import (
 //   - A slot is planned again (it is "stale") if one of its inputs has changed, if it had an action, or if it has inputs that the
 //     Tracker does not follow ([planner.hasUntrackedInputs]).
 //   - A pool's budget and rollout are planned again if one of its slots is, or if they had an action. They use totals over all slots,
-//     and the cached results of the slots that are not [planner.calm], or of all slots if [poolState.needsAll] is set.
+//     and the cached results of the slots that are not [planner.isIdle], or of all slots if [poolState.needsAll] is set.
 //   - A write to a pool invalidates the pool's cache, unless it only changes the rollout's wait reason or the size
 //     ([poolState.keepsConfiguration]).
 //   - A resized pool first gets a single [CarryProofs] action, where [Plan] has a Move for each unaffected machine. The pool's other

@@ -66,7 +66,8 @@ func (t *Tracker) planAfresh(v View, mem *Memory, now time.Time, pools []*poolSt
 	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(pools)
 }
 
-// auditCarry reports the machines that a [CarryProofs] covers although a plan of its whole pool would not record them as proven.
+// auditCarry checks a [CarryProofs] action, the shortcut that marks all machines unaffected by a resize as verified ("proven") for the
+// pool's new generation. It reports each machine that the shortcut covers but a full plan would not mark.
 func (t *Tracker) auditCarry(v View, mem Memory, now time.Time, carry Action, report func(subject, detail string)) {
 	actions, _ := t.planAfresh(v, &mem, now, []*poolState{readWhole(v.Snapshot, carry.Pool)})
 	proves := map[string]bool{}

@@ -5,16 +5,17 @@ import "github.com/provisionr/provisionr/server/state"
 // comparedList is the result of comparing a provider's list of instances with the machine records. It lets the next comparison skip
 // unchanged machines.
 type comparedList struct {
-	mark state.Mark
+	mark state.Mark // the version of the state that was compared
 	// recheck is the set of IDs to compare again: machines that were not running or had several instances, and instances without a record.
 	recheck map[string]bool
 }
 
-// ObserveListing updates the Tracker with l, a provider's new list of instances. before is the previous list. It skips running machines
-// whose instance and record are unchanged.
+// ObserveListing compares l, a provider's new list of instances, with the previous list and with the machine records. It marks the
+// machines that differ as touched, so that the next incremental plan examines them, and tracks orphans, which are instances without a
+// record. For speed, it skips running machines whose instance and record are unchanged.
 func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before, l Listing) {
 	if before.Known != l.Known || before.Capabilities != l.Capabilities {
-		t.snapshot = nil
+		t.snapshot = nil // Invalidates all cached plans.
 		delete(t.lists, providerName)
 	}
 	if !l.Known {
@@ -29,7 +30,7 @@ func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before,
 			}
 			continue
 		}
-		// A machine that starts may wait for just this list to confirm that it is down.
+		// A starting machine is declared failed only on a recent list, so plan it again even if this list shows nothing new.
 		down := !l.running(id) && m.GetStatus().GetPhase() >= booting && m.GetStatus().GetPhase() <= converging
 		if t.Machine(id).trackDown(m, l) || down || !l.sameAs(before, id) {
 			t.touched[id] = true

@@ -21,6 +21,7 @@ func TestFollowingListsFindsWhatComparingAllMachinesDoes(t *testing.T) {
 			f.scale(2 + random.Uint32N(4))
 			f.finish()
 		}
+		// Each step changes the state of one random instance, whose ID may or may not have a machine record.
 		l := planner.Listing{Known: true, Started: f.now.Add(time.Duration(step) * time.Minute), Instances: maps.Clone(before.Instances)}
 		id := state.SlotNamed("m", random.Uint32N(12))
 		delete(l.Instances, id)
@@ -28,6 +29,7 @@ func TestFollowingListsFindsWhatComparingAllMachinesDoes(t *testing.T) {
 			l.Add(provider.Instance{MachineID: id, State: is})
 		}
 		incremental.ObserveListing(f.Read(), "local", before, l)
+		// An empty previous list forces a comparison of all machines.
 		fromScratch.ObserveListing(f.Read(), "local", planner.Listing{}, l)
 		sameDown := maps.EqualFunc(incremental.Machines, fromScratch.Machines, func(a, b *planner.MachineMemory) bool { return *a == *b })
 		if !sameDown || !maps.Equal(incremental.Unexplained, fromScratch.Unexplained) {

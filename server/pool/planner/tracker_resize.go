@@ -15,11 +15,12 @@ import (
 // carryWithin bounds how long a resized pool waits for its [CarryProofs]. After that, each of its machines is planned.
 const carryWithin = 5 * time.Second
 
-// resizing is the state that lets a [Tracker] keep its cache of a pool through a resize.
+// resizing is the state that lets the incremental planner, [Tracker], keep its cache of a pool through a resize.
 //
-// A resize creates a generation, which every machine must prove. When a pool grows from 1000 to 1001 machines, however, most desired
-// states stay the same. A single "carry" ([CarryProofs]) extends those machines' proofs to the new generation, and only the others are
-// planned again.
+// A resize creates a new generation (version) of the pool's spec, and every machine must be recorded as having passed that generation's
+// checks, or "proven" it. When a pool grows from 1000 to 1001 machines, however, most desired states stay the same. A single "carry"
+// ([CarryProofs]) extends those machines' proofs to the new generation. Only the remaining slots are marked stale, which means that
+// they are planned again.
 type resizing struct {
 	// rewritten is set if the pool or one of its revisions was written after the pool's record was cached.
 	rewritten bool
@@ -50,7 +51,8 @@ func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
 	ps.rewritten = true
 }
 
-// revisionMatters reports whether a write to a revision may change the plan of a calm slot.
+// revisionMatters reports whether a write to a revision (the stored spec of one generation) may invalidate the cached plan of an idle
+// slot.
 func revisionMatters(w state.Write, before, after *state.Snapshot) bool {
 	was, _ := w.Row(before).(*provisionrv1.Revision)
 	is, _ := w.Row(after).(*provisionrv1.Revision)
@@ -116,7 +118,7 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	return a, carried > 0 && len(a.Machines) <= state.MaxProvenTogether
 }
 
-// idleAndProvenIn reports whether a slot is calm, has a proven machine, and remains a member of a resized pool.
+// idleAndProvenIn reports whether a slot has no pending work, has a machine whose proofs pass, and is still part of the resized pool.
 func (s *slot) idleAndProvenIn(pool *provisionrv1.Pool) bool {
 	return !s.stale && !s.unsettled && s.holder != nil && s.proven && len(s.Growths) == 0 && state.IsMember(pool, s.index)
 }
@@ -125,11 +127,11 @@ func (s *slot) idleAndProvenIn(pool *provisionrv1.Pool) bool {
 // desired state has changed, as it does for a neighbour of a new slot and for a machine that reads the size or the members.
 func (p *planner) stillProven(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
-	objects := func(e *provisionrv1.PoolEndpoint) bool {
+	endpointFails := func(e *provisionrv1.PoolEndpoint) bool {
 		v, _ := p.judgeEndpoint(pool, m, p.Snapshot.Proof(id, state.EndpointAssumption(e), id))
 		return v != proven
 	}
-	return p.converged(m) && !slices.ContainsFunc(pool.GetSpec().GetEndpoints(), objects)
+	return p.converged(m) && !slices.ContainsFunc(pool.GetSpec().GetEndpoints(), endpointFails)
 }
 
 // refreshPool refreshes the cached record of a pool for which [poolState.keepsConfiguration] is true. Idle slots that have proven the

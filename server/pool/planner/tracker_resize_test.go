@@ -22,7 +22,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// fleet runs the pool web step by step, with the real state machine, compiler and tracker, and with a client that asks for its status.
+// fleet is the fixture for tests of resizing. It runs the pool web step by step, with fake agents and the real state machine, compiler
+// of desired states and incremental planner (tracker).
+//
+// A resize creates a new generation (version) of the pool, which is "proven" once every machine has passed its checks on it. Machines
+// whose desired state is unchanged need not repeat their checks: a single CarryProofs action covers them all.
 type fleet struct {
 	*reconciletest.World
 	t        testing.TB
@@ -219,6 +223,8 @@ func TestResizeWritesAndPlansTheSameAtAnySize(t *testing.T) {
 	}
 }
 
+// Each machine probes the next few machines, so adding web-26 changes the desired state of web-22. While web-22 does not report, the
+// resize must stay unproven.
 func TestNeighboursMustProveAResize(t *testing.T) {
 	f := newFleet(t, 25)
 	f.reports = func(index uint32) bool { return index != 22 }
@@ -247,6 +253,7 @@ func TestMachinesThatReadTheMembersMustProveAResize(t *testing.T) {
 	f.finish()
 }
 
+// If CarryProofs is never committed, the planner stops waiting for it after a few seconds, and records each machine separately.
 func TestResizeEndsAlthoughItsCarryIsLost(t *testing.T) {
 	f := newFleet(t, 25)
 	f.losesCarries = true

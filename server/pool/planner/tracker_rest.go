@@ -8,11 +8,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// hasUntrackedInputs reports whether a slot must be included in every plan, because its plan depends on inputs that the incremental [Tracker]
-// does not follow. The Tracker follows only the slot's own records, proofs, memory, session, instance, desired hash and timers, and the
-// peers that probe it.
+// hasUntrackedInputs reports whether the plan of a slot (a position in a pool, such as web-2) must not be cached.
 //
-// Returning true is always safe. For speed, the result must be false only in the states that most machines are in.
+// The [Tracker] plans a slot again only when it sees one of these inputs change: the slot's records, proofs, memory, agent session,
+// instance, desired-state hash and timers, and the peers that probe it. Some decisions read more. For example, the repair of an
+// unreachable machine depends on how many other machines are unreachable. Each empty case below is such a situation, and returns true.
+//
+// Returning true is always safe. For speed, the result only needs to be false in the states that most machines are in.
 func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	for _, m := range s.machines {
 		status := m.GetStatus()
@@ -20,7 +22,7 @@ func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 			return true
 		}
 		if status.GetEvidence() != nil && ps.rollout.Settled != ps.rollout.Generation {
-			return true // See generationOf.
+			return true // After a failed boot, the next machine's generation depends on other slots: see generationOf.
 		}
 	}
 	m := s.holder
@@ -50,14 +52,16 @@ func rolloutInProgress(r rollout.Pool) bool {
 	return r.Settled != r.Generation || r.Members != r.Size || r.Halted != "" || r.Policy.GetMembersAtOnce() > 0
 }
 
-// mayEnd reports whether a rollout may be done, which only all slots together can show.
+// mayEnd reports whether every member has the newest generation while the rollout is not yet recorded as done. The next plan must then
+// read all slots to decide whether the rollout has finished.
 func (ps *poolState) mayEnd() bool {
 	return ps.pool != nil && !ps.rollout.Done && ps.view.OnGeneration == ps.members
 }
 
-// calm reports whether the pool-wide decisions (budget and rollout) can skip a slot, whatever its desired hash is. The slot must have
-// no untracked inputs. The result does not apply while [poolState.needsAll] is set.
-func (p *planner) calm(ps *poolState, s *slot) bool {
+// isIdle reports whether a slot is idle, so that the pool-wide decisions (disruption budget and rollout) can skip it even if its desired
+// state changes. Each empty case below is pending work, and returns false. The slot must have no untracked inputs. The result does not
+// apply while [poolState.needsAll] is set.
+func (p *planner) isIdle(ps *poolState, s *slot) bool {
 	if slices.ContainsFunc(s.machines, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetJob() != nil }) {
 		return false
 	}
@@ -70,7 +74,7 @@ func (p *planner) calm(ps *poolState, s *slot) bool {
 		return !r.Needed && r.Hold == nil && s.outdated == "" // Nothing depends on the slot yet.
 	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returnsToSpot:
 	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(poolview.Deadline(ps.rollout.Policy))):
-	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // See converged.
+	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // An older agent does not report when its proofs are complete.
 	case status.GetFacts().GetRebootRequired() != "" && ps.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":
 	default:
 		return true

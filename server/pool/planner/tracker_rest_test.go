@@ -19,6 +19,7 @@ func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
 	tracker := planner.NewTracker(func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false })
 	tracker.Ensured, tracker.Audit = view.Ensured, func(difference string) { t.Error(difference) }
 	now := epoch
+	// plan connects the given number of agents and plans. complete says whether all servers have reported their connections.
 	plan := func(agents int, complete bool) planner.Outcome {
 		connected := map[string]bool{}
 		for i := range agents {
@@ -42,6 +43,8 @@ func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
 	}
 }
 
+// The incremental planner skips an idle pool. The pool's cache must still release the previous snapshot of the state, or it would leak
+// memory.
 func TestPoolAtRestKeepsNoOldSnapshot(t *testing.T) {
 	view, store := largeFleetView(t, 1, 5, func(*provisionrv1.Machine) {})
 	tx := store.Begin()
@@ -68,6 +71,8 @@ func TestPoolAtRestKeepsNoOldSnapshot(t *testing.T) {
 	runtime.KeepAlive(tracker)
 }
 
+// A new machine becomes ready only when a peer has probed it, and in a large pool only the four preceding machines do so. With web-21
+// to web-24 dead, a new web-1 would never become ready and would block all other repairs. web-21 must therefore be replaced first.
 func TestRepairBeginsWhereAPeerCanProveIt(t *testing.T) {
 	s := newScene(24, func(p *provisionrv1.Pool) { p.Spec.Safety.MaxUnavailable = new(uint32(1)) })
 	for index := uint32(2); index <= 20; index++ {
