@@ -62,7 +62,8 @@ type listResult struct {
 	listing  planner.Listing
 }
 
-// paceOf is how often a provider with that population is listed.
+// paceOf returns how often to list a provider's instances. Lists are more frequent while machines start or stop, and less frequent the
+// more pages they have.
 func (t *term) paceOf(p population, c provider.Capabilities) pace {
 	pages := time.Duration(p.machines / unpagedList)
 	if c.ListPage > 0 {

@@ -22,6 +22,7 @@ func (c executor) checkListing(ctx context.Context, name string, l planner.Listi
 	}
 	object, found := s.Provider(name), state.FindsMachines(s, name, l.Instances)
 	if accountErr != nil {
+		// The account is unknown. Trust the list if it contains known machines, or if no account has been recorded to compare with.
 		if found || object.GetStatus() == nil {
 			return nil
 		}

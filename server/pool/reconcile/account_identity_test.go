@@ -122,6 +122,8 @@ func TestAccountIsKnownByItsMachines(t *testing.T) {
 	}
 }
 
+// Credentials for another account normally block all launches. After an operator has declared the provider's machines lost, the new
+// account is accepted.
 func TestLostProviderTakesAnotherAccount(t *testing.T) {
 	inAccount(t, func(w *world, now *atomic.Pointer[login]) {
 		other := &providertest.Cloud{}

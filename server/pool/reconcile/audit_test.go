@@ -68,9 +68,9 @@ func hashOtherPool(c *reconcile.Config) {
 	}
 }
 
-// disturb does one thing to a pool or a machine, which the state machine may refuse.
+// disturb applies one random change or fault to a pool or a machine. The state machine may refuse the change.
 func (w *world) disturb(random *rand.Rand) {
-	pool, yes := []string{"web", "db"}[random.IntN(2)], random.IntN(3) == 0
+	pool, oneInThree := []string{"web", "db"}[random.IntN(2)], random.IntN(3) == 0
 	machines := w.Machines(pool)
 	if len(machines) == 0 {
 		return
@@ -78,40 +78,40 @@ func (w *world) disturb(random *rand.Rand) {
 	m, other := machines[random.IntN(len(machines))], machines[random.IntN(len(machines))]
 	id, command := m.GetMetadata().GetName(), &raftlogv1.Command{}
 	switch random.IntN(10) {
-	case 0:
+	case 0: // Change the pool's spec.
 		w.Pool(pool, 1+random.Uint32N(5), func(s *provisionrv1.PoolSpec) {
 			s.Safety.MaxSurge, s.Spot = new(random.Uint32N(2)), m.GetSpec().GetSpot()
-			if yes {
+			if oneInThree {
 				s.Files, s.MachineTtl = []*provisionrv1.File{{Path: "/etc/motd"}}, durationpb.New(5*time.Minute)
 				s.Firewall = &provisionrv1.Firewall{SshFrom: []string{"192.0.2.0/24"}}
 			}
 		})
-	case 1:
+	case 1: // Cut off up to two machines, or reconnect all.
 		w.Break(func(slot string) bool {
-			return yes && (slot == m.GetSpec().GetSlot() || slot == other.GetSpec().GetSlot())
+			return oneInThree && (slot == m.GetSpec().GetSlot() || slot == other.GetSpec().GetSlot())
 		})
-	case 2:
+	case 2: // Drop an agent's connection.
 		w.Connect(id, false)
-	case 3:
+	case 3: // Announce the end of an instance, or delete it.
 		w.cloud.Change(id, func(i *providertest.Instance) bool {
 			i.Notice = &provisionrv1.Notice{Kind: "interruption"}
 			if m.GetSpec().GetSpot() != nil {
 				i.Notice = &provisionrv1.Notice{Kind: provider.NoticeSpot, At: timestamppb.New(time.Now().Add(2 * time.Minute))}
 			}
-			return yes
+			return oneInThree
 		})
-	case 4:
+	case 4: // Put a machine on hold.
 		until := timestamppb.New(time.Now().Add(time.Minute))
 		command.Kind = &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{Id: id, Reason: "a test", Until: until}}
-	case 5:
-		why := map[bool]string{true: "a freeze"}[yes]
+	case 5: // Pause or resume all rollouts.
+		why := map[bool]string{true: "a freeze"}[oneInThree]
 		command.Kind = &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Paused: &why}}
 	default:
 		// A proof about the machine itself or about a peer fails, or all such are withdrawn.
 		report := &raftlogv1.ReportMachine{Id: id}
 		for _, subject := range machines {
 			proof := &provisionrv1.Proof{Machine: subject.GetMetadata().GetName(), Assumption: "peer.port"}
-			if yes && (subject != m || m == other) {
+			if oneInThree && (subject != m || m == other) {
 				proof.State = provisionrv1.ProofState_PROOF_STATE_FAILED
 			}
 			report.Proofs = append(report.Proofs, proof)

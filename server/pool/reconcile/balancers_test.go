@@ -21,8 +21,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// balancerFixture is a test fixture with a pool behind the load balancer groups sim-a and sim-b. Its checks query the fake clouds, not the
-// records.
+// balancerFixture has a pool web of three machines at the fake provider "a", behind the load balancer groups sim-a and sim-b. applyAt
+// applies the pool at a provider, with changes. While a test waits, checkRequests continually verifies the groups in the fake clouds.
 type balancerFixture struct {
 	*moveFixture
 	// healthyAtLeast is how many machines each group must have at any time. At 0, machines may also stop while they have requests.
@@ -48,7 +48,7 @@ func larger(s *provisionrv1.PoolSpec) { s.Hardware = &provisionrv1.Hardware{Cpus
 func withBalancers(t *testing.T, hook reconciletest.Hook, f func(*balancerFixture)) {
 	t.Helper()
 	withMovablePool(t, behindBalancers("sim-a", "sim-b"), hook, func(m *moveFixture) {
-		b := &balancerFixture{m, 2}
+		b := &balancerFixture{moveFixture: m, healthyAtLeast: 2}
 		m.Check = func(*reconciletest.World) { b.checkRequests() }
 		f(b)
 	})
@@ -67,6 +67,7 @@ func (b *balancerFixture) healthyIn(group string) (n int) {
 	return n
 }
 
+// checkRequests fails the test if a group has too few healthy machines, or if a machine stops serving before it has left a group.
 func (b *balancerFixture) checkRequests() {
 	for _, group := range []string{"sim-a", "sim-b"} {
 		if n := b.healthyIn(group); n < b.healthyAtLeast {
@@ -186,6 +187,8 @@ func TestEveryTurnLeavesTheBalancersFirst(t *testing.T) {
 	}
 }
 
+// Even if the balancer's API takes 110 seconds to respond, no machine may stop before it has left its groups. checkRequests verifies
+// that.
 func TestSlowBalancerIsWaitedFor(t *testing.T) {
 	for _, name := range []string{"deletion", "scale-in"} {
 		withBalancers(t, nil, func(b *balancerFixture) {
@@ -210,6 +213,7 @@ func TestBalancerThatStaysBusyIsReported(t *testing.T) {
 	})
 }
 
+// One change both restarts the services and names a group that does not exist. The restarted machines must return to their old group.
 func TestTurnReturnsToABalancerThatIsBeingExchanged(t *testing.T) {
 	withBalancers(t, nil, func(b *balancerFixture) {
 		b.healthyAtLeast = 0
@@ -226,6 +230,8 @@ func TestRolloutSaysWhichBalancerItWaitsFor(t *testing.T) {
 	})
 }
 
+// Each restart takes 20 seconds, and the deadline is 35. The rollout succeeds only if the time that a machine waits for its permission
+// to restart (its turn) is not counted.
 func TestWaitForATurnDoesNotCountTowardsItsDeadline(t *testing.T) {
 	policy := rollout(&provisionrv1.RolloutPolicy{Deadline: durationpb.New(35 * time.Second), OnFailure: "undo"})
 	config := reconciletest.Config{Restart: 20 * time.Second}

@@ -7,10 +7,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// These constants divide a provider's API rate limit, [provider.Capabilities.CallsPerHour]. Listing instances takes a third while
-// machines change and a sixth otherwise. Firewall groups take a tenth at most (see planner.firewallPace). Listing groups and checking
-// for newer images take a few calls an hour, and offers one lookup a minute for each pool that launches. The rest is for launches and
-// deletions. With 2,700 calls an hour and pages of 50:
+// These constants divide a provider's API rate limit, [provider.Capabilities.CallsPerHour], among its uses:
+//
+//   - Listing instances uses a third while machines start or stop, and a sixth otherwise.
+//   - Updating firewall groups uses at most a tenth (see planner.firewallPace).
+//   - Listing groups and checking for newer images use a few calls an hour.
+//   - Looking up instance types takes one lookup a minute for each pool that launches machines.
+//
+// The rest is for launches and deletions. For example, with 2,700 calls an hour and pages of 50 instances:
 //
 //	machines   calls per list   interval while changing   interval otherwise
 //	5          2                8 s                       16 s
@@ -22,7 +26,8 @@ const (
 	// One concurrent launch is allowed for every callsPerLaunch calls an hour, and one other change for every callsPerChange. With more
 	// concurrency, operations would queue in the provider's rate limiter until they time out, wasting the calls that they had made.
 	callsPerLaunch, callsPerChange = 300, 600
-	// budgetedAhead replaces aheadPerCall, because a machine's boot deadline runs while it waits.
+	// budgetedAhead is how many machines may queue for each concurrent launch call at a rate-limited provider. It is lower than the
+	// usual aheadPerCall, because a machine's boot deadline runs while it waits.
 	budgetedAhead = 2
 )
 
@@ -53,7 +58,8 @@ func (a *providerAccount) rateLimitAllows(bound chan struct{}) bool {
 	return true
 }
 
-// maxAhead returns how many machines of a Begin's provider may wait for their launch call.
+// maxAhead returns how many machines may have a committed launch request that has not been sent to the provider yet. begin is the
+// action that would commit the next request.
 func (t *term) maxAhead(begin planner.Action) int {
 	most := aheadPerCall * t.Concurrency
 	if a := t.accounts[begin.Provider]; a != nil && a.listing.Capabilities.CallsPerHour > 0 {

@@ -56,7 +56,7 @@ func TestSoldOutTypeFallsBackToTheNext(t *testing.T) {
 // Without any capacity, the machine waits, the pool's status shows why, and the launch succeeds when capacity returns.
 func TestNoChoice(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		w.cloud.SetCapacity("", "", 0)
+		w.cloud.SetCapacity("", "", 0) // in all zones and for all types
 		w.Start(ctx, nil)
 		w.Pool("web", 1, withTypes("s1.small", "s1.medium"))
 		w.Until("the pool says why it waits", func(s *state.Snapshot) bool {
@@ -67,7 +67,7 @@ func TestNoChoice(t *testing.T) {
 		if w.Machines("web")[0].GetMetadata().GetName() != first || w.cloud.Calls("launch") > 20 {
 			t.Errorf("%d launches, and machines were replaced:\n%s", w.cloud.Calls("launch"), w.Describe())
 		}
-		w.cloud.SetCapacity("", "", -1)
+		w.cloud.SetCapacity("", "", -1) // unlimited
 		if took := w.Until("it is ready", w.Ready("web", 1)); took > 6*time.Minute {
 			t.Errorf("capacity was taken after %s, want at most 6m", took)
 		}
@@ -349,7 +349,8 @@ func TestFarMaintenance(t *testing.T) {
 	})
 }
 
-// TestHolderDiesBeforeItsReplacementIsReady promotes the replacement at once.
+// If a machine disappears while its replacement is still launching, that replacement (the slot's heir) takes over, and no third machine
+// is created.
 func TestHolderDiesBeforeItsReplacementIsReady(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -359,7 +360,7 @@ func TestHolderDiesBeforeItsReplacementIsReady(t *testing.T) {
 		old := w.change("web-1", func(i *providertest.Instance) bool { i.Notice = &provisionrv1.Notice{Kind: "spot"}; return false })
 		w.Until("there is a replacement", func(s *state.Snapshot) bool { return s.Slot("web-1").GetHeir() != "" })
 		replacement := w.Read().Slot("web-1").GetHeir()
-		w.cloud.Change(old, func(*providertest.Instance) bool { return true })
+		w.cloud.Change(old, func(*providertest.Instance) bool { return true }) // Returning true deletes the instance.
 		w.Until("the replacement holds web-1", func(s *state.Snapshot) bool { return s.Slot("web-1").GetHolder() == replacement })
 		w.Until("two machines are ready", w.Ready("web", 2))
 		if w.Read().Slot("web-1").GetHolder() != replacement {

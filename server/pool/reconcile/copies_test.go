@@ -24,7 +24,8 @@ func (m *moveFixture) firstMachine() *provisionrv1.Machine {
 	return s.Machine(s.Slot("web-1").GetHolder())
 }
 
-// wantDiskSet checks which set of disks web-1 uses. A slot starts with set 0, and gets a new set at each move to another provider.
+// wantDiskSet checks which set of disks web-1 uses. A slot starts with set 0, and gets a new set at each move to another provider. A
+// set that is filled by a copy has the next odd number, and a set that starts empty has the next even number.
 func (m *moveFixture) wantDiskSet(want uint32) {
 	m.t.Helper()
 	if got := m.firstMachine().GetStatus().GetLaunch().GetDiskSet(); got != want {
@@ -34,6 +35,7 @@ func (m *moveFixture) wantDiskSet(want uint32) {
 
 // Safeguard: A move copies data only onto new disks, and the old ones stay.
 func TestEachCopyGetsNewDisks(t *testing.T) {
+	// The pool web starts with three machines at provider a, each with a data disk. applyAt moves the pool to another provider.
 	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		m.applyAt("b")
 		m.waitUntilAllAt("b")
@@ -65,6 +67,7 @@ func TestCopyReachesBothMachines(t *testing.T) {
 	})
 }
 
+// Data is copied file by file, so a move is refused if the manifest declares no file system on the disk.
 func TestCopyNeedsFileSystem(t *testing.T) {
 	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		present := m.Read().Pool("web")
@@ -88,6 +91,8 @@ func TestDrainInsteadOfCopy(t *testing.T) {
 
 // Safeguard: If the last pass of a copy fails, the old machine serves again.
 func TestFailedFinalPassRestoresService(t *testing.T) {
+	// The final pass runs with the services stopped. It either reports an error or never finishes; want is the resulting reason for the
+	// halt.
 	for want, outcome := range map[string]string{"disk error": "disk error", "rollout.deadline": ""} {
 		t.Run(want, func(t *testing.T) {
 			withMovablePool(t, withData, nil, func(m *moveFixture) {
@@ -132,6 +137,8 @@ func TestNoEmptyDiskAfterPoolWasDeleted(t *testing.T) {
 	})
 }
 
+// web-3 is scaled away, leaving its disk at a, and the pool moves to b. When the pool grows again, the data of web-3 must be copied to
+// b.
 func TestSlotThatMissedAMoveFetchesItsData(t *testing.T) {
 	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		m.minReady = 0

@@ -17,7 +17,8 @@ import (
 // after its services have stopped.
 var passes = map[string]bool{"first pass": false, "final pass": true}
 
-// stallCopy keeps the first or the final pass from ending, with an error or none, and waits until web-1 has reported that.
+// stallCopy makes the fake agents' first pass, or their final pass if final is true, run for ever and report cause as its error, which
+// may be "". It waits until the replacement of web-1 has reported that state.
 func (m *moveFixture) stallCopy(final bool, cause string) {
 	m.t.Helper()
 	m.SetCopies(func(c *provisionrv1.CopyProgress) {
@@ -38,7 +39,8 @@ func (m *moveFixture) waitForHalt(want string) time.Duration {
 	})
 }
 
-// servesFrom waits until web-1 is ready, and requires the provider and the set of its disks.
+// servesFrom waits until web-1 is ready, and checks which disks it uses. Set 0 is the original disks, set 1 their copy, and set 3 a
+// copy of that copy.
 func (m *moveFixture) servesFrom(provider string, set uint32) {
 	m.t.Helper()
 	m.Until("web-1 is ready", func(*state.Snapshot) bool {
@@ -49,6 +51,8 @@ func (m *moveFixture) servesFrom(provider string, set uint32) {
 	}
 }
 
+// The pool moves from provider a to b while leaders keep dying. An unfinished copy must not take over, and each of the three slots must
+// get exactly one new machine.
 func TestCopySurvivesEveryLeader(t *testing.T) {
 	for name, final := range passes {
 		t.Run(name, func(t *testing.T) {
@@ -83,6 +87,8 @@ func TestCopySurvivesEveryLeader(t *testing.T) {
 	}
 }
 
+// If the old machine dies during the copy, web-1 is repaired on its original disks and moves later. Only a death in the final pass
+// halts the rollout.
 func TestHolderDiesDuringCopy(t *testing.T) {
 	for name, final := range passes {
 		t.Run(name, func(t *testing.T) {
@@ -110,6 +116,8 @@ func TestHolderDiesDuringCopy(t *testing.T) {
 	}
 }
 
+// A failing first pass halts the rollout while all three machines keep serving. If the operator resumes (an empty Halted), the agent
+// gets time to retry before the rollout halts again.
 func TestFailingFirstPassHalts(t *testing.T) {
 	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		const want = "web-1 cannot move to provider b: copy: no space left"
@@ -151,6 +159,8 @@ func TestUndoFetchesDataThatNeverServed(t *testing.T) {
 	}
 }
 
+// Services never start at the provider "broken". If only the canary has moved there, its data is copied back without an operator's
+// help.
 func TestFirstWaveThatNeverServesReturnsByItself(t *testing.T) {
 	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		m.applyAt("broken")
@@ -160,6 +170,8 @@ func TestFirstWaveThatNeverServesReturnsByItself(t *testing.T) {
 	})
 }
 
+// web-1 never served at the provider "broken", and copying its data back stalls. Either command abandons that data, so that web-1
+// returns to its original disks.
 func TestDataThatNeverServedIsGivenUpForTheOldDisks(t *testing.T) {
 	for name, command := range map[string]func(id string) *raftlogv1.Command{
 		"machine replace": func(id string) *raftlogv1.Command {

@@ -104,6 +104,7 @@ func TestChangeOfOnePoolPlansNoOther(t *testing.T) {
 	})
 }
 
+// web-25 never boots, so the rollout of web stays unfinished. A change to db must still not cause web's machines to be planned again.
 func TestRolloutPlansOnlyTheMachinesThatItWaitsFor(t *testing.T) {
 	inMeteredWorld(t, func(w *world, measure func(func()) cost) {
 		measure(func() {

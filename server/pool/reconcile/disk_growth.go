@@ -52,7 +52,8 @@ func (c executor) grow(ctx context.Context, a planner.Action) error {
 	}}})
 }
 
-// recordGrowth remembers why a disk does not grow. As in recordObstacle, a transient error does not replace an earlier one.
+// recordGrowth stores the outcome of an attempt to enlarge a disk, so that the planner can show a failure in the machine's status. A
+// definite error is stored at once. A transient error is stored only after repeated failures, and does not overwrite an earlier error.
 func (t *term) recordGrowth(a planner.Action, err error) {
 	known := t.Machine(a.Machine)
 	switch {

@@ -32,6 +32,7 @@ func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 		s := w.Start(ctx, nil)
 		w.Pool("db", 3, withKeptDisk(2))
 		w.Until("it is proven", provenOnAll)
+		// The provider grows a disk from 2 to 5 GiB, but its response is lost and the leader dies. The next leader must finish the job.
 		w.cloud.SetFault(func(op, _ string) error {
 			if op == "lost-grow-disk" {
 				return provider.Errorf(provider.Unknown, "no answer")
@@ -45,16 +46,19 @@ func TestDisksGrowInPlaceAndNeverShrink(t *testing.T) {
 		w.Start(ctx, nil)
 		w.Until("the larger disks are proven", provenOnAll)
 		w.wantDisks(t, 5)
+		// The fake desired-state hash ends with the grown size of each disk, which shows that the agent has been told the new size.
 		for _, m := range w.Machines("db") {
 			if hash := m.GetStatus().GetAgent().GetDesiredHash(); !strings.HasSuffix(hash, "[0 5]") {
 				t.Errorf("the rollout has ended while the agent of %s has %s", m.GetSpec().GetSlot(), hash)
 			}
 		}
+		// Smaller sizes are accepted, but leave the disks as they are.
 		for _, gib := range []uint32{2, 1} {
 			w.Pool("db", 3, withKeptDisk(gib))
 			w.Until("the smaller size is proven", provenOnAll)
 			w.wantDisks(t, 5)
 		}
+		// Growing needs no turn (permission to interrupt services).
 		if grown, turns := w.events("DiskGrown"), w.events("TurnBegun"); grown != 3 || turns != 0 {
 			t.Errorf("%d disks have grown in %d turns, want 3 in none", grown, turns)
 		}

@@ -13,6 +13,7 @@ import (
 // earlier.
 func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time.Time) time.Time {
 	now := time.Now()
+	// First count the launches that are already in progress, because admit limits their number for each provider.
 	for _, a := range actions {
 		if a.Op == planner.Launch || a.Op == planner.Begin && t.inFlight[a.Key()].action.Op == planner.Begin {
 			t.queue.markAwaitingLaunch(a)
@@ -50,13 +51,13 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			}
 			t.recorded[key] = now
 		}
-		bound, pausedUntil := t.semaphoreFor(a)
+		semaphore, pausedUntil := t.semaphoreFor(a)
 		if pausedUntil.After(now) {
 			wake = times.Earliest(wake, pausedUntil)
 			continue
 		}
 		switch {
-		case admitted && t.start(ctx, a, bound):
+		case admitted && t.start(ctx, a, semaphore):
 		case mayWait(a):
 			t.queue.add(a)
 			queued[key] = true
@@ -99,15 +100,16 @@ func (t *term) semaphoreFor(a planner.Action) (chan struct{}, time.Time) {
 	return nil, time.Time{}
 }
 
-// start runs an action in a worker. It reports false if bound, which may be nil, has no room.
-func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{}) bool {
+// start runs an action in a new goroutine, which sends the result to t.results. It returns false without starting the action if the
+// semaphore, which may be nil, or the provider's rate limit has no room.
+func (t *term) start(ctx context.Context, a planner.Action, semaphore chan struct{}) bool {
 	account := t.accounts[a.Provider]
-	if account != nil && !account.rateLimitAllows(bound) {
+	if account != nil && !account.rateLimitAllows(semaphore) {
 		return false
 	}
-	if bound != nil {
+	if semaphore != nil {
 		select {
-		case bound <- struct{}{}:
+		case semaphore <- struct{}{}:
 		default:
 			return false
 		}
@@ -125,8 +127,8 @@ func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{})
 	t.workers.Go(func() {
 		defer cancel()
 		r := call.execute(ctx, a)
-		if bound != nil {
-			<-bound
+		if semaphore != nil {
+			<-semaphore
 		}
 		r.action, r.at = a, time.Now()
 		select {

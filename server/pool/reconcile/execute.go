@@ -151,7 +151,7 @@ func (c executor) command(a planner.Action) (*raftlogv1.Command, error) {
 	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
 }
 
-// storesFailures reports whether all servers support failures as values.
+// storesFailures reports whether all servers support structured failures in a machine's status, as opposed to plain messages.
 func (c executor) storesFailures() bool { return c.Store.Read().FeatureLevel() >= state.LevelFailures }
 
 // propose commits a command with a new request id. If some servers are too old for structured failures, it removes those from the

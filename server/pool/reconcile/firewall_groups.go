@@ -28,7 +28,9 @@ type groupListResult struct {
 	groups   planner.Groups
 }
 
-// listGroups lists a provider's firewall groups immediately, then at each interval and on request, until ctx ends.
+// listGroups lists a provider's firewall groups immediately, then at each interval and whenever kick is signalled, until ctx ends. A
+// firewall group is the cloud's firewall for one pool, such as an AWS security group. The planner uses the lists to find groups to
+// delete.
 func (t *term) listGroups(ctx context.Context, name string, kick <-chan struct{}) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()

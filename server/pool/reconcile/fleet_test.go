@@ -76,7 +76,8 @@ func (f *fleet) deleted(id string) func(*state.Snapshot) bool {
 	}
 }
 
-// survives lets five virtual minutes pass, after which the machine must exist and the pool's outlook contain the text.
+// survives lets five virtual minutes pass. The machine must then still exist, and the pool's outlook (the status lines that say what
+// happens next) must contain text.
 func (f *fleet) survives(id, text string) {
 	f.t.Helper()
 	time.Sleep(5 * time.Minute)
@@ -105,6 +106,7 @@ func TestBusyMachineFinishesItsJob(t *testing.T) {
 				f.survives(id, "ci-1 is deleted when its job ends")
 				f.leader.Kill()
 				f.Start(ctx, nil)
+				// An unexpected exit code leaves the job's state unknown, so the machine must stay.
 				f.exits.Store(id+"busy", 127)
 				f.survives(id, "jobs.busy must exit with 0 or 1")
 				f.exits.Store(id+"busy", 1)
@@ -141,6 +143,7 @@ func TestDeadMachineStopsDraining(t *testing.T) {
 	})
 }
 
+// A changed file requires restarting the service. A busy machine gets no permission (turn) for that until its job ends.
 func TestRestartWaitsForTheJob(t *testing.T) {
 	inFleet(t, 1, withJobs, func(_ context.Context, f *fleet) {
 		id := f.setExitCode("ci-1", "busy", 0)

@@ -15,8 +15,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
-// applyWithout applies a change with approval for everything that it destroys except one kind of loss, as if the preview had missed
-// that.
+// applyWithout applies a change to the pool web with an incomplete approval. Normally the user approves a preview that lists every
+// "loss" (a machine or disk that the change destroys or abandons), and the command carries a consent for each. applyWithout removes the
+// consents of one kind, as if the preview had missed those losses.
 func (m *moveFixture) applyWithout(overlooked loss.Kind, change specChange) {
 	pool := proto.CloneOf(m.Read().Pool("web"))
 	change(pool.Spec)
@@ -34,7 +35,7 @@ func TestUnforeseenLossWaits(t *testing.T) {
 	for name, tc := range map[string]struct {
 		overlooked loss.Kind
 		change     specChange
-		verb, slot string
+		verb, slot string // of the command "provisionr machine VERB SLOT", which gives the missing approval
 	}{
 		"a shrink":       {loss.Remove, func(s *provisionrv1.PoolSpec) { s.Size = 2 }, "remove", "web-3"},
 		"other hardware": {loss.Replace, func(s *provisionrv1.PoolSpec) { s.Hardware.Cpus = 2 }, "replace", "web-1"},

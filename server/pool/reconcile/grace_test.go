@@ -13,9 +13,12 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// A pool whose ttl passes during a pause or a hold is not deleted as soon as that ends. It first gets a warning and a grace period.
+// A pool is deleted when its time to live (ttl) has passed, unless its rollouts are paused or an operator has put one of its machines
+// on hold. When the pause or hold ends, the overdue pool is not deleted at once: it first gets a warning and a grace period, here one
+// minute.
 func TestPassedTTLGetsAGrace(t *testing.T) {
 	spec := func(s *provisionrv1.PoolSpec) { s.Jobs, s.Ttl = nil, durationpb.New(4*time.Minute) }
+	// pool is the pool to pause, where "" pauses all pools. The case "hold" ignores it.
 	for name, pool := range map[string]string{"pause": "ci", "pause of all": "", "hold": ""} {
 		t.Run(name, func(t *testing.T) {
 			inFleet(t, 1, spec, func(_ context.Context, f *fleet) {
@@ -34,6 +37,7 @@ func TestPassedTTLGetsAGrace(t *testing.T) {
 					t.Errorf("got the concerns %v, want the passed ttl", got)
 				}
 				before := f.events("PoolExpiring")
+				// End the pause or hold.
 				setPauseOrHold("", nil)
 				if took := f.Until("the pool is gone", f.Empty("ci")); took.Truncate(time.Minute) != time.Minute || f.events("PoolExpiring") != before+1 {
 					t.Errorf("gone after %s and %d warnings, want a minute and one", took, f.events("PoolExpiring")-before)

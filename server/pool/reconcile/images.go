@@ -97,8 +97,8 @@ func (c executor) checkImage(ctx context.Context, name, providerName string) err
 	return c.pin(ctx, pin)
 }
 
-// bakedOffer returns the offer for a machine with its pool's baked image, and the id of that bake. If there is no such image, or the
-// provider does not offer it, it returns the base offer and "".
+// bakedOffer returns the offer for launching m from its pool's baked image, which has the packages preinstalled, and the ID of the
+// build (bake) that made the image. If there is no such image, or the provider does not offer it, it returns the base offer and "".
 func (c executor) bakedOffer(ctx context.Context, p provider.Provider, m *provisionrv1.Machine,
 	base *provisionrv1.Offer) (*provisionrv1.Offer, string) {
 	s := c.Store.Read() // The base image may just have been pinned.
@@ -114,7 +114,8 @@ func (c executor) bakedOffer(ctx context.Context, p provider.Provider, m *provis
 	return offer, b.GetId()
 }
 
-// BakingRequest returns the launch request of a baking machine, which is described by m but has no record.
+// BakingRequest returns the launch request of the temporary machine on which package bake builds an image. m describes that machine,
+// and is not stored in the state.
 func BakingRequest(s *state.Snapshot, m *provisionrv1.Machine, seed *provisionrv1.Seed, choice *provisionrv1.Choice) (*provisionrv1.LaunchRequest, error) {
 	request, err := launchRequest(s, m, seed, choice)
 	if err == nil {

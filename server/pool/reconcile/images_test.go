@@ -14,7 +14,8 @@ import (
 
 const bookworm = "debian-12-amd64"
 
-// withImage runs f with one ready machine of the image "june", and "july" published since.
+// withImage runs f with a pool whose one ready machine booted from the image "june". The pool is thus pinned to june, so that later
+// machines get it too. The vendor has since published "july".
 func withImage(t *testing.T, f func(w *world)) {
 	t.Helper()
 	inWorld(t, func(ctx context.Context, w *world) {
@@ -67,6 +68,7 @@ func TestImageThatIsGoneGivesWay(t *testing.T) {
 	})
 }
 
+// A pool that an older release created has no pinned image. It must pin the image that its machines run, not the newest.
 func TestOlderPoolPinsWhatItsMachinesRun(t *testing.T) {
 	withImage(t, func(w *world) {
 		w.Edit(func(store *state.Store) {

@@ -11,7 +11,9 @@ import (
 // installCheckTimeout leaves a machine the time to refresh its package lists.
 const installCheckTimeout = time.Minute
 
-// checkInstall asks a machine whether its successor could install the pool's packages.
+// checkInstall asks the agent of a machine that is about to be replaced whether a new machine could install the pool's packages. The
+// result is an "obstacle", such as a pinned version that has left its repository, or "". The planner does not delete a working machine
+// while there is an obstacle.
 func (c executor) checkInstall(ctx context.Context, a planner.Action) result {
 	askCtx, cancel := context.WithTimeout(ctx, installCheckTimeout)
 	defer cancel()

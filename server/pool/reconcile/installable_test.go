@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// pinnedWithCPUs pins the package app to version 1 and sets the number of CPUs. Changing that number requires replacing the machines.
 func pinnedWithCPUs(cpus uint32) func(*provisionrv1.PoolSpec) {
 	return func(s *provisionrv1.PoolSpec) {
 		s.Packages, s.Hardware = []*provisionrv1.Package{{Name: "app", Version: "1"}}, &provisionrv1.Hardware{Cpus: cpus}
@@ -41,6 +42,7 @@ func TestRolloutWaitsUntilPackagesAreOnOffer(t *testing.T) {
 	})
 }
 
+// If the check fails and no earlier check found a problem, as with an old agent, the replacement goes ahead.
 func TestAgentThatCannotCheckPackagesBlocksNothing(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Keep(ctx, nil)

@@ -11,11 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/keptdisk"
 )
 
-// detached returns a disk of web-1 as a provider lists it while no instance has it.
+// detached returns the data disk of web-1 as a provider lists it while it is attached to no instance. Each move to another provider
+// gives web-1 a new set of disks: set 0 is the original, set 1 its copy, and set 3 the copy of that copy.
 func detached(provider string, set uint32) keptdisk.Disk {
 	return keptdisk.Disk{Provider: provider, KeptDisk: &provisionrv1.KeptDisk{Id: "vol", Slot: "web-1", Number: 1, Set: set}}
 }
 
+// expectContent checks how an old disk is classified for users: Superseded if its data lives on in a copy, and NotCopied if it does
+// not.
 func (m *moveFixture) expectContent(d keptdisk.Disk, want keptdisk.Content) {
 	m.t.Helper()
 	if got := d.Content(m.Read()); got != want {
@@ -31,6 +34,7 @@ func TestOnlyCopiedDisksAreSuperseded(t *testing.T) {
 			m.waitUntilAllAt(at)
 			m.expectContent(detached("a", 0), keptdisk.Superseded)
 		}
+		// With moveData "drain", the slot starts on empty disks, so the disk left at c has no copy.
 		m.applyAt("a", func(s *provisionrv1.PoolSpec) { s.Rollout.MoveData = "drain" })
 		m.waitUntilAllAt("a")
 		m.expectContent(detached("c", 3), keptdisk.NotCopied)
@@ -73,6 +77,7 @@ func TestMoveNeedsBothDisks(t *testing.T) {
 	})
 }
 
+// The disk was enlarged to 60 GiB outside Provisionr. Its copy must get that size, not the 1 GiB of the manifest.
 func TestCopyIsAsLargeAsTheOriginal(t *testing.T) {
 	withMovablePool(t, withData, nil, func(m *moveFixture) {
 		a := m.clouds["a"].Provider(reconciletest.ClusterID)

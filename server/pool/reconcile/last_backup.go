@@ -24,7 +24,7 @@ import (
 const (
 	// maxLastBackups bounds the last backups that run at a time. Further machines wait.
 	maxLastBackups = 64
-	// backupSilence is how long an agent may give no answer before its attempt has failed.
+	// backupSilence is how long an agent may be unresponsive before its backup attempt is recorded as failed.
 	backupSilence = 2 * time.Minute
 )
 
@@ -34,6 +34,7 @@ func (c executor) backUp(ctx context.Context, a planner.Action) error {
 	record := func(r *raftlogv1.RecordLastBackup) error {
 		return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLastBackup{RecordLastBackup: r}})
 	}
+	// The planner sets a deadline only if a new attempt is to begin.
 	if !a.Deadline.IsZero() {
 		if err := record(&raftlogv1.RecordLastBackup{Id: a.Machine, Latest: a.Since, Deadline: timestamppb.New(a.Deadline)}); err != nil {
 			return err

@@ -23,7 +23,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// backupWorld has the providers a and b, and a pool db whose one machine makes backups. Each task of its agent takes 20 seconds.
+// backupWorld is the fixture for tests of the "last backup", which is taken before a machine is deleted. It has the providers a and b,
+// and a pool db of one machine. It also fakes that machine's agent, whose tasks each take 20 seconds.
 type backupWorld struct {
 	*world
 	t        *testing.T
@@ -145,15 +146,21 @@ func TestLastBackup(t *testing.T) {
 		action func(*backupWorld)
 		want   []string
 	}{
-		"shrink":               {plain, (*backupWorld).shrink, []string{drained}},
-		"deleted pool":         {plain, (*backupWorld).deletePool, []string{inService}},
-		"replacement":          {plain, (*backupWorld).replace, []string{inService, drained}},
-		"early successor":      {restores, (*backupWorld).replace, []string{inService, besideSuccessor}},
-		"move":                 {restores, (*backupWorld).move, []string{inService, besideSuccessor}},
-		"move with a copy":     {withData, (*backupWorld).move, []string{"last ready 2"}},
+		// A machine without a successor is backed up once.
+		"shrink":       {plain, (*backupWorld).shrink, []string{drained}},
+		"deleted pool": {plain, (*backupWorld).deletePool, []string{inService}},
+		// A machine that is replaced is backed up twice: while it serves, so that a failure is harmless, and after its clients have
+		// left.
+		"replacement":     {plain, (*backupWorld).replace, []string{inService, drained}},
+		"early successor": {restores, (*backupWorld).replace, []string{inService, besideSuccessor}},
+		"move":            {restores, (*backupWorld).move, []string{inService, besideSuccessor}},
+		// The data passes to the successor, so the first backup is enough.
+		"move with a copy": {withData, (*backupWorld).move, []string{"last ready 2"}},
+		// A backup that stops services puts the machine on hold, so that the agent does not restart them.
 		"stopped services":     {stops, (*backupWorld).replace, []string{inService + " held", drained + " held"}},
 		"command when leaving": {retires, (*backupWorld).shrink, []string{drained, "retire draining 1"}},
-		"own disk":             {ownDisk, (*backupWorld).replace, nil},
+		// A backup to the machine's own disk would be deleted with the machine.
+		"own disk": {ownDisk, (*backupWorld).replace, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, c.pool, func(b *backupWorld) {

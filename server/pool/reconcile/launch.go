@@ -89,8 +89,10 @@ func userData(request *provisionrv1.LaunchRequest, at *provisionrv1.Provider, to
 	return data, nil
 }
 
-// launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
-// verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
+// launch sends a machine's committed launch request to the provider, and commits the response.
+//
+// The timeout must start before leadership is verified. A new leader relies on this: it assumes that every launch call of its
+// predecessor has ended within LaunchTimeout (see planner.lastLaunch).
 func (c executor) launch(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, planner.LaunchTimeout)
 	defer cancel()

@@ -20,8 +20,10 @@ import (
 // resolveTimeout bounds the wait for an offer.
 const resolveTimeout = time.Minute
 
-// begin resolves the machine's requirements at the provider and commits the launch request for its next attempt, with the first
-// choice that is not known to be sold out. It changes nothing at the provider.
+// begin prepares a machine's next launch attempt, without changing anything at the provider. It gets the provider's offer, a list of
+// choices (instance type and zone) that meet the machine's requirements. It takes the first choice that can attach the machine's kept
+// disks, which outlive machines, and is not known to be sold out. It then commits the launch request, which [executor.launch] later
+// sends.
 func (c executor) begin(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()

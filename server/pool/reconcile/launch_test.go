@@ -15,7 +15,7 @@ import (
 // A provider that first builds its image must not use up the time that the machine has to boot.
 func TestSlowLaunchLeavesTheWholeBootDeadline(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		w.Break(func(string) bool { return true })
+		w.Break(func(string) bool { return true }) // No machine finishes booting.
 		w.Start(ctx, func(_ *reconciletest.Server, point string) {
 			if point == "launch.before" {
 				time.Sleep(9 * time.Minute)
@@ -43,6 +43,7 @@ func (e emulator) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provis
 	return offer, err
 }
 
+// An emulated machine gets three times the usual boot deadline of 10 minutes, so a boot of 25 minutes succeeds.
 func TestEmulatedMachineMayBootSlowly(t *testing.T) {
 	reconciletest.Run(t, reconciletest.Config{
 		Providers: map[string]provider.Provider{"local": emulator{new(providertest.Cloud).Provider(reconciletest.ClusterID)}},

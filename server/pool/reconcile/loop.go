@@ -45,7 +45,7 @@ type Sessions interface {
 	Changed() <-chan struct{}
 }
 
-// Config of a Loop.
+// Config configures a Loop.
 type Config struct {
 	// Member is this server's name, which is recorded as the caller of its commands. Required.
 	Member string
@@ -99,7 +99,8 @@ type Config struct {
 	Hook func(point string)
 }
 
-// Loop is the control loop. Its Run does nothing while another member leads.
+// Loop is the control loop, which launches, repairs and removes machines until every pool matches its spec. Every server (member of the
+// Raft cluster) runs a Loop, but only the leader's Loop acts.
 type Loop struct {
 	Config
 	caller *provisionrv1.Caller

@@ -38,7 +38,8 @@ type market struct {
 	avoided map[string]time.Time
 }
 
-// offerKey keeps the offer for a pinned image apart from that for the selector, because one launch may need both.
+// offerKey identifies a cached offer. It includes the image, because one launch may need offers both for the pool's pinned image and
+// for the newest image.
 type offerKey struct{ pool, provider, image string }
 
 // refusal records why a choice is unavailable, and until when it is skipped.
@@ -92,7 +93,7 @@ func (k *market) offer(
 	}
 }
 
-// validFor reports whether the quote is still valid for the wish.
+// validFor reports whether the cached call can be reused: it has the same requirements, and is pending or has not expired.
 func (q *cachedOffer) validFor(wish *provisionrv1.Wish) bool {
 	if !proto.Equal(wish, q.wish) {
 		return false

@@ -35,6 +35,8 @@ type moveFixture struct {
 
 type specChange = func(*provisionrv1.PoolSpec)
 
+// plain, quorum and withData are the kinds of pool that the tests move: stateless, a quorum whose members change one at a time, and a
+// pool with a data disk that must be copied.
 func plain(*provisionrv1.PoolSpec)    {}
 func quorum(s *provisionrv1.PoolSpec) { s.Rollout.MembersAtOnce = 1 }
 func withData(s *provisionrv1.PoolSpec) {
@@ -137,6 +139,8 @@ func TestPoolMovesThereAndBack(t *testing.T) {
 	}
 }
 
+// Before its services stop, a moving machine waits for cached DNS answers to expire. In a pool of one, clients have no other machine to
+// go to, so it does not wait.
 func TestMoveWaitsForCachesOnlyIfClientsCanGoElsewhere(t *testing.T) {
 	for size, want := range map[uint32]bool{1: false, 3: true} {
 		withMovablePool(t, withData, nil, func(m *moveFixture) {
@@ -156,6 +160,7 @@ func TestMoveWaitsForCachesOnlyIfClientsCanGoElsewhere(t *testing.T) {
 	}
 }
 
+// The leader is killed after every commit, and once at each other step. The move must still finish.
 func TestMoveSurvivesEveryLeader(t *testing.T) {
 	var passed sync.Map
 	withMovablePool(t, quorum, func(s *reconciletest.Server, point string) {
@@ -371,6 +376,7 @@ func TestLostHolderRecoversWhereItsDataIs(t *testing.T) {
 	})
 }
 
+// rollout.last selects the machine that leads the application (not the Raft leader), and that machine must move last.
 func TestMoveTakesTheLeaderLast(t *testing.T) {
 	withMovablePool(t, quorum, nil, func(m *moveFixture) {
 		leader := m.Read().MachineNamed("web-1").GetMetadata().GetName()
@@ -384,6 +390,8 @@ func TestMoveTakesTheLeaderLast(t *testing.T) {
 	})
 }
 
+// web-1 gets a turn (permission to interrupt its services) for a workflow step while it is moving. That turn must end, or the move
+// would be stuck.
 func TestAnotherTurnEndsDuringAMove(t *testing.T) {
 	withMovablePool(t, plain, nil, func(m *moveFixture) {
 		m.applyAt("b")
@@ -396,6 +404,7 @@ func TestAnotherTurnEndsDuringAMove(t *testing.T) {
 	})
 }
 
+// The move is generation 2. Once all slots have arrived, undoing a later change must return to generation 2, not to the old provider.
 func TestMoveThatHasArrivedIsNotUndoneWithTheNextChange(t *testing.T) {
 	withMovablePool(t, plain, nil, func(m *moveFixture) {
 		m.applyAt("b")

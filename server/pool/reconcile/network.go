@@ -14,7 +14,9 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 )
 
-// ensureNetwork makes a network usable and commits what the provider adds to it.
+// ensureNetwork has the provider create or verify a network, so that machines can be launched in it. The provider may fill in settings
+// that the user left out, such as DNS servers; these are committed to the stored Network. The result has the generation (version) of
+// the network that is set up.
 func (c executor) ensureNetwork(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, ensureTimeout)
 	defer cancel()

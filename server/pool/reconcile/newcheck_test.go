@@ -21,11 +21,11 @@ func TestChangeBringsItsCheck(t *testing.T) {
 	for name, tt := range map[string]struct {
 		// filesNeeded is how many files the fake check requires. The change provides two.
 		filesNeeded int
-		wantReady   uint32
+		wantReady   uint32 // the number of machines that the status shows as ready with the change
 		wantHalt    string
 	}{
-		"passes":       {2, 4, ""},
-		"never passes": {9, 0, "web-1 was not proven within 10m0s: check.9: expected "},
+		"passes":       {filesNeeded: 2, wantReady: 4},
+		"never passes": {filesNeeded: 9, wantHalt: "web-1 was not proven within 10m0s: check.9: expected "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cloud := &providertest.Cloud{}
@@ -44,6 +44,8 @@ func TestChangeBringsItsCheck(t *testing.T) {
 					}
 				},
 			}, func(ctx context.Context, w *reconciletest.World) {
+				// apply gives the pool a number of files and one check. The fake agent takes the check's name as the number of files
+				// that it requires.
 				apply := func(files, check int) {
 					w.Pool("web", 4, func(s *provisionrv1.PoolSpec) {
 						s.Files = make([]*provisionrv1.File, files)

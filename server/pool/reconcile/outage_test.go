@@ -89,7 +89,8 @@ func TestEndOfOutage(t *testing.T) {
 	})
 }
 
-// TestFlappingNeighbour: a machine that comes and goes does not put the repair of another off for ever.
+// After an outage, each machine that reconnects postpones the repair of the others. web-2 reconnects every two minutes, which must
+// delay the repair of web-1, but not for ever.
 func TestFlappingNeighbour(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)

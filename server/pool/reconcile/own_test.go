@@ -30,6 +30,7 @@ func TestReplacementsGetReservedAddressesAndTags(t *testing.T) {
 		for _, i := range w.cloud.Instances() {
 			old[i.MachineID] = true
 		}
+		// Adding a firewall group requires replacing all machines. There are only two addresses, so db-3 gets none.
 		pool("monitored")
 		w.Until("all are replaced", func(s *state.Snapshot) bool {
 			return w.Ready("db", 3)(s) && !slices.ContainsFunc(w.cloud.Instances(), func(i providertest.Instance) bool { return old[i.MachineID] })

@@ -15,7 +15,8 @@ import (
 const (
 	// outageAfter is how long lists must fail to be an outage. A provider that is still starting fails for a moment too.
 	outageAfter = 30 * time.Second
-	// outageRenewal is the least time between two records of an outage's cause, because errors differ in ports and IDs.
+	// outageRenewal is the minimum time between two updates of an outage's stored cause. Error texts vary in ports and IDs, so every
+	// failure would otherwise cause a write.
 	outageRenewal = 5 * time.Minute
 	// maxOutageCause limits a provider's error, in bytes.
 	maxOutageCause = 512

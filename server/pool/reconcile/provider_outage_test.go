@@ -32,6 +32,8 @@ func (u unlistable) List(ctx context.Context) iter.Seq2[provider.Instance, error
 	}
 }
 
+// Failures to list instances are stored as an outage once they have lasted 30 seconds. The stored cause is updated at most every five
+// minutes, and the outage is marked as ended when listing works again.
 func TestALastingOutageOfAProviderIsRecorded(t *testing.T) {
 	w, fault := &world{cloud: &providertest.Cloud{}}, &atomic.Value{}
 	reconciletest.Run(t, reconciletest.Config{
@@ -39,6 +41,7 @@ func TestALastingOutageOfAProviderIsRecorded(t *testing.T) {
 	}, func(ctx context.Context, inner *reconciletest.World) {
 		w.World = inner
 		w.Start(ctx, nil)
+		// outageAfter makes lists fail with text, or succeed if text is "", waits for d, and returns the stored outage.
 		outageAfter := func(text string, d time.Duration) *provisionrv1.ProviderOutage {
 			fault.Store(text)
 			time.Sleep(d)

@@ -43,6 +43,8 @@ func withThreeClouds(t *testing.T, f func(ctx context.Context, w *threeClouds)) 
 	})
 }
 
+// withProviders gives a pool several providers. The policy "spread" (the default) distributes the slots evenly, and "fallback" uses a
+// later provider only when the earlier ones have no capacity.
 func withProviders(policy string, providers ...string) func(*provisionrv1.PoolSpec) {
 	return func(s *provisionrv1.PoolSpec) { s.Provider, s.Providers, s.ProviderPolicy = "", providers, policy }
 }
@@ -65,6 +67,7 @@ func (w *threeClouds) waitForLayout(pool, want string) time.Duration {
 	return w.Until("the instances are "+want, func(s *state.Snapshot) bool { return ready(s) && w.layout() == want })
 }
 
+// records counts all machines that a pool has had, including recently deleted ones.
 func (w *threeClouds) records(pool string) int { return len(slices.Collect(w.Read().MachinesOf(pool))) }
 
 func TestSlotsSpreadOverProvidersAndTheirZones(t *testing.T) {
@@ -96,6 +99,7 @@ func TestAddedProviderGetsItsSlots(t *testing.T) {
 		w.waitForLayout("web", "web-1@a web-2@a web-3@a web-4@a")
 		w.Pool("web", 4, withProviders("", "a", "b"))
 		w.waitForLayout("web", "web-1@a web-2@b web-3@a web-4@b")
+		// With fallback, a machine may stay at any listed provider, so nothing moves until a is removed from the list.
 		w.Pool("web", 4, withProviders("fallback", "c", "b", "a"))
 		time.Sleep(20 * time.Minute)
 		if n := w.records("web"); n != 6 {

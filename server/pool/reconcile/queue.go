@@ -24,6 +24,9 @@ const (
 
 // queue contains the actions of the last plan that exceeded a concurrency limit. They start as other actions finish. The next plan
 // replaces the queue, so it has at most one action for each machine or slot.
+//
+// Launching a machine takes two actions: Begin commits the launch request, and Launch sends it to the provider. The queue also limits
+// how many machines are between these two steps.
 type queue struct {
 	// snapshot is the state that the plan read, and planned is when it ended.
 	snapshot *state.Snapshot
@@ -107,7 +110,7 @@ func (q *queue) record(r result) {
 	}
 }
 
-// drop leaves a provider's actions to the next plan, after a failure that the last one did not know of.
+// drop removes a provider's queued actions after a failure, so that the next plan can decide again with that failure in mind.
 func (q *queue) drop(providerName string) {
 	maps.DeleteFunc(q.lanes, func(l lane, _ []planner.Action) bool { return l.provider == providerName })
 	delete(q.awaitingLaunch, providerName)
@@ -149,7 +152,8 @@ func (t *term) startQueued(ctx context.Context) {
 	}
 }
 
-// queueAdvancing reports whether the queue has actions that the results of others will start, and nothing waits for a new plan.
+// queueAdvancing reports whether the queue will make progress without a new plan: it has actions, running actions will free capacity
+// for them, and no other action is waiting for a plan.
 func (t *term) queueAdvancing() bool {
 	return len(t.queue.lanes) > 0 && len(t.inFlight) > t.unqueued && !t.queue.needsPlan
 }

@@ -31,6 +31,8 @@ func withLimitedLaunches(t *testing.T, launch time.Duration, concurrency int, f 
 	return plans.Load()
 }
 
+// Launches that exceed the concurrency limit are queued, and start without a new plan. The number of plans needed to fill a pool must
+// therefore stay under a fixed goal, whatever the pool's size.
 func TestPlansDoNotGrowWithThePool(t *testing.T) {
 	const goal = 45
 	sizes, concurrency := []int{100, 1000}, 16
@@ -54,6 +56,8 @@ func TestPlansDoNotGrowWithThePool(t *testing.T) {
 	}
 }
 
+// A machine's boot deadline runs from the moment it enters the launching phase. So with one launch call at a time, at most four
+// machines may be in that phase.
 func TestFewMachinesWaitForTheirLaunch(t *testing.T) {
 	withLimitedLaunches(t, 300*time.Millisecond, 1, func(ctx context.Context, w *world) {
 		w.Start(ctx, func(_ *reconciletest.Server, point string) {

@@ -116,6 +116,8 @@ func (m mute) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.An
 	return nil, errs.New(errs.Timeout, "no answer")
 }
 
+// An unanswered reboot request causes a RebootDelayed warning only if the machine stays up. A machine that reboots may simply have had
+// no time to answer.
 func TestRebootIsDelayedOnlyIfTheMachineStaysUp(t *testing.T) {
 	for obey, want := range map[bool]int{true: 0, false: 1} {
 		inWorld(t, func(ctx context.Context, w *world) {

@@ -19,8 +19,8 @@ import (
 // recoveryRetry is the pause after the record of a recovery could not be written.
 const recoveryRetry = time.Second
 
-// termObsolete reports whether a snapshot was restored, or the cluster has resumed after a restore, since a term began with the given
-// cluster record. All of the term's lists and timers are then invalid.
+// termObsolete reports whether the control loop must discard its in-memory state (its term) and start afresh. That is the case if a
+// snapshot was restored, or the cluster has resumed after a restore. began is the cluster's record at the start of the term.
 func termObsolete(began *provisionrv1.Cluster, s *state.Snapshot) bool {
 	return began.GetIncarnation() != s.Cluster().GetIncarnation() || (began.GetRecovery() != nil) != s.Recovering()
 }
@@ -98,6 +98,8 @@ func unfinishedRollouts(s *state.Snapshot) (all []*provisionrv1.RecoveryDifferen
 	return all
 }
 
+// restoredRuns returns a difference for each workflow run that was unfinished in the snapshot, because it may have continued
+// afterwards.
 func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	for r := range s.ActiveRuns() {
 		if name := r.GetMetadata().GetName(); r.GetRestoredState() != "" {

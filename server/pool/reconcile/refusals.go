@@ -10,9 +10,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// demand is the part of the state that can affect whether a provider has capacity.
+// demand summarizes what is requested of a provider. If it changes, a launch that failed for lack of capacity may succeed, for example
+// because the user has chosen another zone or a deleted machine has freed quota.
 type demand struct {
-	// generations lists the generations of the provider, its networks and its pools.
+	// generations concatenates the versions of the specs of the provider, its networks and its pools. It is only compared for equality.
 	generations string
 	machines    int
 }

@@ -65,6 +65,7 @@ func (s *silentAgentFixture) restarts() (n int) {
 	return n
 }
 
+// pause pauses the pool's rollouts and repairs with the given reason, or resumes them if the reason is "".
 func (s *silentAgentFixture) pause(t *testing.T, why string) {
 	if err := s.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Paused: &why}}}); err != nil {
 		t.Fatal(err)
@@ -81,6 +82,7 @@ func (s *silentAgentFixture) wantNextStep(t *testing.T, parts ...string) {
 	}
 }
 
+// wantRepairs checks whether web-1 has been replaced and, if not, how often it has been restarted. when labels a failure.
 func (s *silentAgentFixture) wantRepairs(t *testing.T, when string, restarts int, replaced bool) {
 	t.Helper()
 	if s.replaced() != replaced || !replaced && s.restarts() != restarts {
@@ -102,12 +104,13 @@ func TestSilentMachineIsRestartedAndReplacedAsAnnounced(t *testing.T) {
 			restarts         int
 			serves, replaced bool
 		}{
-			{restart.Add(-31 * time.Second), 0, true, false},
-			{restart.Add(-29 * time.Second), 0, false, false},
-			{restart.Add(5 * time.Second), 1, false, false},
-			{replace.Add(-31 * time.Second), 1, true, false},
-			{replace.Add(-time.Second), 1, false, false},
-			{replace.Add(time.Minute), 1, false, true},
+			// The machine leaves the pool's DNS names one TTL (30 s) before each step. It returns in between, because its port answers.
+			{at: restart.Add(-31 * time.Second), serves: true},
+			{at: restart.Add(-29 * time.Second)},
+			{at: restart.Add(5 * time.Second), restarts: 1},
+			{at: replace.Add(-31 * time.Second), restarts: 1, serves: true},
+			{at: replace.Add(-time.Second), restarts: 1},
+			{at: replace.Add(time.Minute), restarts: 1, replaced: true},
 		} {
 			time.Sleep(time.Until(step.at))
 			when := step.at.Sub(restart).String() + " after the restart"
@@ -139,6 +142,7 @@ func TestRestartThatHelpsKeepsTheMachine(t *testing.T) {
 // Safeguard: A silent machine that runs is neither restarted nor replaced during a pause.
 func TestPausePostponesRepairOfASilentMachine(t *testing.T) {
 	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		// The first pause postpones the restart, and the second the replacement.
 		for restarts := range 2 {
 			s.pause(t, "looking into it")
 			time.Sleep(12 * time.Minute)
@@ -172,12 +176,14 @@ func TestRefusedRestartKeepsARespondingMachine(t *testing.T) {
 		if !strings.Contains(evidence, "ec2:RebootInstances") || s.events("RestartFailed") == 0 || !s.status().GetStillServes() {
 			t.Errorf("got %v, want it serving, with the refusal in its failure and an event", s.status())
 		}
+		// Once no port answers, even to its peers, the machine is replaced without a restart.
 		s.ports.Store(&planner.PortProbe{ByPeer: true})
 		time.Sleep(10 * time.Minute)
 		s.wantRepairs(t, "without a sign of life", 0, true)
 	})
 }
 
+// The leader dies just before or just after it calls the provider. In both cases the machine must be restarted exactly once.
 func TestNewLeaderNeitherRepeatsNorForgetsARestart(t *testing.T) {
 	for point, helps := range map[string]bool{"restart.before": false, "restart.called": true} {
 		t.Run(point, func(t *testing.T) {

@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// surgeTo applies a pool with maxSurge 1, so that each new machine comes up beside the old one. It returns the condition that the
+// surgeTo applies the pool web with the given size and number of CPUs. Changing the CPUs replaces every machine, and maxSurge 1 makes
+// each new machine start beside the old one before it takes over (the event SlotHandedOver). surgeTo returns the condition that the
 // rollout is done.
 func (w *world) surgeTo(size, cpus uint32) func(*state.Snapshot) bool {
 	w.Pool("web", size, func(s *provisionrv1.PoolSpec) {

@@ -7,7 +7,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Growing a pool creates a generation. It is recorded as proven on all existing machines by one log command, not one per machine.
+// Growing a pool creates a new generation (version) of its spec, which must be recorded as verified ("proven") on every machine. For
+// the existing machines that must take one Raft command, not one each. A record's version index identifies the command that last wrote
+// it.
 func TestOneCommandProvesAResizeOnAllMachines(t *testing.T) {
 	const size = 12
 	inWorld(t, func(ctx context.Context, w *world) {

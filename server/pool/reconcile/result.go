@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// result is the outcome of an action or a list.
+// result is what a worker goroutine sends back to the control loop. It is the outcome of one action, of listing a provider's instances
+// (listing), or of listing its firewall groups (groups).
 type result struct {
 	action  planner.Action
 	listing *listResult
@@ -182,7 +183,7 @@ func (t *term) scheduleRetry(r result) {
 	t.retries[key] = retry{failures: failures, at: r.at.Add(wait), action: a}
 	eventAtFailure := 1
 	if a.Op == planner.Reboot {
-		// A machine that goes down loses a request or its answer. Only one that stays connected in the same boot is asked again.
+		// A machine that is rebooting often fails to acknowledge the request, so warn only after repeated failures.
 		eventAtFailure = showAfterFailures
 	}
 	if r.event != nil && failures == eventAtFailure {

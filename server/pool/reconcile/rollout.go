@@ -18,7 +18,9 @@ import (
 // maxExamined limits how many machines are queried concurrently.
 const maxExamined = 64
 
-// runChecks runs a pool's checks on its working machines. A machine that does not answer fails them all.
+// runChecks runs a pool's health checks on its working machines, so that the rollout can decide whether to interrupt the next machine.
+// A machine that does not answer fails all checks. The agents also run the rollout.last command, which selects the machines to change
+// last, such as a database's leader.
 func (c executor) runChecks(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
@@ -61,7 +63,9 @@ func (c executor) runChecks(ctx context.Context, a planner.Action) result {
 	return result{health: health}
 }
 
-// undo reverts a pool to its [state.Snapshot.RollbackTarget], as [state.Reverted] defines.
+// undo rolls a pool back after a failed rollout. It applies the spec of an earlier generation that was verified ("proven") on all
+// machines, and records an event that also lists the effects that a rollback cannot reverse. [state.Snapshot.RollbackTarget] chooses
+// the generation, and [state.Reverted] chooses the fields.
 func (c executor) undo(ctx context.Context, a planner.Action) error {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)

@@ -15,6 +15,7 @@ import (
 // When a network has no free address, the pool's status and one event say so, and a freed address is used promptly.
 func TestNetworkWithoutFreeAddresses(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
+		// A /29 has five addresses for machines. The pool old takes one, which leaves four for web.
 		w.Apply(reconciletest.NetworkObject("tiny", "local", "10.99.0.0/29", true))
 		w.Start(ctx, nil)
 		tiny := func(s *provisionrv1.PoolSpec) { s.Network = "tiny" }

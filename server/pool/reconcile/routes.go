@@ -130,6 +130,8 @@ func (t routeCheck) checkAgentPort(ctx context.Context, from, to *provisionrv1.M
 	return f
 }
 
+// dropsGreeting reports whether the pool's firewall deliberately blocks from's connections to the greeting port of to. On that port, an
+// agent answers with its machine's ID.
 func (t routeCheck) dropsGreeting(from, to *provisionrv1.Machine) bool {
 	in, _, _ := reach.Policies(t.s, t.s.PoolOf(to))             // Validation has checked the rules.
 	source, _ := netip.ParseAddr(from.GetStatus().GetAddress()) // It has converged, so it has one.

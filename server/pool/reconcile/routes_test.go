@@ -36,6 +36,8 @@ func admitsApp(s *provisionrv1.PoolSpec) {
 
 // Safeguard: A move halts and keeps the old machines while the path between the networks is broken.
 func TestABrokenPathHaltsTheMoveUntilItWorks(t *testing.T) {
+	// The pool web moves from provider a to b while one connection is blocked. port.Greeting is the port on which agents probe each
+	// other, and want lists parts of the reason for the halt.
 	for _, c := range []struct {
 		pair string
 		port uint32
@@ -66,6 +68,7 @@ func TestABrokenPathHaltsTheMoveUntilItWorks(t *testing.T) {
 	}
 }
 
+// app cannot reach web at its old provider either, so the move loses no connectivity and must go ahead.
 func TestAPathThatNeverWorkedHaltsNoMove(t *testing.T) {
 	withMovablePool(t, admitsApp, nil, func(m *moveFixture) {
 		m.addClient()
@@ -77,6 +80,7 @@ func TestAPathThatNeverWorkedHaltsNoMove(t *testing.T) {
 	})
 }
 
+// The pool's own firewall forbids traffic between its machines, so the move must not require it.
 func TestAPoolThatIsolatesItsMachinesMoves(t *testing.T) {
 	isolated := func(s *provisionrv1.PoolSpec) {
 		s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "apart", Protocol: "any", From: []string{"self"}, Drop: true}}}

@@ -45,7 +45,7 @@ func withExpiredKey(t *testing.T, test func(mismatchedPool)) {
 
 func (p mismatchedPool) id(slot string) string { return p.Read().Slot(slot).GetHolder() }
 
-// report stores a proof of an observer about a subject.
+// report stores a proof: the result of a check, named assumption, that the machine observer has run on the machine subject.
 func (p mismatchedPool) report(observer, subject, assumption string, result provisionrv1.ProofState) {
 	proof := &provisionrv1.Proof{Machine: p.id(subject), Assumption: assumption, State: result}
 	report := &raftlogv1.ReportMachine{Id: p.id(observer), Proofs: []*provisionrv1.Proof{proof}}
@@ -54,7 +54,7 @@ func (p mismatchedPool) report(observer, subject, assumption string, result prov
 	}
 }
 
-// expectServing lets virtual time pass, and then compares the machines in the pool's names.
+// expectServing lets virtual time pass, and then checks which machines are in service, and so in the pool's shared DNS names.
 func (p mismatchedPool) expectServing(after time.Duration, want ...string) {
 	p.t.Helper()
 	time.Sleep(after)
@@ -74,6 +74,7 @@ func TestFailedProofCostsNoService(t *testing.T) {
 	})
 }
 
+// A failing health check takes a machine out of service, and a passing check returns it. A check that cannot be run changes nothing.
 func TestCheckDecidesWhetherADegradedMachineServes(t *testing.T) {
 	withExpiredKey(t, func(p mismatchedPool) {
 		p.report("web-1", "web-1", "check.page", proofUnprovable)
@@ -97,6 +98,8 @@ func TestDegradedMachineKeepsItsNameWhileItsAgentIsSilent(t *testing.T) {
 	})
 }
 
+// While web-1 and web-2 cannot reach each other, either could be at fault, so both stay. Once web-3 reaches web-2, web-1 must be at
+// fault.
 func TestOnlyAReachablePeerTakesAMachineOutOfService(t *testing.T) {
 	withExpiredKey(t, func(p mismatchedPool) {
 		p.report("web-2", "web-1", "peer.firewall", proofFails)
@@ -135,6 +138,8 @@ func TestMismatchedMachineWaitsForTheBudget(t *testing.T) {
 	})
 }
 
+// A turn (permission to interrupt services) normally ends when the machine is ready. It must also end for a machine that stays
+// degraded.
 func TestTurnOfAMismatchedMachineEnds(t *testing.T) {
 	withExpiredKey(t, func(p mismatchedPool) {
 		if err := p.beginTurn("web-1"); err != nil {

@@ -53,8 +53,8 @@ func (k *market) chooseFor(a planner.Action, choices []*provisionrv1.Choice) (*p
 	return k.choose(a.Provider, slices.Concat(first, last))
 }
 
-// giveUpReturn terminates m, a spot machine that was meant to replace an on-demand machine but found no capacity. The planner retries
-// later.
+// giveUpReturn terminates m, a spot machine that was meant to replace an on-demand machine but found no capacity. The on-demand machine
+// keeps running, and planner.planReturnToSpot tries again later.
 func (c executor) giveUpReturn(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	why := "this was only its spot replacement, which found no capacity; the machine on demand keeps running: " + err.Error()
 	return result{err: c.propose(ctx, phaseCommand(planner.SetPhase(m, provisionrv1.Phase_PHASE_TERMINATING, why, time.Time{})))}

@@ -32,7 +32,8 @@ func withReturnToSpot(s *provisionrv1.PoolSpec) {
 	s.Spot = &provisionrv1.Spot{Fallback: true, ReturnAfter: durationpb.New(5 * time.Minute)}
 }
 
-// spotWorld has agents whose beforeLeaving takes a while.
+// spotWorld is the fixture for tests of spot machines, which the provider can take back (reclaim) at short notice. It fakes the agents'
+// beforeLeaving command, which runs while a machine drains and lasts for takes.
 type spotWorld struct {
 	*world
 	t      *testing.T
@@ -146,6 +147,8 @@ func TestNothingDelaysTheDrainOfAReclaimedPool(t *testing.T) {
 	})
 }
 
+// A draining machine normally waits 30 seconds for DNS caches before it runs beforeLeaving. A spot notice in the provider's list ends
+// that wait.
 func TestAListedNoticeCutsTheWaitOfADrainShort(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.applyAndWait(2, spot, withBeforeLeaving)
@@ -165,8 +168,8 @@ func TestAListedNoticeCutsTheWaitOfADrainShort(t *testing.T) {
 // Safeguard: A pool's last machine, if reclaimed, serves for as long as it can still drain in time.
 func TestTheLastMachineServesWhileItsDrainStillFits(t *testing.T) {
 	for name, c := range map[string]struct{ boot, serves time.Duration }{
-		"until its replacement is up":  {time.Minute, time.Minute},
-		"until a TTL before its death": {3 * time.Minute, 80 * time.Second},
+		"until its replacement is up":  {boot: time.Minute, serves: time.Minute},
+		"until a TTL before its death": {boot: 3 * time.Minute, serves: 80 * time.Second}, // 120 s - 30 s TTL - 10 s slack
 	} {
 		t.Run(name, func(t *testing.T) {
 			inSpotWorld(t, func(_ context.Context, w *spotWorld) {
@@ -195,6 +198,8 @@ func TestKeptDisksDoNotWaitForTheCloud(t *testing.T) {
 	})
 }
 
+// beforeLeaving would take an hour, but the provider takes the machine after two minutes. The replacement must then start, with a
+// warning.
 func TestADeadMachineIsNotWaitedFor(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.takes = time.Hour

@@ -9,12 +9,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// moveTo returns the planner's action that changes the phase of machine m-1.
 func moveTo(phase provisionrv1.Phase) planner.Action {
 	return planner.Action{Op: planner.Move, Machine: "m-1", Phase: &raftlogv1.SetPhase{To: phase}}
 }
 
 // Safeguard: A step that deletes or interrupts never waits in a queue, but is decided anew.
 func TestDisruptiveActionsNeedAFreshPlan(t *testing.T) {
+	// The control loop may queue an action and start it some seconds after it was planned, if mayWait allows that. None of these
+	// actions may be queued, because the state may have changed by then.
 	actions := []planner.Action{{Op: planner.Create, AsReplacement: true}}
 	for _, op := range []planner.Op{
 		planner.Fail, planner.Terminate, planner.Restart, planner.Prune, planner.Reap, planner.HandOver, planner.Reboot, planner.Release,
@@ -39,12 +42,16 @@ func TestQueuedMoveIsDroppedWhenItsRecordsChange(t *testing.T) {
 	}
 	pool := func(name string) any { return &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: name}} }
 	for name, c := range map[string]struct {
-		written any
-		want    bool
+		written any  // the record that changes while the action for m-1 is queued
+		want    bool // whether the action is still valid
 	}{
-		"its machine": {machine("m-1"), false}, "another machine": {machine("m-2"), true},
-		"its pool": {pool("web"), false}, "another pool": {pool("db"), true},
-		"its proof": {&provisionrv1.Proof{Machine: "m-1"}, false}, "another's proof": {&provisionrv1.Proof{Machine: "m-2"}, true},
+		"its machine":     {written: machine("m-1"), want: false},
+		"another machine": {written: machine("m-2"), want: true},
+		"its pool":        {written: pool("web"), want: false},
+		"another pool":    {written: pool("db"), want: true},
+		// A proof is the result of a check on a machine.
+		"its proof":       {written: &provisionrv1.Proof{Machine: "m-1"}, want: false},
+		"another's proof": {written: &provisionrv1.Proof{Machine: "m-2"}, want: true},
 	} {
 		store := state.New()
 		put := func(row any) *state.Snapshot {

@@ -18,6 +18,7 @@ func (c executor) startMachine(ctx context.Context, a planner.Action) error {
 		return err
 	}
 	status := c.Store.Read().Machine(a.Machine).GetStatus()
+	// a.Since identifies the latest attempt that the planner saw. If there has been another since, this action is out of date.
 	if !status.GetStart().GetSince().AsTime().Equal(a.Since.AsTime()) {
 		return errMachineChanged
 	}

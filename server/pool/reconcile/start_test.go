@@ -22,19 +22,21 @@ import (
 
 func replacesStopped(s *provisionrv1.PoolSpec) { s.Safety.WhenStopped = "replace" }
 
-// withShortStartDeadline gives a stopped machine 260 s to be started.
+// withShortStartDeadline gives a stopped machine 260 s to be started: ten times the tests' silentAfter of 20 s, plus the boot deadline.
 func withShortStartDeadline(s *provisionrv1.PoolSpec) {
 	s.Safety.BootDeadline = durationpb.New(time.Minute)
 }
 
-// declareRealProvider gives the provider another kind than sim, whose unlisted machines are known to be gone.
+// declareRealProvider changes the provider's kind from sim to local. The planner assumes that an unlisted simulated machine is gone,
+// and would skip the precautions that these tests check.
 func (w *world) declareRealProvider() {
 	o := reconciletest.ProviderObject("local")
 	o.GetProvider().Spec.Type = &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: "s1"}}
 	w.Apply(o)
 }
 
-// startPoolOfTwo starts a leader and a pool of two, and follows the machine of web-1.
+// startPoolOfTwo starts a leader and a pool of two, and returns a fixture for the machine of web-1. The fixture's wantRepairs takes the
+// expected number of restarts, and whether the machine should have been replaced.
 func (w *world) startPoolOfTwo(ctx context.Context, hook reconciletest.Hook, edits ...func(*provisionrv1.PoolSpec)) *silentAgentFixture {
 	w.declareRealProvider()
 	w.Keep(ctx, hook)
@@ -43,6 +45,7 @@ func (w *world) startPoolOfTwo(ctx context.Context, hook reconciletest.Hook, edi
 	return &silentAgentFixture{world: w, id: w.Read().Slot("web-1").GetHolder()}
 }
 
+// breakDown stops the machine and makes the provider refuse to start it.
 func (s *silentAgentFixture) breakDown() {
 	s.cloud.Change(s.id, func(i *providertest.Instance) bool { i.State, i.Broken = provider.Stopped, true; return false })
 }
@@ -146,6 +149,7 @@ func TestNewLeaderFinishesAStart(t *testing.T) {
 
 // Safeguard: A pause keeps a stopped machine as it is, and its time begins anew afterwards.
 func TestPausePostponesRepairOfAStoppedMachine(t *testing.T) {
+	// With each value of safety.whenStopped, the machine must survive until one second before its deadline.
 	for setting, kept := range map[string]time.Duration{"start": 259 * time.Second, "replace": 19 * time.Second} {
 		t.Run(setting, func(t *testing.T) {
 			inWorld(t, func(ctx context.Context, w *world) {
@@ -201,6 +205,7 @@ func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
 	})
 }
 
+// Check results (proofs) from before a machine stopped must not make it ready again. The leader first waits for a new report.
 func TestStartedMachineIsNotReadyOnItsOldProofs(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := w.startPoolOfTwo(ctx, nil)

@@ -18,7 +18,8 @@ const (
 	maxPendingEvents = 64
 	// maxBegins limits the concurrent Begin actions for one provider.
 	maxBegins = 64
-	// maxInFlight bounds the actions in flight that need a fresh plan, and separately the commands of those that may wait.
+	// maxInFlight limits the running actions that cannot be queued (see mayWait). It separately limits the queueable actions that only
+	// commit a command.
 	maxInFlight = 256
 	// repeatEventAfter is how long a repeated event is suppressed.
 	repeatEventAfter = 10 * time.Minute
@@ -26,7 +27,8 @@ const (
 	maxSuppressed = 4096
 )
 
-// term is the loop's state for one period of leadership. Only the goroutine in run touches it; workers get copies.
+// term is the control loop's in-memory state for one period of Raft leadership. The loop repeatedly has the planner compute actions,
+// runs each in a worker goroutine, and records the results. Only the goroutine in run accesses a term; workers get copies.
 type term struct {
 	*Loop
 	*planner.Tracker
@@ -160,7 +162,8 @@ func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Ti
 		t.readSessions()
 	}
 	plan := t.planOrCheck(s, now)
-	// Not every change of the sessions is signalled at once, and reading them takes long in a large cluster.
+	// Rereading the agents' connections is slow in a large cluster, and not every change is signalled at once. So reread them only
+	// before a risky action, and plan again if they have changed.
 	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.RecordEvent }
 	if !fresh && slices.ContainsFunc(plan.Actions, risky) && t.readSessions() {
 		t.Planned()

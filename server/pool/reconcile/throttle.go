@@ -20,8 +20,8 @@ type throttle struct {
 	rested time.Time
 }
 
-// restAfter returns the pause after a plan that began at start and has ended now. It is short if urgent is set, because actions wait
-// that only the next plan can start.
+// restAfter returns how long to pause after a plan that ran from start until now. urgent means that some actions are waiting for the
+// next plan; the pause then ignores the idle time that is owed.
 func (t *throttle) restAfter(start, now time.Time, urgent bool) time.Duration {
 	took := now.Sub(start)
 	owed := min(max(t.rested.Sub(start), -restSaved)+restPerPlan*took, longRest)

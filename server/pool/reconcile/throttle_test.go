@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// The pause after a plan is short while the throttle has credit, grows to restPerPlan times the plan's duration, and is short again if
-// urgent.
+// The throttle limits the share of time that the control loop spends planning. It starts with saved credit, so the first pause is the
+// minimum: twice the plan's duration. Once the credit is used up, the pause is restPerPlan times that duration. An urgent plan gets the
+// minimum again.
 func TestPlansTakeABoundedShareOfTime(t *testing.T) {
 	const took = 20 * time.Millisecond
 	var loop throttle

@@ -62,17 +62,31 @@ func events(w *reconciletest.World, reason string) (n int) {
 func TestCrashLoopStopsTheRollout(t *testing.T) {
 	for name, tt := range map[string]struct {
 		size   uint32
-		after  time.Duration
+		after  time.Duration // how long the changed service runs before it crashes
 		policy *provisionrv1.RolloutPolicy
-		turns  int
+		turns  int // how many machines are restarted before the rollout stops
 		want   string
 	}{
-		"while it is watched": {4, 8 * time.Second, nil, 1, "is halted: web-1 fails with it: service/web.service: crash loop"},
-		"in a pool of one":    {1, 8 * time.Second, nil, 1, "is halted: web-1 fails with it"},
-		"soon after its turn": {4, 15 * time.Second, nil, 2, "is halted: web-1 failed soon after it got it: service/web.service: crash loop"},
-		"without the watch":   {4, 8 * time.Second, &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(0)}, 2, "is halted: web-1 failed soon"},
-		"with a longer one":   {4, 50 * time.Second, &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)}, 1, "is halted: web-1 failed soon"},
-		"and is undone":       {4, 8 * time.Second, &provisionrv1.RolloutPolicy{OnFailure: "undo"}, 1, "was rolled back to generation 1: web-1 fails with it"},
+		// The first machine is watched for 10 s after its restart. A crash within that time stops the rollout there.
+		"while it is watched": {size: 4, after: 8 * time.Second, turns: 1, want: "is halted: web-1 fails with it: service/web.service: crash loop"},
+		"in a pool of one":    {size: 1, after: 8 * time.Second, turns: 1, want: "is halted: web-1 fails with it"},
+		// After the watch, the second machine is already restarting.
+		"soon after its turn": {
+			size: 4, after: 15 * time.Second, turns: 2, want: "is halted: web-1 failed soon after it got it: service/web.service: crash loop",
+		},
+		"without the watch": {
+			size: 4, after: 8 * time.Second, policy: &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(0)},
+			turns: 2, want: "is halted: web-1 failed soon",
+		},
+		// A longer healthyFor protects the second machine from a late crash.
+		"with a longer one": {
+			size: 4, after: 50 * time.Second, policy: &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)},
+			turns: 1, want: "is halted: web-1 failed soon",
+		},
+		"and is undone": {
+			size: 4, after: 8 * time.Second, policy: &provisionrv1.RolloutPolicy{OnFailure: "undo"},
+			turns: 1, want: "was rolled back to generation 1: web-1 fails with it",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := reconciletest.Config{Restart: 20 * time.Second, Crashes: map[int]time.Duration{2: tt.after}}
@@ -111,6 +125,8 @@ func TestWatchOutlivesAChangeThatNoMachineSees(t *testing.T) {
 		})
 }
 
+// A health check fails for the 15 minutes that the service needs to start. That is within the deadline, so the change must not be
+// undone.
 func TestSlowStartHasUntilTheDeadline(t *testing.T) {
 	edit := func(s *provisionrv1.PoolSpec) {
 		s.Checks = []*provisionrv1.Check{{Name: "1"}}
@@ -182,6 +198,7 @@ func TestNamesFollowTheServiceOfASilentMachine(t *testing.T) {
 	}
 	withPool(t, c, 3, edit, func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, _ func(int)) {
 		w.Break(func(slot string) bool { return slot == "web-2" })
+		// The agent of web-2 is disconnected, so only port probes show whether it serves. Port 7446 is the agent's own.
 		for _, step := range []struct {
 			name   string
 			answer planner.PortProbe

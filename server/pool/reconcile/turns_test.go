@@ -112,6 +112,8 @@ func TestChangeAtTheEndOfATurnStaysWithinTheBudget(t *testing.T) {
 				s.Files, s.Safety.MaxUnavailable, s.Rollout = files, new(uint32(1)), &provisionrv1.RolloutPolicy{Waves: []string{"100%"}}
 			})
 		}
+		// A turn is a machine's permission to restart its services. A second change arrives just before the first turn ends, so that
+		// machine restarts again. The next machine must wait for that restart too.
 		var late sync.Once
 		apply()
 		w.Start(ctx, func(_ *reconciletest.Server, point string) {

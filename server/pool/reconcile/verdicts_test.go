@@ -23,6 +23,7 @@ func whileBehind(t *testing.T, f func(*world)) {
 	})
 }
 
+// expectUnreachable waits for the given time, and then checks how many machines have been marked unreachable.
 func (w *world) expectUnreachable(t *testing.T, after time.Duration, want int) {
 	t.Helper()
 	if time.Sleep(after); w.events("MachineUnreachable") != want {
@@ -30,6 +31,7 @@ func (w *world) expectUnreachable(t *testing.T, after time.Duration, want int) {
 	}
 }
 
+// Two agents disconnect during the overload, and web-1 returns. When the overload ends, only web-2 is marked unreachable.
 func TestOnlyTheDeadAreUnreachableAfterAServerWasBehind(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		c := cutOff(w, "web-1", "web-2")
@@ -41,6 +43,7 @@ func TestOnlyTheDeadAreUnreachableAfterAServerWasBehind(t *testing.T) {
 	})
 }
 
+// A decision is postponed by ten minutes at most.
 func TestServerThatStaysBehindNoticesADeadMachine(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		cutOff(w, "web-1")
@@ -48,6 +51,7 @@ func TestServerThatStaysBehindNoticesADeadMachine(t *testing.T) {
 	})
 }
 
+// If the provider confirms that the instance is gone, the overload is not the cause, so the decision is not postponed.
 func TestServerThatIsBehindBelievesTheProvider(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		w.change("web-1", func(*providertest.Instance) (remove bool) { return true })
@@ -55,6 +59,7 @@ func TestServerThatIsBehindBelievesTheProvider(t *testing.T) {
 	})
 }
 
+// While it is unknown whether web-4 is down, no other machine may be interrupted.
 func TestNoTurnBeginsBesideAMachineInDoubt(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		c := cutOff(w, "web-4")
@@ -70,6 +75,7 @@ func TestNoTurnBeginsBesideAMachineInDoubt(t *testing.T) {
 	})
 }
 
+// The machine misses its boot deadline of ten minutes, but is not failed, because the delay may be the server's.
 func TestBootDeadlineWaitsForAServerThatIsBehind(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		w.SetBoot(12 * time.Minute)
@@ -93,6 +99,8 @@ func TestRolloutDeadlineWaitsForAServerThatIsBehind(t *testing.T) {
 	})
 }
 
+// A machine has left its pool's DNS names because its peers cannot reach it. A later probe in which no peer could be asked would
+// normally bring it back, but is ignored during an overload.
 func TestServerThatIsBehindReturnsNoDeadMachineToItsNames(t *testing.T) {
 	withSilentAgent(t, nil, func(s *silentAgentFixture) {
 		s.ports.Store(&planner.PortProbe{ByPeer: true})
