@@ -20,8 +20,8 @@ const (
 	silent = provisionrv1.FailureKind_FAILURE_KIND_SILENT
 )
 
-// Watch returns how long a machine of a first wave must stay proven after it has started a service, before its generation counts as
-// proven on it.
+// Watch returns how long a canary (a machine of a rollout's first wave) is observed after it has started a service. It must stay
+// healthy for that long before the change is recorded as successful on it.
 func Watch(policy *provisionrv1.RolloutPolicy) time.Duration {
 	if d := policy.GetHealthyFor(); d != nil {
 		return min(d.AsDuration(), defaultWatch)
@@ -29,8 +29,12 @@ func Watch(policy *provisionrv1.RolloutPolicy) time.Duration {
 	return defaultWatch
 }
 
-// haltOnFailure halts or undoes a generation that fails on a machine, and reports whether it did. It resumes a halted rollout if that machine
-// has recovered.
+// haltOnFailure stops the rollout if the newest generation (version of the pool's spec) fails on a machine, and reports whether it did.
+// Depending on the pool's policy, the rollout is halted or undone. A halted rollout is resumed once that machine has recovered.
+//
+// A generation fails if a machine cannot "prove" it (apply it and pass all checks) in time, if a load balancer rejects the machine, or
+// if the machine goes down soon afterwards. A turn is a machine's permission to interrupt its services, and a silent machine is one
+// whose agent is disconnected.
 func (w *planner) haltOnFailure() bool {
 	if w.Halted != "" {
 		if w.recovered() {
@@ -110,7 +114,8 @@ func (w *planner) recovered() bool {
 	return provedGeneration || reconnected
 }
 
-// triedAgain reports whether the rollout has been resumed, and a slot has got a new machine, or had its machine started, since it began.
+// triedAgain reports whether this is the slot's second attempt at the generation. That is the case if, since the generation was
+// committed, the rollout has been resumed and the slot's machine has been replaced or started.
 func (w *planner) triedAgain(s Slot) bool {
 	repaired := later(s.Holder.GetMetadata().GetCreated().AsTime(), s.Holder.GetStatus().GetStart().GetSince().AsTime())
 	return w.Since.After(w.Committed) && repaired.After(w.Committed)
@@ -139,7 +144,7 @@ func (s Slot) blamesGeneration() bool {
 	case silent:
 		return s.Turn != nil
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
-		return true // An agent that cannot run a generation reports that under the one before.
+		return true // An agent that cannot run a generation reports the failure under the previous generation.
 	}
 	// Until the agent has applied the generation, which may take long, proofs describe a machine that is half changed.
 	return s.Failure.GetGeneration() == s.Wanted

@@ -11,6 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// zk-1 halted the rollout and is healthy again, but still on the old spec. If it had died (FellSilent), the change may not be at fault,
+// so the rollout resumes. After any other failure, the rollout stays halted.
 func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
 	for died, want := range map[bool]string{true: "resume", false: ""} {
 		p := healthyPool(3)
@@ -21,8 +23,9 @@ func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
 	}
 }
 
-// A halt for a dead machine carries its failure, so that the repair resumes the rollout. If the machine was itself created during the
-// rollout, the halt has no failure and stays.
+// The rollout began two hours ago and was resumed an hour ago, and zk-1 is dead. If the machine is older than the rollout, the halt
+// records the failure, which lets a repair resume the rollout. A younger machine is already a replacement, so the change may be killing
+// machines: the halt then records no failure, and only an operator can end it.
 func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
 	for age, retries := range map[time.Duration]bool{3 * time.Hour: true, time.Hour: false} {
 		p := healthyPool(3)
@@ -37,7 +40,8 @@ func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
 	}
 }
 
-// Recent maintenance prevents a halt only if it ended after the rollout began.
+// The rollout began two minutes ago, and zk-1 crashes with the change. If the machine's maintenance ended (Released) after that, the
+// maintenance may be the cause, so there is no halt. Maintenance that ended before the rollout is no excuse.
 func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
 	for ago, want := range map[time.Duration]string{3 * time.Minute: "halt", time.Minute: ""} {
 		p := healthyPool(3)
@@ -50,6 +54,8 @@ func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
 	}
 }
 
+// While a rollout is halted, a machine with a turn (permission to restart services) may apply the pending change only if it caused the
+// halt. The change is withheld from all other machines.
 func TestATurnInAHaltRepairsOnlyTheFailedSlotWithTheChange(t *testing.T) {
 	p := rollout.Pool{Halted: "zk-1 fails", Failed: "zk-1", Unproven: map[uint64]bool{2: true}}
 	for name, want := range map[string]bool{"zk-1": false, "zk-2": true} {

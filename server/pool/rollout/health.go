@@ -26,8 +26,9 @@ func (a *Answer) outcome(i int) *agentv1.CheckOutcome {
 	return &agentv1.CheckOutcome{Found: "no answer"}
 }
 
-// Judge describes the first failing check, or returns "" if the pool is healthy. A check on the pool as a whole is ignored unless
-// every machine ran it.
+// Judge combines the machines' results of a pool's health checks. It returns a description of the first failing check, or "" if the
+// pool is healthy. A check with "on: all" must pass on every machine. Other checks, such as "exactly one machine is the leader", depend
+// on the number of machines that pass, and are ignored unless every machine was asked to run them.
 func Judge(checks []*provisionrv1.Check, answers []*Answer) string {
 	asked, passed := map[string]int{}, map[string]int{}
 	for _, a := range answers {

@@ -8,9 +8,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// awaitLock withholds a generation until its package lock (the exact package versions) has been resolved by a machine. If no machine
-// has the operating system, architecture and apt settings needed for that, the generation is released to a single slot. released are
-// the slots that already have the generation, and others the rest.
+// awaitLock delays the rollout of a generation (version of the pool's spec) until one of the pool's machines has resolved its package
+// lock, the list of exact package versions. released are the slots that already have the generation, and others the rest.
+//
+// Resolving needs a machine with the new operating system, architecture and apt settings. If there is none, as after a change from
+// Debian 12 to 13, the generation is released to a single slot, whose machine can then resolve the lock.
 func (w *planner) awaitLock(released, others []Slot) {
 	w.recordWait(forLock, "", "the packages of generation %d must be resolved first", w.Generation)
 	canResolve := func(s Slot) bool {
@@ -21,6 +23,7 @@ func (w *planner) awaitLock(released, others []Slot) {
 	}
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Machine == "" || s.Hold != nil })
 	w.sort(others)
+	// Prefer a machine whose agent is connected, then one that is out of service anyway, then one that is already a canary.
 	slices.SortStableFunc(others, func(a, b Slot) int {
 		return cmp.Or(trueLast(a.Silent, b.Silent), trueLast(a.Works(), b.Works()), trueLast(w.inEarlyWave(b), w.inEarlyWave(a)))
 	})
@@ -31,8 +34,8 @@ func (w *planner) awaitLock(released, others []Slot) {
 
 // firstWaveIncomplete reports whether a generation has only gone to the machine that resolved it, although its first wave is larger or
 // is the whole pool.
-func (w *planner) firstWaveIncomplete(has int) bool {
-	return w.Locked && has == 1 && (len(w.Slots) == 1 || waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) > 1)
+func (w *planner) firstWaveIncomplete(released int) bool {
+	return w.Locked && released == 1 && (len(w.Slots) == 1 || waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) > 1)
 }
 
 // undoUnresolved undoes a generation whose packages cannot be resolved, if the pool asks for that, and reports whether it did. Other

@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// failedReplacements is how many replacements of one slot may fail to come up before that is taken to be the fault of their place.
+// failedReplacements is how many new machines of one slot must fail to boot before the destination is blamed and the move fails.
 const failedReplacements = 2
 
 // Move is the state of a slot that moves to another place (provider or network). Its machine keeps serving until a replacement there
@@ -62,8 +62,9 @@ func (w *planner) askLast() {
 	}
 }
 
-// grantMoves grants the turns of ready machines whose replacements can take over. The slot that halted the rollout may have one, because its
-// recovery is what resumes it.
+// grantMoves grants turns (permissions to interrupt service) to moving machines whose replacements are ready to take over, as far as
+// the disruption budget allows. During a halt, only the slot that caused the halt gets a turn, because its recovery resumes the
+// rollout.
 func (w *planner) grantMoves(slots []Slot) {
 	if len(slots) == 0 {
 		return
@@ -85,7 +86,7 @@ func (w *planner) grantMoves(slots []Slot) {
 	}
 }
 
-// explainMoves records what the first replacement that is at work has yet to do.
+// explainMoves records, as the reason for waiting, the remaining work of the first healthy replacement, such as copying data.
 func (w *planner) explainMoves() {
 	for _, s := range w.Slots {
 		if m := s.Move; m != nil && m.Behind.IsZero() && m.Doing != "" {

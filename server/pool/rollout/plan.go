@@ -120,7 +120,7 @@ func (w *planner) requestChecks() {
 	}
 }
 
-// endTurns ends the turns of machines that are at rest, once the pool's checks pass.
+// endTurns ends the turns of machines that have finished their change, once the pool's checks pass.
 func (w *planner) endTurns() {
 	for _, s := range w.Slots {
 		if !s.WatchedUntil.IsZero() {
@@ -190,8 +190,8 @@ func (w *planner) grantTurns() {
 	}
 }
 
-// mayYetGoFirst reports whether a machine has just got a change, and has yet to say whether it needs a turn. One that is to go last
-// must not overtake it only by reporting sooner.
+// mayYetGoFirst reports whether a machine has just received a change and has not yet reported whether it needs a turn. A machine
+// selected by rollout.last waits for that report; otherwise it could go first merely by reporting sooner.
 func (w *planner) mayYetGoFirst(s Slot) bool {
 	undecided := s.Ready && s.Turn == nil && s.Want.Kind == Nothing
 	return undecided && !w.Health.Last[s.Machine] && !w.due(s.Behind.Add(reportsWithin))
@@ -227,7 +227,8 @@ func (w *planner) mayBegin(room bool) bool {
 	return false
 }
 
-// explainBudget records what uses up the budget, unless that is only the change itself.
+// explainBudget records, as the reason for waiting, which unavailable machine uses up the disruption budget. Machines that the rollout
+// itself has interrupted are not reported.
 func (w *planner) explainBudget() {
 	for _, s := range w.Slots {
 		if !s.OutOfService() || s.Turn != nil || s.away() {
@@ -250,7 +251,7 @@ func (w *planner) explainBudget() {
 	}
 }
 
-// explainUnapproved records that the rollout waits for a person to approve a loss.
+// explainUnapproved records that the rollout waits for an operator to approve the deletion of a machine or its data.
 func (w *planner) explainUnapproved() {
 	for _, s := range w.Slots {
 		if f := s.Unapproved; f != nil {

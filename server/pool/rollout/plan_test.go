@@ -69,6 +69,8 @@ func steps(p rollout.Plan) string {
 // machine the new generation, "release" gives it to all, "begin" and "end" delimit an interruption, and "ask" runs the health checks.
 func TestPlan(t *testing.T) {
 	restart := rollout.Want{Kind: rollout.InPlace, Reason: "restart zookeeper.service"}
+	// released gives generation 2 to machine i, and proven also has it pass its checks. settled gives generation 2 to all machines. A
+	// turn is a machine's permission to interrupt its services.
 	released := func(p *rollout.Pool, i int) { p.Slots[i].Wanted = 2 }
 	proven := func(p *rollout.Pool, i int) {
 		p.Slots[i].Wanted, p.Slots[i].Proven, p.Slots[i].ProvenAt = 2, 2, now.Add(-time.Second)
@@ -338,7 +340,8 @@ func TestPauseAndApprovalApplyToFailingMachines(t *testing.T) {
 	}
 	turn := &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
 	for name, tt := range map[string]struct {
-		change                       func(*rollout.Pool)
+		change func(*rollout.Pool)
+		// The expected steps if nothing restricts the rollout, if it needs approval after its first wave, and if it is paused.
 		free, unapproved, whenPaused string
 	}{
 		"an outage after the change":  {func(p *rollout.Pool) { outage(p, after) }, "release m-1", "release m-1", ""},
@@ -371,6 +374,8 @@ func TestPauseAndApprovalApplyToFailingMachines(t *testing.T) {
 	}
 }
 
+// Checks that began before a machine's latest report are run again. If they passed, the delay is three times their duration, between
+// 100 ms and 1 s. If they failed (why), it is 1 s.
 func TestOnlyQuickChecksThatPassedAreRepeatedSoon(t *testing.T) {
 	for _, c := range []struct {
 		why        string
@@ -389,6 +394,7 @@ func TestOnlyQuickChecksThatPassedAreRepeatedSoon(t *testing.T) {
 	}
 }
 
+// m-1 must restart last, but asks first. It waits up to ten seconds for the follower to report whether it needs a restart too.
 func TestLastMachineDoesNotOvertakeByReportingSooner(t *testing.T) {
 	for behind, want := range map[time.Duration]string{time.Second: "", time.Minute: "begin m-1"} {
 		p := healthyPool(2)

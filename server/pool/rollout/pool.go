@@ -39,7 +39,7 @@ type Pool struct {
 	EverProven bool
 	// Unproven holds the generations whose change has yet to be proven on all machines.
 	Unproven map[uint64]bool
-	// Moves is set if the newest generation names other places than the settled one.
+	// Moves is set if the newest generation has other providers or networks (places) than the settled generation.
 	Moves bool
 	// Secrets lists the secrets whose value the newest generation changes.
 	Secrets []string
@@ -127,11 +127,11 @@ type Slot struct {
 	Unapproved *provisionrv1.Failure
 	// Move is nil unless the machine waits for a replacement in another place.
 	Move *Move
-	// Remains describes a machine that the slot still has in another place than its holder's, or is "".
+	// Remains describes a machine that a move has left at another provider or network, or is "".
 	Remains string
 }
 
-// failing reports whether the slot has served, and its machine has an agent but something keeps it from being ready.
+// failing reports whether a slot that has been in service is not ready because of a failure, and is not on hold.
 func (s Slot) failing() bool {
 	return s.Served && s.Machine != "" && !s.Ready && s.Hold == nil && (s.Down || s.Failure != nil)
 }
@@ -143,7 +143,7 @@ func (s Slot) away() bool { return s.Interrupting || s.Leaving }
 type Want struct {
 	Kind   Kind
 	Reason string
-	// PassesHalt is set if the interruption is for a workflow run and may proceed while the rollout is halted: see [HaltKeeps].
+	// PassesHalt is set if the interruption is for a workflow run and may proceed while the rollout is halted: see [HaltBlocksWorkflow].
 	PassesHalt bool
 }
 

@@ -21,7 +21,8 @@ type machine struct {
 	broken bool
 }
 
-// simulation simulates a pool whose machines follow the planned steps.
+// simulation is a pool whose machines follow the planned steps of a rollout. A rollout releases a generation (version of the spec) to
+// machines, and grants each a turn, the permission to restart its service with that generation.
 type simulation struct {
 	rollout.Pool
 	t        *rapid.T
@@ -195,6 +196,7 @@ func TestAnyHistory(t *testing.T) {
 			w.applyPlan(func() bool { return rapid.IntRange(0, 3).Draw(t, "lost") == 0 })
 			w.tick()
 		}
+		// End all faults, and roll out a good generation.
 		w.unhealthy, w.outage, w.Paused = false, false, ""
 		for i := range w.machines {
 			w.machines[i].broken = false

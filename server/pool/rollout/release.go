@@ -54,8 +54,9 @@ func (w *planner) blocksReleaseToEmptyPool() bool {
 // inEarlyWave reports whether a machine was in a first wave, so that it has left the settled generation already.
 func (w *planner) inEarlyWave(s Slot) bool { return s.Wanted > w.Settled }
 
-// releaseCorrection lets the newest generation past a pause, to the machines that an earlier one had broken when it was committed. Each
-// gets its turn first, because the pause grants none for a change.
+// releaseCorrection lets a possible fix through while the rollout is paused. It releases the newest generation only to the machines
+// that an earlier generation had already broken. A machine that is down first gets a turn (permission to restart services), because the
+// pause would deny the turn once the machine has a pending change.
 func (w *planner) releaseCorrection(others []Slot) {
 	var machines []string
 	for _, s := range others {
@@ -78,7 +79,8 @@ func (w *planner) releaseCorrection(others []Slot) {
 //   - A machine that fails later for another reason waits for its wave.
 //   - A degraded machine that still serves waits too, because a whole pool can be in that state and would get a bad change at once.
 func (w *planner) releaseToFailing(released int, others []Slot) bool {
-	// room is how many more may get this generation, and fresh how many more may leave the settled one.
+	// room is how many more machines may get this generation. fresh is how many of those may be machines that were in no early wave
+	// yet.
 	room, fresh := len(others), len(others)
 	if w.NeedsApproval() {
 		room = waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) - released
@@ -111,8 +113,8 @@ func (w *planner) failedBefore(s Slot) bool {
 	return s.failing() && !s.Failure.GetSince().AsTime().After(w.Since)
 }
 
-// brokenByRollout reports whether a machine fails in a way that halts the generation it has. One that still waits for its turn to
-// apply that generation fails for another reason.
+// brokenByRollout reports whether a machine's failure is attributed to an unproven generation that it has received. A machine that is
+// still waiting for its turn to apply that generation must be failing for another reason.
 func (w *planner) brokenByRollout(s Slot) bool {
 	waits := s.Want.Kind == InPlace && s.Turn == nil
 	return s.failing() && w.Unproven[s.Wanted] && !waits && s.blamesGeneration() && (s.Proven != s.Wanted || w.soonAfterProof(s))

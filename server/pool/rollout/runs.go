@@ -7,10 +7,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// HaltKeeps reports whether a halted rollout blocks a workflow's steps on machine m. It does so only if the steps would spread the
-// halted change: an agent that may interrupt its services also performs its postponed restarts, and a replacement starts with the
-// change. The machine that halted the rollout is not blocked, because it already has the change and the workflow may fix it.
-func HaltKeeps(s *state.Snapshot, m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) bool {
+// HaltBlocksWorkflow reports whether a workflow (an operation such as a rolling restart) must wait on machine m because the pool's rollout is
+// halted. It must wait only if its steps would apply the halted change to m.
+//
+// For example, a bad configuration has halted the rollout at web-1, and the agent of web-2 has postponed the restart that applies it.
+// Letting the workflow interrupt web-2 would trigger that restart, and a replacement of web-2 would start with the bad configuration.
+// web-1 is not blocked, because it already has the change and the workflow may fix it.
+func HaltBlocksWorkflow(s *state.Snapshot, m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) bool {
 	pool, status := s.Pool(m.GetSpec().GetPool()), m.GetStatus()
 	r, wanted := pool.GetRollout(), state.Wanted(pool, m)
 	if r.GetHalted() == "" || r.GetFailed() == m.GetSpec().GetSlot() || status.GetTurn() != nil || status.GetProvenGeneration() == wanted {

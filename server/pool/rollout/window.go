@@ -34,8 +34,9 @@ func Within(windows []*provisionrv1.Window, now time.Time) (open bool, next time
 	return false, next
 }
 
-// windowOn returns the window that opens day days after now, or zero times if none does. Like cron, it takes the first of two equal times
-// when the clocks go back. A window that they skip entirely opens after the gap, for its usual length.
+// windowOn returns the window that opens day days after now, or zero times if none does. When daylight saving time ends and a local
+// time occurs twice, the first occurrence is used, as in cron. If the start of daylight saving time skips a window entirely, the window
+// opens after the gap, for its usual length.
 func windowOn(w *provisionrv1.Window, now time.Time, day int) (from, to time.Time) {
 	date := schedule.Day(now).AddDate(0, 0, day)
 	if days := w.GetDays(); len(days) > 0 && !slices.Contains(days, strings.ToLower(date.Weekday().String()[:3])) {
