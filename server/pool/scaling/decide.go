@@ -12,19 +12,20 @@ import (
 	"github.com/provisionr/provisionr/server/pool/rollout"
 )
 
-// Input is what a decision depends on.
+// Input contains the facts from which [Decide] computes the size of an autoscaled pool, such as a pool of CI runners.
 type Input struct {
 	Policy *provisionrv1.Scaling
 	// Size is the pool's current size. Busy counts its machines that run a job, and Unknown those that might.
 	Size, Busy, Unknown uint32
-	// Demand is the number that the source gave, unless DemandErr is set.
+	// Demand is the amount of work, such as a queue's length, that the policy's URL or command reported. It is invalid if DemandErr is
+	// set.
 	Demand    float64
 	DemandErr error
 	// Paused is set while the pool's rollout is paused.
 	Paused bool
 	// Protected is set while the pool has safety.protect.
 	Protected bool
-	// Ceiling is the size beyond which the grants on the pool do not let it grow, or nil.
+	// Ceiling is the maximum size that the access grants on the pool allow (maxMachines), or nil.
 	Ceiling *uint32
 }
 

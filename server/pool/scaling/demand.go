@@ -19,7 +19,8 @@ import (
 // maxResponse bounds a response, in bytes. A longer one is an error.
 const maxResponse = 4 << 20
 
-// Fetch reads the demand from its URL. Errors are shown to viewers, so they quote neither the response nor the URL's path.
+// Fetch reads an autoscaled pool's demand, such as the length of a job queue, from the source's URL. Errors are shown to users with
+// read-only access, so they quote neither the response nor the URL's path.
 func Fetch(ctx context.Context, source *provisionrv1.Demand, secret string) (float64, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, source.GetUrl(), nil)
 	if err != nil {

@@ -19,6 +19,8 @@ import (
 // monday is 08:30 in Berlin.
 var monday = time.Date(2026, 1, 5, 7, 30, 0, 0, time.UTC)
 
+// A pool needs machines for its demand (waiting jobs), plus its busy and spare machines, within Min and Max, which is 10 here. A
+// schedule can raise that size. The pool does not shrink while its demand cannot be read, or while it is protected or paused.
 func TestSizeNeeded(t *testing.T) {
 	type (
 		policy = provisionrv1.Scaling
@@ -53,6 +55,8 @@ func TestSizeNeeded(t *testing.T) {
 	}
 }
 
+// With one reading a minute, the size is the largest that was needed in the last three minutes. A failed reading needs the current
+// size.
 func TestShrinksToTheRecentPeak(t *testing.T) {
 	const fails = -1
 	in := Input{Size: 4, Policy: &provisionrv1.Scaling{Max: 10, Demand: &provisionrv1.Demand{}, ShrinkAfter: durationpb.New(3 * time.Minute)}}
@@ -120,6 +124,7 @@ func TestFetch(t *testing.T) {
 	}
 }
 
+// The pool needs 8 machines, but has a ceiling of 3. A smaller pool grows to 3, and a larger pool keeps its size.
 func TestCeilingStopsGrowthAndShrinksNothing(t *testing.T) {
 	for size, want := range map[uint32]uint32{1: 3, 5: 5} {
 		in := Input{Policy: &provisionrv1.Scaling{Max: 10, Spare: 8}, Size: size, Ceiling: new(uint32(3))}
