@@ -17,15 +17,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// adoption returns the data that an existing machine needs to join a pool: the URL of its join script on this server, its tokens, and
-// the pin of this server's key.
+// adoption returns the data that an operator needs to adopt a host, that is, to put a host that already exists into a pool. m is the
+// machine record that waits for the host.
+//
+// The result has the URL of the join script on this server, the hash (pin) of this server's public key with which the download is
+// verified, the host's join token, and the seed: the server addresses, CA pins, agent checksums and tokens from which the script is
+// rendered.
 func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (api.Adoption, error) {
 	id := m.GetMetadata().GetName()
 	token, err := s.ca.MachineToken(id, m.GetStatus().GetAttempt())
 	if err != nil {
 		return api.Adoption{}, err
 	}
-	beacon, err := s.ca.BeaconToken(id, m.GetStatus().GetAttempt())
+	// The beacon token authenticates the host's reports of its boot progress.
+	beaconToken, err := s.ca.BeaconToken(id, m.GetStatus().GetAttempt())
 	if err != nil {
 		return api.Adoption{}, err
 	}
@@ -33,8 +38,8 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 	if err != nil {
 		return api.Adoption{}, err
 	}
-	// Recompute the seed, because the slot may have waited for months, and the agent binaries, CAs and servers in its launch request
-	// may be gone.
+	// Recompute the seed that is stored in the launch request. The record may have waited months for a host, so the agent binaries, CAs
+	// and servers that the stored seed names may be gone.
 	request := proto.CloneOf(m.GetStatus().GetLaunch())
 	if request == nil {
 		return api.Adoption{}, errs.New(errs.Unavailable, "machine %s is not ready for adoption yet", m.GetSpec().GetSlot())
@@ -44,10 +49,11 @@ func (s *Server) adoption(snapshot *state.Snapshot, m *provisionrv1.Machine) (ap
 	}
 	host := cmp.Or(snapshot.Member(s.config.Name).GetNetworkHosts()[m.GetSpec().GetNetwork()], s.config.Advertise)
 	url := "https://" + net.JoinHostPort(host, strconv.Itoa(int(s.config.Ports.API))) + boot.AdoptPath + id
-	return api.Adoption{URL: url, Pin: pki.SPKIPin(certificate.Leaf), Token: token, Seed: boot.Seed(request, token, beacon)}, nil
+	return api.Adoption{URL: url, Pin: pki.SPKIPin(certificate.Leaf), Token: token, Seed: boot.Seed(request, token, beaconToken)}, nil
 }
 
-// adoptScript renders the script that joins a static machine.
+// adoptScript renders the shell script that installs the agent on an existing host and joins it as machine m. Only the "static"
+// provider, whose hosts are supplied by the operator, supports this.
 func (s *Server) adoptScript(m *provisionrv1.Machine) ([]byte, error) {
 	p := s.store.Read().Provider(m.GetSpec().GetProvider())
 	if spec.ProviderKind(p) != "static" {

@@ -13,6 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/static"
 )
 
+// waitingSlot declares a pool of one machine on the static provider. That provider launches nothing, so the pool's only slot, db-1,
+// waits until an operator supplies (adopts) an existing host.
 const waitingSlot = `
 objects {provider {api_version: "provisionr/v1" kind: "Provider" metadata {name: "metal"} spec {static {}}}}
 objects {network {api_version: "provisionr/v1" kind: "Network" metadata {name: "rack"} spec {provider: "metal" cidr: "198.51.100.0/24"}}}
@@ -43,6 +45,7 @@ func TestSlotThatWaitedThroughAnUpgradeGetsTheNewAgents(t *testing.T) {
 		return err
 	})
 
+	// Upgrade the server: restart it with different agent binaries.
 	a.stop()
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-agent-arm64"} {
 		if err := os.WriteFile(filepath.Join(c.agents, name), []byte("the next "+name), 0o755); err != nil {

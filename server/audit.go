@@ -7,7 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// auditStart returns the function that must record a call in the audit trail before the call begins, or nil unless auditing is strict.
+// auditStart returns the callback with which the API writes a request to the audit trail before running it, so that a request that
+// cannot be recorded is refused. It returns nil unless Config.AuditStrict is set.
 func (s *Server) auditStart() func(*provisionrv1.AuditRecord) error {
 	if !s.config.AuditStrict {
 		return nil
@@ -15,11 +16,13 @@ func (s *Server) auditStart() func(*provisionrv1.AuditRecord) error {
 	return s.trail.Commit
 }
 
-// auditTrails reads the audit trails of all servers for this server's backups.
+// auditTrails gives the backup scheduler access to the audit trails of the whole cluster. Each server writes its own trail, one file a
+// day. This server's files are read from disk, and those of other servers over gRPC.
 type auditTrails struct{ server *Server }
 
 func (a auditTrails) Servers() []string { return a.server.memberNames() }
 
+// List returns the audit files of the named server.
 func (a auditTrails) List(ctx context.Context, name string) ([]*memberv1.AuditFile, error) {
 	if name == a.server.config.Name {
 		return a.server.trail.ListFiles()
@@ -32,6 +35,7 @@ func (a auditTrails) List(ctx context.Context, name string) ([]*memberv1.AuditFi
 	return resp.GetFiles(), err
 }
 
+// Read returns a chunk of the named server's audit file for day, starting at the byte offset.
 func (a auditTrails) Read(ctx context.Context, name, day string, offset int64) ([]byte, error) {
 	if name == a.server.config.Name {
 		return a.server.trail.ReadFile(day, offset)

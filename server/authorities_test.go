@@ -13,11 +13,12 @@ import (
 func TestRotationLocksNobodyOut(t *testing.T) {
 	c := newTestCluster(t)
 	a, b, away := c.join("a"), c.join("b"), c.join("c")
-	// A restore leaves a snapshot with only the first authority on every disk.
+	// Save and restore a snapshot, so that every server has a snapshot on disk that contains only the old CA.
 	var snapshot bytes.Buffer
 	if err := errors.Join(a.node.SaveSnapshot(&snapshot), a.node.RestoreSnapshot(t.Context(), &snapshot)); err != nil {
 		t.Fatal(err)
 	}
+	// Rotate the CA while server c is down.
 	away.stop()
 	commands, err := a.ca.Rotate(time.Now())
 	if err != nil {
@@ -41,6 +42,7 @@ func TestRotationLocksNobodyOut(t *testing.T) {
 		}
 		return nil
 	})
+	// Server b restarts from the old snapshot, and must still be able to rejoin. start fails the test if it cannot.
 	b.stop()
 	c.start(b.config)
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The files of a package lock are replicated to all servers, and survive damage and the removal of a server.
+// A package lock pins a pool's package versions, and the servers store the package files. Such a file must reach all servers, and
+// survive both a damaged copy and the removal of a server.
 func TestLockFilesOutliveServers(t *testing.T) {
 	c := newTestCluster(t)
 	a, b, ctx := c.join("a"), c.join("b"), t.Context()
@@ -35,19 +36,19 @@ func TestLockFilesOutliveServers(t *testing.T) {
 	path := func(m *runningServer) string {
 		return filepath.Join(m.config.DataDir, "files", hex.EncodeToString(digest))
 	}
-	has := func(m *runningServer) error {
+	checkHasFile := func(m *runningServer) error {
 		if got, err := os.ReadFile(path(m)); !bytes.Equal(got, content) {
 			return fmt.Errorf("server %s has %d bytes: %v", m.config.Name, len(got), err)
 		}
 		return nil
 	}
-	check(errors.Join(a.files.Replicate(ctx, [][]byte{digest}), has(a)))
+	check(errors.Join(a.files.Replicate(ctx, [][]byte{digest}), checkHasFile(a)))
 	lock := &provisionrv1.PackageLock{Index: &provisionrv1.LockedFile{Sha256: digest, Size: size}}
 	lock.Id = state.LockID(lock)
 	check(a.member.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_StoreLock{StoreLock: &raftlogv1.StoreLock{Lock: lock}}}))
 
 	late := c.join("c")
-	c.eventually("a new server catches up", func() error { return has(late) })
+	c.eventually("a new server catches up", func() error { return checkHasFile(late) })
 
 	// A damaged copy is fetched again when it is read.
 	check(os.Truncate(path(a), 10))
@@ -55,15 +56,15 @@ func TestLockFilesOutliveServers(t *testing.T) {
 	saving, err := api.SaveLockFiles(ctx, &provisionrv1.SaveSnapshotRequest{})
 	check(err)
 	saved, err := io.ReadAll(chunks.Reader(saving.Recv))
-	check(errors.Join(err, has(a)))
+	check(errors.Join(err, checkHasFile(a)))
 
-	// A server that is removed hands over what only it has.
+	// If a server has the only copy of a file, removing that server first copies the file to the remaining servers.
 	check(errors.Join(os.Remove(path(a)), os.Remove(path(b))))
 	_, err = api.RemoveMember(ctx, &provisionrv1.RemoveMemberRequest{Name: "c"})
-	check(errors.Join(err, has(a), has(b)))
+	check(errors.Join(err, checkHasFile(a), checkHasFile(b)))
 	late.stop()
 
-	// A file that no server has shows in the status until it is restored.
+	// If all copies are lost, the server's status recommends a restore with --only-files until the file has been restored.
 	check(errors.Join(os.Remove(path(a)), os.Remove(path(b))))
 	if _, err := a.files.Open(ctx, digest); !errs.Is(err, errs.NotFound) {
 		t.Fatalf("a lost file: %v, want NotFound", err)
@@ -83,9 +84,10 @@ func TestLockFilesOutliveServers(t *testing.T) {
 		check(restoring.Send(&provisionrv1.SnapshotChunk{Data: chunk}))
 	}
 	_, err = restoring.CloseAndRecv()
-	check(errors.Join(err, has(a), has(b)))
+	check(errors.Join(err, checkHasFile(a), checkHasFile(b)))
 	awaitStatus(false)
 
+	// Replication needs a majority of the servers, which one of two is not.
 	b.stop()
 	if err := a.files.Replicate(ctx, [][]byte{digest}); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("one of two servers is taken for a majority: %v, want Unavailable", err)

@@ -64,6 +64,7 @@ func TestServerWithoutItsLogDoesNotStart(t *testing.T) {
 	}
 }
 
+// A removed server cannot become a member again, either with its old join token or through a command that was already in flight.
 func TestRemovedServerCannotReturn(t *testing.T) {
 	c := newTestCluster(t)
 	a, b := c.join("a"), c.join("b")
@@ -102,6 +103,8 @@ func TestRemovalThatWouldLoseTheMajorityIsRefused(t *testing.T) {
 	}
 }
 
+// Server b has registered but never started, so it is a Raft learner without a vote. Removing server a would leave no voter, and is
+// refused.
 func TestLearnerDoesNotReplaceTheOnlyVoter(t *testing.T) {
 	c := newTestCluster(t)
 	a := c.join("a")

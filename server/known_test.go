@@ -46,10 +46,10 @@ func (m *runningServer) expireCertificate(t *testing.T) {
 
 // Neither one server nor the whole cluster is locked out by certificates that expired during downtime. Each server has a valid
 // certificate by the time it serves.
-func TestOffForLong(t *testing.T) {
+func TestServersStartWithExpiredCertificates(t *testing.T) {
 	c := newTestCluster(t)
 	all := []*runningServer{c.join("a"), c.join("b"), c.join("c")}
-	renewed := func(m *runningServer) {
+	checkRenewed := func(m *runningServer) {
 		t.Helper()
 		cert, err := m.member.Certificate()
 		if err != nil || pki.Expired(cert.Leaf, time.Now()) {
@@ -60,7 +60,7 @@ func TestOffForLong(t *testing.T) {
 	one.stop()
 	one.expireCertificate(t)
 	all[1] = c.start(one.config)
-	renewed(all[1])
+	checkRenewed(all[1])
 
 	var configs []Config
 	for _, m := range all {
@@ -69,7 +69,7 @@ func TestOffForLong(t *testing.T) {
 		configs = append(configs, m.config)
 	}
 	for _, m := range c.startAll(configs...) {
-		renewed(m)
+		checkRenewed(m)
 	}
 }
 
@@ -121,15 +121,16 @@ func TestRemovedServer(t *testing.T) {
 	c.waitForExit(b)
 }
 
-// TestRemovalFromAPairKeepsTheMajority: the removal needs the leaving server after its record is deleted, to commit the change as the
-// leader or to forward it as the server that was called.
+// Removing one of two servers must leave the other as a working leader. This is delicate because the leaving server is still needed
+// after its member record is deleted: as the leader it must commit the new Raft configuration, and as the server that received the
+// request it must forward the change.
 func TestRemovalFromAPairKeepsTheMajority(t *testing.T) {
 	t.Parallel()
 	for name, leaving := range map[string]string{"the leader": "a", "the called server": "b"} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t)
 			a, b := c.join("a"), c.join("b")
-			c.makeLeader("b") // Now it has its vote.
+			c.makeLeader("b") // This ensures that b has become a voter.
 			c.makeLeader("a")
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()

@@ -18,8 +18,9 @@ import (
 	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
-// serveMembers creates the agent hub, the store of locked package files and the providers. It serves them, and the Raft node's API, to
-// the cluster's other servers on listener.
+// serveMembers starts the gRPC server that the cluster's other servers (its members) call on listener. It first creates the components
+// that they use besides the Raft node: the hub, which manages the sessions of the agents connected to this server; the file store,
+// which contains the packages that pools are locked to; and the providers.
 func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listener net.Listener, options []grpc.ServerOption) (err error) {
 	s.node = s.member.Node
 	s.hub, err = session.New(session.Config{

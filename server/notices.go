@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// newWarner returns the Warner that sends warnings to the configured notification targets. It logs any target that is unlikely to work.
+// newWarner returns the component that sends cluster-wide warnings to the notification targets in Config.Notify, such as webhooks and
+// mail addresses. It logs each target that is unlikely to work.
 func (s *Server) newWarner() (*notify.Warner, error) {
 	targets, err := notify.Parse(s.config.Notify...)
 	if err != nil {
@@ -42,6 +43,7 @@ func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
 	}
 }
 
+// testNotice sends a test notification to every target on behalf of the user named by, and returns the result of each delivery.
 func (s *Server) testNotice(ctx context.Context, by string) *provisionrv1.SendTestNoticeResponse {
 	return &provisionrv1.SendTestNoticeResponse{Server: s.config.Name, Deliveries: s.warner.Test(ctx, s.config.Name, by)}
 }

@@ -21,6 +21,7 @@ func (s *Server) startTracing() (err error) {
 	return err
 }
 
+// traceLaunch starts a trace span for the launch of m, if tracing is on. The returned function ends the span with the launch's result.
 func (s *Server) traceLaunch(ctx context.Context, m *provisionrv1.Machine) func(error) {
 	if s.tracer == nil {
 		return func(error) {}
@@ -48,7 +49,9 @@ func (s *Server) newObservedAPI(m *metrics.Metrics, c api.Config) (*api.API, err
 	return api.New(c)
 }
 
-// reportMissedChange counts and logs a bug: an incrementally maintained plan or desired state differed from a full recomputation.
+// reportMissedChange counts and logs a bug in Provisionr itself. The planner's decisions and the machines' desired states are updated
+// incrementally, and periodically checked against a full recomputation. Packages reconcile and session call reportMissedChange with the
+// names of the items that differed.
 func (s *Server) reportMissedChange(subjects []string) {
 	s.differences.Add(1)
 	s.config.Logger.Error("a change was missed and has now been taken up; please report this", "in", text.Few(subjects))

@@ -331,13 +331,17 @@ func querySigned(port uint16) ([]byte, error) {
 	return answer, nil
 }
 
-// Restoring a snapshot from before a member joined leaves every member with the data key, whichever member leads. Restoring a snapshot
-// that includes a removed member gives that member neither a record nor the key.
+// The data key encrypts the cluster's secrets and signing keys, and the state stores one encrypted ("wrapped") copy of it for each
+// server. A snapshot has copies only for the servers that were members when it was taken.
+//
+// After a restore, a server that joined later must get the key again, whichever server leads. A server that was removed since must get
+// neither its member record nor the key back.
 func TestRestoreOlderThanMember(t *testing.T) {
 	c := newTestCluster(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	c.join("a")
+	// Create a DNSSEC zone. A server needs the data key to sign it, so waitUntilHealthy can use it to check each server.
 	_, err := provisionrv1.NewManifestServiceClient(c.members["a"].api).Apply(ctx, &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{
 		{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
 			ApiVersion: "provisionr/v1", Kind: "Zone", Metadata: &provisionrv1.Metadata{Name: "lab"},
@@ -368,6 +372,7 @@ func TestRestoreOlderThanMember(t *testing.T) {
 	c.waitUntilHealthy("the first restore")
 	c.waitForEvent("SnapshotRestored", "remain: c")
 	c.waitForEvent("DataKeyWrapped", "for server c")
+	// The remaining stages run only in the full test suite.
 	if !depth.Full() {
 		return
 	}

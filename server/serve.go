@@ -265,7 +265,8 @@ func (s *Server) seed(snapshot *state.Snapshot, network *provisionrv1.Network) (
 	return s.plannedSeed(snapshot, network)
 }
 
-// plannedSeed is seed for a network that may not be applied yet.
+// plannedSeed returns the CA pins, agent checksums and server addresses that a new machine in network needs to boot. Unlike seed, it
+// does not require the network's gateway to be up, so it also works for the preview of a network that does not exist yet.
 func (s *Server) plannedSeed(snapshot *state.Snapshot, network *provisionrv1.Network) (*provisionrv1.Seed, error) {
 	seed := &provisionrv1.Seed{CaPins: s.ca.Pins(), AgentSha256: s.agents.SHA256(), AgentVersion: s.config.Version}
 	seed.ApiEndpoints, seed.AgentEndpoints = snapshot.Endpoints(network.GetMetadata().GetName())

@@ -23,6 +23,7 @@ func TestServiceCertificatesGiveNoAccess(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	// Issue a certificate from the separate CA for the services that run on machines. Its names imitate those of server a.
 	command, err := a.ca.NewServices()
 	must(err)
 	must(a.member.Commit(t.Context(), command))
