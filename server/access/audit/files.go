@@ -34,6 +34,7 @@ func (t *Trail) ListFiles() (files []*memberv1.AuditFile, err error) {
 	return files, nil
 }
 
+// describe returns the day, size and ID of one file. The ID is a prefix of the hash of the file's first record.
 func (t *Trail) describe(name string) (*memberv1.AuditFile, error) {
 	f, err := os.Open(filepath.Join(t.dir, name))
 	if err != nil {

@@ -29,6 +29,8 @@ func byAnn(outcome string) *provisionrv1.AuditRecord {
 	return &provisionrv1.AuditRecord{Caller: &provisionrv1.Caller{Name: "ann"}, Outcome: outcome}
 }
 
+// wantOutcomes checks the outcomes of the newest records, up to limit, of one caller, or of all callers for "". want lists them oldest
+// first, separated by spaces.
 func wantOutcomes(t *testing.T, trail *Trail, caller string, limit uint32, want string) {
 	t.Helper()
 	records, err := trail.List(&provisionrv1.ListAuditRecordsRequest{User: caller, Limit: limit})
@@ -48,8 +50,10 @@ func TestRetention(t *testing.T) {
 			trail.Append(byAnn(outcome))
 			<-time.After(day)
 		}
+		// The trail has the day of the last record and the two days before it, so "a" has expired.
 		wantOutcomes(t, trail, "", 9, "b c d")
 		wantOutcomes(t, trail, "", 2, "c d")
+		// Retention counts files instead of comparing dates, so the two newest files survive a jump of the clock.
 		<-time.After(1000 * day)
 		trail.Append(byAnn("after-clock-jump"))
 		wantOutcomes(t, trail, "", 9, "c d after-clock-jump")
@@ -60,6 +64,7 @@ func TestRetention(t *testing.T) {
 func TestOneCallerDisplacesNoOther(t *testing.T) {
 	withTrail(t, func(t *testing.T, trail *Trail) {
 		trail.Append(byAnn("before"))
+		// Unauthenticated calls write twice their daily quota.
 		for range 200 {
 			trail.Append(&provisionrv1.AuditRecord{Target: strings.Repeat("x", anonymousQuota/100)})
 		}

@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// The target of an audit record describes what a request acted on. It must omit secret values, workflow parameters and standard input.
 func TestTargetNamesObjectsButNoSecrets(t *testing.T) {
 	pool := &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}}}}
 	for want, req := range map[string]any{
@@ -32,6 +33,8 @@ func (oneMachine) MachineNamed(string) *provisionrv1.Machine {
 	return &provisionrv1.Machine{Spec: &provisionrv1.MachineSpec{Slot: "web-1"}}
 }
 
+// The request names a machine by its ID, m-7, which means nothing once the machine is gone. The audit record therefore adds the slot,
+// web-1. A call that the client cancelled gets the outcome "canceled".
 func TestRecordNamesTheSlotAndACancellation(t *testing.T) {
 	d, r, _ := newDoor(t)
 	var got *provisionrv1.AuditRecord

@@ -62,6 +62,7 @@ func newDoor(t testing.TB) (*Door, *fakeRecords, *bytes.Buffer) {
 	return d, r, &log
 }
 
+// addToken stores a token for a user and returns its secret. Role 0 gives the token the user's own role.
 func (r *fakeRecords) addToken(name, user string, role provisionrv1.Role, ttl time.Duration) string {
 	secret, sum := NewToken(name)
 	r.tokens[name] = &provisionrv1.Token{User: user, Role: role, SecretSha256: sum, Expires: timestamppb.New(now.Add(ttl))}

@@ -23,7 +23,7 @@ func BenchmarkWrite(b *testing.B) {
 	defer trail.Close()
 	d.config.Audit, d.callers = trail.Append, newLimiter(math.MaxInt32)
 	r.addUser("ann", operator)
-	token, req := r.addToken("t", "ann", 0, time.Hour), &provisionrv1.ScalePoolRequest{Name: "web"}
+	token, req := r.addToken("t", "ann", provisionrv1.Role_ROLE_UNSPECIFIED, time.Hour), &provisionrv1.ScalePoolRequest{Name: "web"}
 	info := &grpc.UnaryServerInfo{FullMethod: provisionrv1.PoolService_ScalePool_FullMethodName}
 	for b.Loop() {
 		s, err := d.AuthenticateToken(token, "127.0.0.1:1")

@@ -8,12 +8,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// failuresIn returns, for the audit trail, the items that a successful call's response reports as failed: the names of machines, or the
-// formats of undelivered test notifications.
+// failuresIn returns the items that a response reports as failed although the call itself returned no error, so that the audit trail
+// does not record the call as "ok". The items are the machines on which a command or an agent upgrade failed, or the message formats of
+// the targets that did not receive a test notification.
 func failuresIn(req, resp any) (failed []string) {
 	switch r := resp.(type) {
 	case *provisionrv1.ExecResponse:
-		badExit := r.GetExit() != 0 && !foundNothing(req, r)
+		badExit := r.GetExit() != 0 && !isEmptyJournalSearch(req, r)
 		if r.GetError() != "" || badExit {
 			return []string{r.GetMachine()}
 		}
@@ -31,8 +32,8 @@ func failuresIn(req, resp any) (failed []string) {
 	return failed
 }
 
-// foundNothing reports whether the command was a journalctl --grep that exited with 1 because nothing matched, which is not a failure.
-func foundNothing(req any, end *provisionrv1.ExecResponse) bool {
+// isEmptyJournalSearch reports whether the command was a journalctl --grep that exited with 1 because nothing matched, which is not a failure.
+func isEmptyJournalSearch(req any, end *provisionrv1.ExecResponse) bool {
 	exec, _ := req.(*provisionrv1.ExecRequest)
 	_, reads := journal.ParseReadCommand(exec.GetCommand())
 	searches := slices.ContainsFunc(exec.GetCommand(), func(arg string) bool { return strings.HasPrefix(arg, "--grep=") })

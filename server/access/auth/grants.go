@@ -7,13 +7,15 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Values of the proto option "scope", which says how a method is authorised for a caller who has only per-pool permissions.
+// Door.authorise calls requireOwner for the first value and requireSecret for the second.
 const (
 	ownerOfPool = provisionrv1.MethodScope_METHOD_SCOPE_OWNER_OF_POOL
 	secretName  = provisionrv1.MethodScope_METHOD_SCOPE_SECRET_NAME
 )
 
 // requireOwner refuses a request unless one of the caller's grants (per-pool permissions) makes the caller the owner of the request's
-// pool. For a nil request, owning any pool is enough.
+// pool. A nil request asks whether the caller may use the method at all, for which owning any pool is enough.
 func (s *Session) requireOwner(method string, req any) error {
 	allowed := slices.ContainsFunc(s.Grants(), (*provisionrv1.Grant).GetOwner)
 	if req != nil {
@@ -39,7 +41,7 @@ func (s *Session) requireSecret(method string, req any) error {
 		WithHint("ask an admin to add its name to `secrets` in one of your grants; `provisionr whoami` shows them")
 }
 
-// plansOwnSecrets reports whether a request only plans the deletion of secrets that the caller's grants list.
+// plansOwnSecrets reports whether req is a Plan request (a preview) that does nothing but delete secrets that the caller's grants list.
 func (s *Session) plansOwnSecrets(req any) bool {
 	plan, _ := req.(*provisionrv1.PlanRequest)
 	foreign := func(d *provisionrv1.Deletion) bool {

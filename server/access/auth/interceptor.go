@@ -70,7 +70,9 @@ func (d *Door) checkAccess(ctx context.Context, method string, req any) error {
 	return err
 }
 
-// stillAllowed authenticates the caller of a running call again. A call that relies on grants ends when any of them is lost.
+// stillAllowed authenticates the caller of a long-running call again, and returns an error if the call must end. The call continues if
+// the caller still has all of its original rights, or has the required role on the whole cluster. A call that relies on per-pool grants
+// therefore ends when any grant is lost.
 func (d *Door) stillAllowed(s *Session, method string) error {
 	if s == nil || s.check == nil {
 		return nil // No credential was involved.

@@ -41,6 +41,7 @@ func TestIdleStreamEndsAtExpiry(t *testing.T) {
 	})
 }
 
+// The token is deleted while a long poll waits in its handler. The caller must not receive the response.
 func TestLongPollReturnsNothingAfterRevocation(t *testing.T) {
 	d, r, _ := newDoor(t)
 	info := &grpc.UnaryServerInfo{FullMethod: provisionrv1.PoolService_ListPools_FullMethodName}
@@ -53,6 +54,7 @@ func TestLongPollReturnsNothingAfterRevocation(t *testing.T) {
 	}
 }
 
+// Ann may run commands only through her operator grant on pool web. A running command must end if that grant is lowered to viewer.
 func TestCommandEndsWhenItsGrantIsLowered(t *testing.T) {
 	d, r, _ := newDoor(t)
 	r.addUser("ann", viewer)
@@ -70,6 +72,7 @@ func TestCommandEndsWhenItsGrantIsLowered(t *testing.T) {
 	}
 }
 
+// The caller has no cluster-wide role and operates only pool web, so a command that also selects pool db is denied.
 func TestEverySelectorNeedsAGrant(t *testing.T) {
 	d, _, _ := newDoor(t)
 	s := &Session{rights: state.NewRights(0, &provisionrv1.Grant{Pool: "web", Role: operator})}
@@ -88,11 +91,11 @@ func TestMay(t *testing.T) {
 		method, pool string
 		want         bool
 	}{
-		{provisionrv1.PoolService_ScalePool_FullMethodName, "web", true},
-		{provisionrv1.PoolService_ScalePool_FullMethodName, "db", false},
-		{provisionrv1.PoolService_ListPools_FullMethodName, "", true},
-		{provisionrv1.RolloutService_PauseRollout_FullMethodName, "", false},
-		{provisionrv1.WorkflowService_RunWorkflow_FullMethodName, "web", false},
+		{provisionrv1.PoolService_ScalePool_FullMethodName, "web", true},        // The caller operates web.
+		{provisionrv1.PoolService_ScalePool_FullMethodName, "db", false},        // The caller may only view db.
+		{provisionrv1.PoolService_ListPools_FullMethodName, "", true},           // The list is filtered, so any grant is enough.
+		{provisionrv1.RolloutService_PauseRollout_FullMethodName, "", false},    // Without a pool, a cluster-wide role is needed.
+		{provisionrv1.WorkflowService_RunWorkflow_FullMethodName, "web", false}, // The caller owns no pool.
 	} {
 		if d.May(s, test.method, test.pool) != test.want || d.May(nil, test.method, test.pool) {
 			t.Errorf("May(%s, %q): want %t with the grants, and false without a session", test.method, test.pool, test.want)
@@ -119,7 +122,7 @@ func TestAuditTrailRecordsTheOutcomeOfACommand(t *testing.T) {
 		{"true", exit(0), "ok command="},
 		{"false", exit(1), "failed failed=web-1 command="},
 		{"true", &provisionrv1.ExecResponse{Machine: "web-2", Event: &provisionrv1.ExecResponse_Error{Error: "gone"}}, "failed failed=web-2"},
-		{"journalctl --grep=rare", exit(1), "ok command="},
+		{"journalctl --grep=rare", exit(1), "ok command="}, // A search without matches is not a failure.
 	} {
 		info := &grpc.StreamServerInfo{FullMethod: provisionrv1.MachineService_Exec_FullMethodName}
 		err := d.Stream(nil, fakeStream{ctx: NewContext(t.Context(), session)}, info, func(_ any, ss grpc.ServerStream) error {

@@ -24,12 +24,15 @@ func TestRateLimits(t *testing.T) {
 			}
 		}
 	}
+	// At one request per second, a token may send a burst of burstSeconds requests.
 	busy := r.addToken("busy", "ann", 0, time.Hour)
 	send(busy, burstSeconds, http.StatusOK)
 	send(busy, 1, http.StatusTooManyRequests)
+	// Failed authentications exhaust their own limit. Another valid token from the same address still works.
 	send("wrong", burstSeconds*anonymousRateLimit, http.StatusUnauthorized)
 	send("wrong", 1, http.StatusTooManyRequests)
 	send(r.addToken("other", "ann", 0, time.Hour), 1, http.StatusOK)
+	// A second later, the first token may send again.
 	d.config.Now = func() time.Time { return now.Add(time.Second) }
 	send(busy, 1, http.StatusOK)
 }

@@ -9,8 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// CheckLink returns the record of a one-time sign-in link's code, if the link and the credential that created it are still valid. It
-// does not use the link up.
+// CheckLink validates the code of a one-time sign-in link, with which `provisionr open` signs a browser in to the web console. The code
+// is stored as a token, and CheckLink returns that token if both the link and the credential that created it are still valid. It does
+// not consume the link; package signin does. remote is the client's address, for rate limiting.
 func (d *Door) CheckLink(code, remote string) (*provisionrv1.Token, error) {
 	name, sum, _ := parseToken(code)
 	s, err := d.authenticate(remote, func() (*Session, error) {
@@ -26,7 +27,9 @@ func (d *Door) CheckLink(code, remote string) (*provisionrv1.Token, error) {
 	return s.Token, nil
 }
 
-// CertificateOf identifies the certificate that a caller presented, so that a session can end with it.
+// CertificateOf returns the serial number, key fingerprint and CA of the client certificate that a caller presented. They are stored
+// with each browser session that the caller opens, so that originEnded can reject the session once the certificate is revoked or its CA
+// is retired.
 func (d *Door) CertificateOf(s *Session) (*provisionrv1.CertificateOrigin, error) {
 	for _, root := range d.config.Roots() {
 		if s.certificate != nil && s.certificate.CheckSignatureFrom(root) == nil {

@@ -7,17 +7,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// RunSession returns the session in which a workflow run makes changes for a caller.
+// RunSession returns the identity under which a workflow run calls the API: it acts in the name of who, with the given rights, and
+// presents no credential of its own.
 func RunSession(who *provisionrv1.Caller, rights state.Rights) *Session {
 	caller := &provisionrv1.Caller{Name: who.GetName(), Kind: who.GetKind(), Role: rights.RoleOn("")}
 	return &Session{Caller: caller, Credential: "workflow", rights: rights}
 }
 
+// ownWorkflows is the scope of the workflow methods. Any owner of a pool may call them, and their handlers in package api check access
+// to the individual workflow.
 const ownWorkflows = provisionrv1.MethodScope_METHOD_SCOPE_WORKFLOW
 
-// withoutWorkflows removes the workflows from a manifest that a pool's owner submits, and returns the rest to be authorised here, or
-// nil if nothing is left. The handlers authorise workflows, because a workflow's steps determine who owns it. Other requests are
-// returned unchanged.
+// withoutWorkflows returns the part of a request that Door.authorise must check. If a pool's owner submits a manifest, its Workflow
+// objects are left out, because access to a workflow depends on its steps, which the handlers in package api inspect.
+//
+// For example, a manifest with a Pool and a Workflow yields a request with only the Pool, and a manifest with only workflows yields
+// nil. All other requests are returned unchanged.
 func (s *Session) withoutWorkflows(req any) any {
 	manifest, ok := req.(interface{ GetObjects() []*provisionrv1.Object })
 	if !ok || s.Rights().Scope() == nil {

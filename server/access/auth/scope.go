@@ -22,9 +22,9 @@ func scopeOf(method string) provisionrv1.MethodScope {
 }
 
 const (
-	wholeCluster = provisionrv1.MethodScope_METHOD_SCOPE_UNSPECIFIED
-	noPool       = provisionrv1.MethodScope_METHOD_SCOPE_NO_POOL
-	filtered     = provisionrv1.MethodScope_METHOD_SCOPE_FILTERED
+	wholeCluster = provisionrv1.MethodScope_METHOD_SCOPE_UNSPECIFIED // The caller needs the role on the whole cluster.
+	noPool       = provisionrv1.MethodScope_METHOD_SCOPE_NO_POOL     // Every authenticated caller may call the method.
+	filtered     = provisionrv1.MethodScope_METHOD_SCOPE_FILTERED    // The response is reduced to the pools that the caller may see.
 )
 
 // selectorRequest is a request that names machines or pools.

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Session is an authenticated caller, with the rights that it had when it was authenticated.
+// Session is an authenticated caller, with the rights that it had when it was authenticated. The rights consist of a role on the whole
+// cluster and of grants, which give a higher role on single pools.
 type Session struct {
 	// Caller has the role on the whole cluster. Code that ignores grants therefore allows too little, never too much.
 	Caller *provisionrv1.Caller

@@ -11,8 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// checkBackups refuses changes that would give the pool's machines the password of another pool's backup repository: restoring that
-// pool's backup in a drill (a test restore), or starting from it without the operator role on that pool.
+// checkBackups refuses changes that would let a caller with only per-pool rights read another pool's backups. Two settings give this
+// pool's machines the password of another pool's repository:
+//
+//   - backups.drill.of restores another pool's backup as a test. Changing it needs the operator role on the whole cluster.
+//
+//   - backups.startFrom fills new machines from another pool's backup. It needs the operator role on that pool.
+//
+// Both are also checked when the pool switches to the cluster's shared default repository, even if their values stay the same.
 func (c change) checkBackups() error {
 	was, is := c.before.GetSpec().GetBackups(), c.after.GetSpec().GetBackups()
 	joinsDefault := spec.TakesDefaultRepository(c.after.GetSpec()) && !spec.TakesDefaultRepository(c.before.GetSpec())
@@ -28,23 +34,24 @@ func (c change) checkBackups() error {
 }
 
 // checkStorage refuses to give a pool the storage credentials of the cluster's default repository if it does not have them yet, because
-// they can delete the snapshots of all pools. joins is set if the change makes the pool use that repository.
-func (c change) checkStorage(joins bool) error {
+// those credentials can delete the snapshots of all pools. joinsDefault is set if the change makes the pool start using that
+// repository.
+func (c change) checkStorage(joinsDefault bool) error {
 	storage := repository.Pool(c.snapshot, c.name).GetDefaultRepository()
-	if storage == nil && joins {
+	if storage == nil && joinsDefault {
 		storage = c.snapshot.Cluster().GetDefaultRepository()
 	}
-	inherited := func(p *provisionrv1.Pool) []string {
+	inheritedVariables := func(p *provisionrv1.Pool) []string {
 		if !spec.TakesDefaultRepository(p.GetSpec()) {
 			return nil
 		}
 		return slices.Sorted(maps.Keys(repository.Inherited(storage, p).Environment))
 	}
 	const action = "getting the credentials of the default repository, which all pools share,"
-	if joins && len(tmpl.Secrets(storage.GetUrl())) > 0 {
+	if joinsDefault && len(tmpl.Secrets(storage.GetUrl())) > 0 {
 		return c.errNeedsClusterRole(action).WithHint("set backups.repository and backups.secret, or ask such an operator to turn the backups on")
 	}
-	if gained := subtract(inherited(c.after), inherited(c.before)); len(gained) > 0 {
+	if gained := subtract(inheritedVariables(c.after), inheritedVariables(c.before)); len(gained) > 0 {
 		return c.errNeedsClusterRole(action).
 			WithHint("set your own %s in backups.environment, or ask such an operator to make this change", strings.Join(gained, " and "))
 	}

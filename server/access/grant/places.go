@@ -12,8 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// checkPlaces refuses providers and networks that the caller's grant on the pool does not list, and changes to the resources that the
-// pool uses in a provider's account.
+// checkPlaces checks where a changed pool would run. The caller has only a grant, a permission for this one pool that lists the
+// providers and networks that the pool may use. checkPlaces refuses a new provider or network that the grant does not list, and any
+// change to the pool's image, load balancers or cloud identity (see checkAccount).
 func (c change) checkPlaces() error {
 	for _, provider := range spec.Providers(c.after.GetSpec()) {
 		if !usesProvider(c.before, provider) && !state.GrantLists(c.grant.Providers, provider) {

@@ -32,6 +32,8 @@ func parse(t *testing.T, kind, name, fields string) *provisionrv1.Object {
 
 // Safeguard: An owner gains nothing of another pool or of the cloud account that its grant does not list.
 func TestWhatAnOwnerMayChange(t *testing.T) {
+	// The user owns pool web, operates staging, and may only view db. The grant on web lists the secrets, providers, DNS names and
+	// autoscaling URLs that web may use, and limits it to five machines.
 	rights := state.RightsOf(parse(t, "User", "team", `grants: [{pool: staging, role: ROLE_OPERATOR}, {pool: db, role: ROLE_VIEWER},
  {pool: web, role: ROLE_OPERATOR, owner: true, maxMachines: 5, secrets: ["web-*"], providers: [local, far], names: [www],
  demandUrls: ["https://ci.example.com/*"]}]`).GetUser())
@@ -42,10 +44,12 @@ func TestWhatAnOwnerMayChange(t *testing.T) {
 	)
 	// Each case changes the spec of pool "web" from before to after. want is part of the expected error or hint.
 	for _, test := range []struct{ before, after, want string }{
+		// Creating the pool: only the listed providers, the default DNS zone and the default image are allowed.
 		{absent, "size: 5, bake: true, aliases: [www], placement: {zones: [a]}, files: [{path: /a, secret: web-key}]", allowed},
 		{absent, "provider: other", "providers: [other]"},
 		{absent, "zone: other", "spec.zone"},
 		{absent, "image: {id: theirs}", "spec.image"},
+		// Networks and cloud resources: an existing identity may be kept or dropped, but not added or taken to another provider.
 		{"", "provider: far, network: far", allowed},
 		{"", "network: other", "networks: [other]"},
 		{"", "perProvider: {local: {network: other}}", "networks: [other]"},
@@ -54,6 +58,7 @@ func TestWhatAnOwnerMayChange(t *testing.T) {
 		{"placement: {identity: web}", "placement: {identity: web}, provider: far", "spec.placement"},
 		{"placement: {identity: web}", "provider: far", allowed},
 		{"", "loadBalancers: [{name: theirs}]", "spec.loadBalancers"},
+		// Names, secrets and autoscaling sources must be covered by a grant.
 		{"", "roles: [db-client]", "names: [db-client]"},
 		{"", "records: [{name: login, cname: web}]", "names: [login]"},
 		{"", "files: [{path: /a, secret: db-key}]", "secrets: [db-key]"},
@@ -63,6 +68,7 @@ func TestWhatAnOwnerMayChange(t *testing.T) {
 		{"", "scaling: {max: 5, demand: {url: 'https://db.example.com/'}}", "demandUrls"},
 		{"", "scaling: {max: 5, demand: {pool: db, command: [id]}}", "operator on pool db"},
 
+		// Backups: the pool must gain neither db's data nor KEY, the shared repository's storage credential.
 		{"", ownKey + ", startFrom: staging}", allowed},
 		{"", ownKey + ", startFrom: db}", "operator on pool db"},
 		{"backups: {repository: /r, secret: web-key, startFrom: db}", ownKey + ", startFrom: db}", "operator on pool db"},
@@ -72,9 +78,11 @@ func TestWhatAnOwnerMayChange(t *testing.T) {
 		{ownKey + "}", "backups: {paths: [/a]}", "your own KEY"},
 		{"backups: {paths: [/a]}", "backups: {paths: [/b]}", allowed},
 
+		// A package lock gives access to its downloaded files, so it must come from a pool that the user operates.
 		{"", download + "packageLock: of-staging", allowed},
 		{"", download + "packageLock: of-db", "package lock"},
 
+		// The pool may not grow beyond maxMachines, but may keep or reduce a size that is already higher.
 		{absent, "size: 6", "maxMachines"},
 		{"", "scaling: {max: 6}", "maxMachines"},
 		{"size: 9", "size: 8, timezone: UTC", allowed},

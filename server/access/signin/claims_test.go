@@ -133,6 +133,9 @@ func TestIssuerUnderAnotherName(t *testing.T) {
 func TestUserInfo(t *testing.T) {
 	const ann, refused = "ann@example.com", "unavailable: "
 	issuer, sre := startFakeIssuer(t), []string{"sre"}
+	// User ann is matched by her email address, and user sre by the group "sre" or the subject "carl". otherUser is the spec of a third
+	// user. Each name says what the UserInfo endpoint does. If it fails, the sign-in succeeds only if the missing claims could not have
+	// changed the choice of user.
 	for _, test := range []struct {
 		name, otherUser string
 		responses       script

@@ -12,14 +12,16 @@ import (
 // Issuer returns the URL of the OpenID Connect issuer, or "" if none is configured.
 func (s *Service) Issuer() string { return s.config.OIDC.Issuer }
 
-// Begin returns the issuer's page to send a browser to, and the secret that [Service.Finish] needs.
+// Begin starts an OpenID Connect sign-in. It returns the URL of the issuer's login page, and attempt, the secret PKCE code verifier
+// that the client must keep and pass to [Service.Finish].
 func (s *Service) Begin(ctx context.Context, redirectURL string) (authURL, attempt string, err error) {
 	attempt = oauth2.GenerateVerifier()
 	authURL, err = s.issuer.authURL(ctx, redirectURL, attempt)
 	return authURL, attempt, err
 }
 
-// Finish verifies the issuer's response and returns a session of the user that the person matches.
+// Finish completes a sign-in. It verifies the issuer's response, finds the Provisionr user whose settings list the person or one of the
+// person's groups, and creates a session for that user. remote is the client's address, for rate limiting and auditing.
 func (s *Service) Finish(ctx context.Context, req *provisionrv1.FinishSignInRequest, remote string) (*provisionrv1.NewSession, error) {
 	if err := s.config.Door.LimitAnonymous(remote); err != nil {
 		return nil, err
@@ -32,6 +34,7 @@ func (s *Service) Finish(ctx context.Context, req *provisionrv1.FinishSignInRequ
 	return s.create(ctx, remote, "", token)
 }
 
+// admit redeems the authorization code and returns the session token for the matching user, without storing it.
 func (s *Service) admit(ctx context.Context, req *provisionrv1.FinishSignInRequest) (*provisionrv1.Token, error) {
 	// A code works only once, so wait for the cluster before using it.
 	if err := s.config.Log.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {

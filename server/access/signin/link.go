@@ -20,7 +20,8 @@ const (
 	linkLife = time.Minute
 )
 
-// CreateLink returns a link that can be exchanged once for a session with the rights of the caller in the context.
+// CreateLink returns a one-time link that signs a browser in to the web console with the rights of the caller in ctx, and then opens
+// page. `provisionr open` uses it. The link's code is stored as a token that expires after linkLife.
 func (s *Service) CreateLink(ctx context.Context, page string) (*provisionrv1.CreateSignInLinkResponse, error) {
 	caller := auth.FromContext(ctx)
 	switch {

@@ -67,6 +67,8 @@ func deleteCredential(r *fixture, s *auth.Session) {
 	r.commit(&raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: deletion}})
 }
 
+// A caller creates two one-time sign-in links and exchanges one for a session, which must have the caller's rights. Each case then
+// invalidates the caller's credential, which must end both the session and the unused link.
 func TestLinkGivesTheCallersRightsUntilItsCredentialEnds(t *testing.T) {
 	for name, test := range map[string]struct {
 		caller func(*fixture) *auth.Session
@@ -111,7 +113,7 @@ func TestLinkWorksOnceAndForAMinute(t *testing.T) {
 		if holder, err := r.LinkHolder(t.Context(), code, remote); holder != "ann" {
 			t.Errorf("the holder is %q, %v; want ann", holder, err)
 		}
-		// Another server has checked the link, and commits second.
+		// Simulate a race: another server validates the link before it is used here, and tries to create its session afterwards.
 		checked, err := r.checkLink(t.Context(), code, remote)
 		r.must(err)
 		secret := r.withLink(code)
@@ -139,6 +141,8 @@ func TestCodesAndCredentialsAreNotInterchangeable(t *testing.T) {
 	}
 }
 
+// A single sign-on session opens 100 child sessions through links. That exceeds the limit of 64 sessions, and must not evict the
+// parent. A child may not create links itself, because a grandchild would not end with the parent.
 func TestOpenedSessionsDoNotDisplaceOrOutliveTheirParent(t *testing.T) {
 	r := newFixture(t, OIDC{})
 	caller := r.callerWithSSO()

@@ -27,8 +27,11 @@ func chooseSession(snapshot *state.Snapshot, who person, wanted string) (*provis
 	return best, nil
 }
 
-// match returns the best session, or nil. Users that name the person come before those that name a group; then the higher role wins,
-// then the first name. A disabled user that names the person blocks the sign-in, because otherwise a group would let them back in.
+// match returns a session for the user that best matches the person, or nil. A User object lists the subjects, email addresses and
+// groups that may sign in as that user. Users that list the person directly come before users that list one of the person's groups.
+// After that the higher role wins, and then the alphabetically first name.
+//
+// A disabled user that lists the person directly blocks the sign-in, because otherwise a group would let the person back in.
 func match(snapshot *state.Snapshot, who person, wanted string) (best *provisionrv1.Token, err error) {
 	for _, tier := range []struct {
 		claims   []string
@@ -53,8 +56,10 @@ func match(snapshot *state.Snapshot, who person, wanted string) (best *provision
 	return nil, nil
 }
 
-// emailCouldChange reports whether any verified address would block the person, or make another user the best match. Unknown groups need
-// no such check: without them only a user that names the person can have matched, and no group outranks that.
+// emailCouldChange reports whether the person's email address, which is unknown because the UserInfo request failed, could change the
+// result best. That is so if another user lists email addresses and is either disabled or would be preferred.
+//
+// Unknown groups need no such check. If the groups are unknown, best lists the person directly, and no group match outranks that.
 func emailCouldChange(snapshot *state.Snapshot, who person, wanted string, best *provisionrv1.Token) bool {
 	byGroup := !slices.Contains(who.personalClaims(), best.GetSession().GetClaim())
 	for user := range snapshot.Users() {

@@ -13,7 +13,7 @@ import (
 // maxUsername bounds the readable part of a person's name in bytes, which leaves room for the subject.
 const maxUsername = 100
 
-// claims are what the issuer says about a person.
+// claims are the OpenID Connect claims about a person, from the ID token or the UserInfo endpoint.
 type claims map[string]any
 
 func (c claims) text(name string) string {
@@ -44,7 +44,8 @@ func (c claims) verifiedEmail() string {
 	return ""
 }
 
-// complete adds what the UserInfo endpoint says and the ID token does not. An address and its mark always come from one source.
+// complete fills in the claims that the ID token lacks from info, the UserInfo response. The email address and its verified flag are
+// always taken together, so that one source's flag cannot vouch for the other's address.
 func (c claims) complete(info claims, groupsClaim string) {
 	if c.lacksEmailClaims() && info.text("email") != "" {
 		c["email"], c["email_verified"], c["xms_edov"] = info["email"], info["email_verified"], nil
@@ -66,8 +67,8 @@ func (c claims) overage(groupsClaim string) bool {
 	return c[groupsClaim] == nil && (elsewhere[groupsClaim] != nil || groupsClaim == "groups" && c["hasgroups"] == true)
 }
 
-// name is the verified email address. Without one it is the subject, after a readable name if there is one: people may choose that
-// name themselves, so it never stands alone.
+// name returns the person's display name: the verified email address, or else "USERNAME (SUBJECT)", or else the subject. A username is
+// never shown without the subject, because people may choose their own.
 func (c claims) name() string {
 	if email := c.verifiedEmail(); email != "" {
 		return email

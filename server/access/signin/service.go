@@ -34,7 +34,8 @@ type Config struct {
 	OIDC OIDC
 }
 
-// Service creates sessions. It is safe for concurrent use.
+// Service signs users in to the web console and the CLI. It exchanges an API token, a one-time link or an OpenID Connect login for a
+// session, which is a short-lived token in the replicated state. It is safe for concurrent use.
 type Service struct {
 	provisionrv1.UnimplementedSignInServiceServer
 	config Config
@@ -44,8 +45,8 @@ type Service struct {
 // New returns a Service.
 func New(c Config) *Service { return &Service{config: c, issuer: newIssuer(c.OIDC)} }
 
-// WithToken returns a session with the rights of a token. A session's own secret is returned as it is, so that it cannot
-// extend itself.
+// WithToken exchanges an API token's secret for a session with the same rights. If the secret already belongs to a session, that
+// session is returned unchanged, so that a session cannot renew itself.
 func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provisionrv1.NewSession, error) {
 	// Catch up first, in case the token was just created or replaced. A wrong token is reported even without a quorum.
 	syncErr := s.config.Log.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
@@ -68,7 +69,8 @@ func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provis
 	return s.create(ctx, remote, "", token)
 }
 
-// sessionLike describes a session that has the rights of a user's credential, and ends with it.
+// sessionLike returns a new, unstored session token with the rights and expiry of the caller's credential. It records that credential
+// (a certificate, an API token or another session), so that revoking the credential also ends the session.
 func (s *Service) sessionLike(caller *auth.Session) (_ *provisionrv1.Token, err error) {
 	user, own := caller.Caller.GetName(), caller.Token
 	token := &provisionrv1.Token{

@@ -133,8 +133,15 @@ func TestRealIssuer(t *testing.T) {
 		// A login has the form PERSON+GROUP+GROUP. as is the requested user, and want is the resulting user, or "" if the sign-in is
 		// denied.
 		for _, test := range []struct{ login, as, want string }{
-			{"ann", "", "ann"}, {"carl", "", "dev"}, {"ann+sre", "", "ann"}, {"ann+sre", "sre", "sre"}, {"bob+dev+sre", "", "sre"},
-			{"ann", "sre", ""}, {"bob", "", ""}, {"unverified", "", ""}, {"eve+sre", "sre", ""},
+			{login: "ann", want: "ann"},                // Matched by email address.
+			{login: "carl", want: "dev"},               // Matched by subject.
+			{login: "ann+sre", want: "ann"},            // A personal match beats a group.
+			{login: "ann+sre", as: "sre", want: "sre"}, // The group's user can be requested.
+			{login: "bob+dev+sre", want: "sre"},        // Among groups, the higher role wins.
+			{login: "ann", as: "sre"},                  // She is not in the group.
+			{login: "bob"},                             // No user lists him.
+			{login: "unverified"},                      // The issuer has not verified the address.
+			{login: "eve+sre", as: "sre"},              // Her own user is disabled.
 		} {
 			req := r.visit(issuer, test.login)
 			req.User = test.as
