@@ -181,6 +181,8 @@ func beacon(id string, attempt int, token, stage string) string {
 	return fmt.Sprintf(`{"machine_id":%q,"attempt":%d,"token":%q,"stage":%q}`, id, attempt, token, stage)
 }
 
+// A beacon is a booting machine's report of its progress. In the fake cluster, machine m-1 is on its first launch attempt, and a valid
+// token has the form "ID|ATTEMPT". want is the HTTP status, and stages the number of boot stages that get committed.
 func TestBeacon(t *testing.T) {
 	for name, test := range map[string]struct {
 		body   string

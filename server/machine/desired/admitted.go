@@ -39,10 +39,14 @@ func (v *view) networks(p *provisionrv1.Pool, own string) networkRanges {
 	return n
 }
 
-// otherAddresses returns the addresses that firewalls admit for a slot in addition to those of holder, the slot's current machine,
-// which may be nil. They belong to the slot's machines in another provider or network, and to those that need their peers while they
-// drain. A replacement in the holder's own provider and network is not admitted, because its services already run under the holder's
-// identity.
+// otherAddresses returns the extra addresses that peers' firewalls must allow for a slot while its machine is being replaced. holder is
+// the slot's current machine and may be nil. Another machine of the slot is included if:
+//
+//   - it is in a different provider or network than holder, as during a move; or
+//
+//   - it is draining and still needs its peers, for a last backup or because the pool sets rollout.mustDrain.
+//
+// A replacement in holder's own provider and network is not included, because its services already run under holder's identity.
 func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Machine) (all []string) {
 	if v.s.FeatureLevel() < state.LevelMoves {
 		return nil

@@ -46,7 +46,9 @@ func secondMachine(t *testing.T, index int, network, status string) *provisionrv
 		status { address: "10.99.0.%[1]d" %[3]s }`, index, network, status), &provisionrv1.Machine{})
 }
 
-// Firewalls admit a slot's second machine only if it is in another network or must drain, and is not gone, failed or quarantined.
+// While a machine is being replaced, its slot has two machines. Peers' firewalls always allow the current one (the holder). They also
+// allow the second if it is in another network, or if it is draining and the pool sets must_drain. They never allow a machine that is
+// gone, failed or quarantined.
 func TestWhoIsAdmittedBesideTheHolder(t *testing.T) {
 	for _, c := range []struct {
 		name, spec, network, status string
@@ -90,6 +92,8 @@ func TestNetworkMeansBothWhileAPoolIsInTwo(t *testing.T) {
 	}
 }
 
+// In a large pool each machine probes only a few neighbours, so a replacement for web-20 must change only the desired states near it.
+// The first replacement, for web-1, is set-up: it adds the network "far" to every firewall.
 func TestReplacementReconfiguresOnlyNeighbours(t *testing.T) {
 	const size = 40
 	l := newMove(t, size, "")

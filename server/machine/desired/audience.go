@@ -23,8 +23,9 @@ type Audience struct {
 // announcedPool is the membership of a pool at the previous call of Split.
 type announcedPool struct {
 	members []*agentv1.Member
-	// sharedRank is the highest [zone.Rank] of a member that any machine's copy may list under the DNS names of the whole pool. Those
-	// shared names list the ready members with the lowest ranks, up to [zone.MaxShared].
+	// sharedRank is the cut-off for the pool-wide DNS names. Those names list only the [zone.MaxShared] ready members with the lowest
+	// [zone.Rank]. No agent's copy lists a member whose rank is above sharedRank, so such a member can become unready without making
+	// any answer wrong.
 	sharedRank uint64
 }
 

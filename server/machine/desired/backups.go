@@ -17,7 +17,11 @@ import (
 // maxSpread limits the period over which the starts of a pool's backups are staggered.
 const maxSpread = time.Hour
 
-// addBackups compiles the pool's backup settings into c. It must be called after c has its services and timers.
+// addBackups compiles the pool's backup settings into c, the configuration that all agents of the pool receive. It must be called after
+// c has its services and timers.
+//
+// It also adds the systemd timer that starts backups, unless a backup has to stop services. The temporary pool of a drill (a test
+// restore) gets no timer, and its services are set to stopped.
 func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 	b := spec.Backups(p.GetSpec())
 	if b == nil {
@@ -50,7 +54,8 @@ func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 	return nil
 }
 
-// addSlotData adds to c the facts about its slot that a machine needs to make backups, or to start from a backup.
+// addSlotData tells a machine with backup settings b whether it runs beside its slot's current machine, as a replacement does. A new
+// machine that must start from a backup also learns whether its image was pre-built (baked), and whether its slot has a backup.
 func (v *view) addSlotData(c *agentv1.MachineComponent, m *provisionrv1.Machine, b *provisionrv1.Backups) {
 	if b == nil {
 		return
@@ -69,8 +74,9 @@ func drillSourceName(p *provisionrv1.Pool) string {
 	return slot[:max(0, strings.LastIndexByte(slot, '-'))]
 }
 
-// repositoryRole returns the values of Backups.Uid and Backups.Creates, which depend on other pools. A drill uses the UID of its source
-// pool. A pool creates its repository unless an older pool with a non-zero size uses the same repository.
+// repositoryRole returns the pool UID that agents use for p's backups, and whether p is responsible for initialising its repository. If
+// several pools share a repository, a pool leaves that to any older pool with a non-zero size. A drill uses the UID of the pool that it
+// restores, and never creates the repository.
 func (v *view) repositoryRole(p *provisionrv1.Pool) (uid string, creates bool) {
 	if !spec.BackedUp(p.GetSpec()) {
 		return v.s.Pool(drillSourceName(p)).GetMetadata().GetUid(), false

@@ -91,7 +91,8 @@ func (d *comparison) markWrite(w state.Write) {
 	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys, state.TableWorkflows:
 		// No desired state reads them.
 	case state.TableDiskHomes:
-		// No desired state reads them, but the receipts that go with the states of the slot's machines do.
+		// Desired states do not depend on where a slot's disks are. But each state is sent with a signed copy of the machine's record
+		// (package receipt), which does.
 		slot := after.Slot(w.Name())
 		d.markCopyPeers(slot)
 		if holder := slot.GetHolder(); holder != "" {
@@ -135,7 +136,8 @@ func (d *comparison) markRow(row any) {
 		d.reconfigured[name] = d.reconfigured[name] || !d.onlyResized(row)
 	case *provisionrv1.WorkflowRun:
 		for _, part := range state.CurrentStep(row).GetMachines() {
-			// A run holds only machines that have a turn.
+			// A workflow run affects a desired state only by putting the machine on hold, and it does that only while the machine has a
+			// turn (permission to interrupt its services).
 			if id := part.GetId(); d.is.s.Machine(id).GetStatus().GetTurn() != nil {
 				d.markMachine(id)
 			}
@@ -166,8 +168,9 @@ func (d *comparison) markPool(name string) {
 	}
 }
 
-// progressMatters reports whether a [state.Write.Progress] may change a desired state. An agent's status is read only for the hold of a
-// run, which needs a turn, and for a copy between two machines of a slot.
+// progressMatters reports whether a write that only records an agent's progress ([state.Write.Progress]) may change the machine's
+// desired state. That is possible in three cases: the machine has a turn, so a workflow run may have it on hold; its slot has a
+// replacement, to which it may be copying disks; or it has just been proven at another generation.
 func (d *comparison) progressMatters(was, is *provisionrv1.Machine) bool {
 	switch {
 	case is.GetStatus().GetTurn() != nil, d.is.s.Slot(is.GetSpec().GetSlot()).GetHeir() != "":

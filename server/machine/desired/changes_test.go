@@ -224,6 +224,7 @@ func TestReportDoesNotRecompileOtherMachines(t *testing.T) {
 	}
 }
 
+// A DiskHome records where a slot's disks are. That is part of the signed receipt that is sent with the machine's desired state.
 func TestChangedDisksMarkTheSlotsMachine(t *testing.T) {
 	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
@@ -252,6 +253,7 @@ func TestOwnReportKeepsTheEncodedState(t *testing.T) {
 	}
 }
 
+// Member lists are encoded in chunks of roster.ChunkSize slots. A launch must re-encode only the chunk that contains its slot.
 func TestNewMemberRebuildsOneChunk(t *testing.T) {
 	l := newTestCluster(t)
 	l.apply(t, poolObject("big", parse(t, `size: 600 os { distribution: "debian" release: "12" }`, &provisionrv1.PoolSpec{})))

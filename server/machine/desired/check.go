@@ -36,6 +36,6 @@ func (c *State) equal(o *State) bool {
 		return c == o
 	}
 	sameMembers := slices.EqualFunc(c.common.rosters, o.common.rosters, func(a, b *roster.Roster) bool { return a.Digest == b.Digest })
-	sameOrders := c.generation == o.generation && c.Level == o.Level && c.wait == o.wait && proto.Equal(c.hold, o.hold)
-	return c.hash == o.hash && sameMembers && sameOrders
+	sameInstructions := c.generation == o.generation && c.Level == o.Level && c.wait == o.wait && proto.Equal(c.hold, o.hold)
+	return c.hash == o.hash && sameMembers && sameInstructions
 }

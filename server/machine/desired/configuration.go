@@ -30,7 +30,8 @@ func poolConfiguration(c *agentv1.PoolComponent, s *provisionrv1.PoolSpec) Confi
 		bare.Backups = state.ShallowCopy(c.Backups)
 		bare.Backups.Uid, bare.Backups.Creates = "", false
 	}
-	// Agents do not get these fields, but older values would have the machine replaced or taken out of service.
+	// Agents do not receive these fields. They are included because restoring older values would replace the machine or take it out of
+	// service.
 	launch := &provisionrv1.PoolSpec{
 		Provider: s.GetProvider(), Network: s.GetNetwork(), Os: s.GetOs(), Hardware: s.GetHardware(), Image: s.GetImage(),
 		Placement: s.GetPlacement(), Spot: s.GetSpot(), LoadBalancers: s.GetLoadBalancers(),
@@ -43,10 +44,12 @@ func (c *State) Configuration() Configuration {
 	out := c.common.configuration
 	own := &agentv1.MachineComponent{}
 	_ = proto.Unmarshal(c.own.Body, own) // This package has encoded it.
+	// Clear the fields that a restore may change without reconfiguring the machine.
 	own.DnsServers, own.ServerRanges, own.Programs, own.Zones = nil, nil, nil, nil
 	own.Retries, own.Baked, own.HadBackup, own.GrownDisks = 0, false, false, nil
 	members := sha256.Sum256(appendMembers(slices.Clone(c.common.members), c.neighbours))
 	out.Settings, out.Members = digestOf(own), members[:]
+	// settings[0] is the pool's component, and settings[1], if present, lists the VPN peers.
 	if len(c.common.settings) > 1 {
 		out.Vpn = c.common.settings[1].Ref.Hash
 	}

@@ -10,9 +10,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// withRepositorySecrets appends to refs the secrets that a pool needs to use the cluster's default backup repository. It also returns
-// the repository's settings as a string for a cache key, because they can change without a new generation of the pool.
+// withRepositorySecrets appends to refs the secrets that pool p needs for the cluster's default backup storage, which pools use if they
+// name no repository of their own. For each repository there that p may read, these are its password, which is derived from the
+// cluster's secret, and the storage credentials.
+//
+// settings encodes the repositories' URLs and environment. The caller adds it to its cache key, because those values can change while
+// the pool's spec stays the same.
 func (v *view) withRepositorySecrets(p *provisionrv1.Pool, refs []*agentv1.SecretRef) (_ []*agentv1.SecretRef, settings string) {
+	// add appends a reference under the name that the agent will request, with the revision of the stored secret behind it.
 	add := func(name, stored string) {
 		if !slices.ContainsFunc(refs, func(r *agentv1.SecretRef) bool { return r.Name == name }) {
 			secret := v.s.Secret(stored)

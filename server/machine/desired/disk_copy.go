@@ -7,8 +7,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// diskCopy returns m's instructions for copying its slot's kept disks from the slot's current machine (the holder) to the replacement
-// (the heir). It returns nil if m is neither of them, or if the replacement needs no copy.
+// diskCopy returns m's part in copying persistent (kept) disks to a replacement machine, for example when a pool moves to another
+// provider. The slot's current machine, called its holder, sends the data, and the replacement, called its heir, receives it. Each side
+// gets the fingerprint of the other's key to authenticate it, unless the other is quarantined because its key may be compromised.
+//
+// The result is nil if m is neither of the two, or if the replacement needs no copy.
 func (v *view) diskCopy(m *provisionrv1.Machine) *agentv1.Copy {
 	id, slot := m.GetMetadata().GetName(), v.s.Slot(m.GetSpec().GetSlot())
 	takesPart := id == slot.GetHolder() || id == slot.GetHeir()

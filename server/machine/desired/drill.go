@@ -23,8 +23,13 @@ func (v *view) drillSource(p *provisionrv1.Pool) *provisionrv1.Pool {
 	return v.s.PoolAt(source, state.Wanted(source, v.s.Machine(slot.GetHolder())))
 }
 
-// addDrill adds to c the egress rules that isolate a drill's machine, the checks to run, and the list of things that this drill cannot
-// demonstrate (DrillNotShown). It does nothing if p is not a drill's pool.
+// addDrill adds a drill's settings to c, or does nothing if p is not a drill's pool. source is the spec of the backed-up pool.
+//
+// The drill's machine must not disturb production, so it gets two egress rules. The first drops traffic to the source pool. The second
+// allows other outbound traffic until the backup has been fetched, after which the agent cuts the network. The agent limits that rule
+// to the backup program if it is named drill.ResticRule; under the name "software" it applies to all programs.
+//
+// DrillNotShown lists, for the drill's report, the things that a success does not demonstrate.
 func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionrv1.PoolSpec) {
 	if drillSourceName(p) == "" {
 		return
@@ -33,7 +38,7 @@ func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionr
 	allowOutbound := &agentv1.FirewallRule{Name: drill.ResticRule, Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}}
 	c.Firewall.Egress = []*agentv1.FirewallRule{{Name: "peers", Protocol: "any", Pools: []string{drillSourceName(p)}, Drop: true}, allowOutbound}
 	if strings.HasPrefix(b.Repository, "/") && b.Repository != spec.LocalRepository {
-		// It is the pool's own software that mounts a shared directory.
+		// The repository is a network mount, which the pool's own software must be able to set up.
 		allowOutbound.Name = "software"
 		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (the repository is a mount, so the cut came after the fetch)")
 	} else if p.GetSpec().GetBackups().GetDrill().GetOnlineSetup() {

@@ -10,7 +10,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A drill restores a backup on one isolated machine. Its settings must list the parts of the source pool that it cannot test.
+// A drill tests a backup by restoring it on one isolated machine. DrillNotShown must list what such a drill cannot demonstrate. Here
+// there are three things: the source pool locks its packages and the drill does not; the command "migrate" is not run; and the
+// repository is a network mount, so the setup cannot run offline.
 func TestDrillIsToldWhatItCannotShow(t *testing.T) {
 	pool := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Backups: &provisionrv1.Backups{Drill: &provisionrv1.Drill{Of: "db-1"}}}}
 	c := &agentv1.PoolComponent{Firewall: &agentv1.Firewall{}, Backups: &agentv1.Backups{Repository: "/mnt/nfs"}}

@@ -11,9 +11,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// joinedNetworks computes routes for a VPN that joins the networks listed in its spec, so that machines in those networks reach each
-// other at their ordinary addresses. The pointer is nil for a VPN that lists no networks. In its methods, a viewer identifies the
-// machines for which a list of VPN peers is being compiled.
+// joinedNetworks computes routes for a VPN that connects whole networks. For example, if the VPN's spec lists networks a (10.0.0.0/16)
+// and b (10.1.0.0/16), a machine in a reaches a machine in b at its ordinary 10.1.x.x address, through WireGuard. Two machines that
+// cannot connect directly go through a relay, a machine that forwards for others.
+//
+// The pointer is nil for a VPN that lists no networks. In the methods, a viewer identifies the machines (a pool in one network) whose
+// list of VPN peers is being compiled.
 type joinedNetworks struct {
 	s   *state.Snapshot
 	vpn *provisionrv1.Vpn
@@ -72,6 +75,7 @@ func (j *joinedNetworks) networkOf(id string) string {
 	return j.machines[id].GetSpec().GetNetwork()
 }
 
+// end returns where w's machines are and whether they have public addresses, as routes.CanConnect needs it.
 func (j *joinedNetworks) end(w viewer) routes.End {
 	end := j.ends[[2]string{w.pool, w.network}]
 	end.At.Network = w.network // It may have no node yet.
@@ -90,10 +94,10 @@ func (j *joinedNetworks) reachableRelays(relays []string, parties ...viewer) []s
 	}
 	near := slices.DeleteFunc(slices.Clone(relays), func(id string) bool {
 		relay := j.end(viewer{pool: j.machines[id].GetSpec().GetPool(), network: j.networkOf(id)})
-		misses := func(w viewer) bool {
+		cannotReachRelay := func(w viewer) bool {
 			return listsNetwork(j.vpn, w.network) && !routes.CanConnect(j.s, j.vpn, relay, j.end(w))
 		}
-		return slices.ContainsFunc(parties, misses)
+		return slices.ContainsFunc(parties, cannotReachRelay)
 	})
 	if len(near) == 0 {
 		return relays

@@ -34,8 +34,11 @@ func joinedState(t *testing.T, vpn, b string) *state.Store {
 	return store
 }
 
-// Each case checks how the machine of pool viewer reaches the machine of pool node. want has the form "ENDPOINT via RELAY [ROUTED
-// RANGES] KEEPALIVE".
+// A VPN that lists networks carries the traffic between their ordinary addresses. Each case checks the WireGuard peer entry that the
+// machine of pool viewer gets for the machine of pool node. want has the form "ENDPOINT via RELAY [ROUTED RANGES] KEEPALIVE".
+//
+// Across networks, a node's endpoint is its public address, with keepalives. A private node has no endpoint and must connect first, and
+// two private nodes need the relay. If the networks are routed to each other, the private endpoint works.
 func TestVpnJoinsNetworks(t *testing.T) {
 	const joins = `networks: ["a", "b"] `
 	for _, c := range []struct{ name, vpn, b, viewer, node, want string }{
@@ -59,6 +62,7 @@ func TestVpnJoinsNetworks(t *testing.T) {
 	}
 }
 
+// Each machine routes the other network's range into the VPN (the first list). Only the relay forwards both ranges (the second).
 func TestVpnMembersKnowTheJoinedRanges(t *testing.T) {
 	s := joinedState(t, `networks: ["a", "b"]`, "").Read()
 	for id, want := range map[string]string{"m-west-1": "[10.0.0.0/12] []", "m-hub-1": "[11.0.0.0/12] [10.0.0.0/12 11.0.0.0/12]"} {

@@ -23,6 +23,8 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+// A pool's agents need the member lists of their own pool (web), of pools that a service waits for (db), and of pools that a template
+// reads (cache).
 func TestReferredPoolsAreSent(t *testing.T) {
 	got := memberDependenciesOf(&agentv1.PoolComponent{
 		Name: "web", Services: []*agentv1.Service{{WaitFor: []*agentv1.Dependency{{Pool: "db"}}}},

@@ -22,8 +22,9 @@ func PackageLock(lock *provisionrv1.PackageLock) *agentv1.PackageLock {
 	return out
 }
 
-// PoolComponent compiles a locked pool, which may come from [state.Snapshot.PoolAt], for a machine that is to resolve its packages.
-// Its firewall rules lack the addresses of networks and the pools of roles.
+// PoolComponent compiles a pool's settings for the agent that resolves the pool's package lock, that is, determines the exact package
+// versions to pin. p may be an earlier generation from [state.Snapshot.PoolAt]. The result must not be applied to a machine, because
+// its firewall rules have neither networks nor roles expanded.
 func PoolComponent(s *state.Snapshot, p *provisionrv1.Pool) (*agentv1.PoolComponent, error) {
 	component, err := poolComponent(p, networkRanges{}, func(string) []string { return nil })
 	if err != nil {

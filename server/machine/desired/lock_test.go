@@ -13,8 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The state machine lists the inputs of a package lock without compiling a desired state. Both ways must find the same implied
-// packages, which are packages that the manifest needs but does not list, such as sudo for an administrator.
+// A package lock pins a pool's package versions, including those of implied packages, which the manifest needs but does not list (such
+// as sudo for an administrator). state.LockInputs derives them from the spec, and implied.Packages from the compiled settings. The two
+// must agree.
 func TestLockInputsHaveTheImpliedPackages(t *testing.T) {
 	data, err := os.ReadFile("../../../internal/manifest/spec/testdata/full.yaml")
 	if err != nil {
@@ -29,7 +30,7 @@ func TestLockInputsHaveTheImpliedPackages(t *testing.T) {
 		if p == nil {
 			continue
 		}
-		p.Spec.Packages = nil
+		p.Spec.Packages = nil // Leave only the implied packages.
 		component, err := desired.PoolComponent(state.New().Read(), p)
 		if err != nil {
 			t.Fatal(err)

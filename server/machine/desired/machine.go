@@ -124,7 +124,7 @@ func sshAlgorithm(wire []byte) (string, bool) {
 	return string(wire[4 : 4+n]), true
 }
 
-// serverRanges returns [reach.Servers] as text.
+// serverRanges returns the CIDR ranges from which the cluster's servers connect to machines in a network. See [reach.Servers].
 func (v *view) serverRanges(network string) []string {
 	if known, ok := v.ranges[network]; ok {
 		return known

@@ -18,12 +18,12 @@ func TestOnlyMachinesThatNeedItLearnOfTheMetadataService(t *testing.T) {
 		want       string
 		watched    bool
 	}{
-		{level: 6, kind: "aws"},
+		{level: 6, kind: "aws"}, // Neither egress rules nor a spot instance.
 		{level: 6, kind: "aws", pool: egress, want: "aws"},
 		{level: 6, kind: "hetzner", pool: egress, want: "hetzner"},
 		{level: 6, kind: "azure", spot: true, want: "azure", watched: true},
-		{level: 5, kind: "aws", pool: egress, spot: true},
-		{level: 6, kind: "plugin", pool: egress, spot: true},
+		{level: 5, kind: "aws", pool: egress, spot: true},    // The cluster's feature level is too low.
+		{level: 6, kind: "plugin", pool: egress, spot: true}, // These two kinds have no known metadata service.
 		{level: 6, kind: "sim", pool: egress},
 	} {
 		store := twoPools(t, c.level, c.pool)

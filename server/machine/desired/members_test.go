@@ -32,11 +32,12 @@ func TestFurtherAddresses(t *testing.T) {
 	if diff := cmp.Diff(want, decode(t, after, "members/zk/0", &agentv1.MemberChunk{}), protocmp.Transform()); diff != "" {
 		t.Errorf("members (-want +got):\n%s", diff)
 	}
-	if after.Hash() != before.Hash() || !after.Outdates(before) {
+	if after.Hash() != before.Hash() || !after.NeedsSending(before) {
 		t.Error("the hash of the desired state changes, or nothing is sent")
 	}
 }
 
+// The component "ready/zk/0" lists the ready members of pool zk. zk-1 is still launching, so only zk-2 appears.
 func TestReadyMembers(t *testing.T) {
 	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)

@@ -6,6 +6,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Two manifest entries edit single lines of /etc/a. They must be merged into one file with both edits, and with the mode and validation
+// command that only the second entry sets.
 func TestPartsOfOnePathBecomeOneFile(t *testing.T) {
 	files, err := filesOf([]*provisionrv1.File{
 		{Path: "/etc/a", Match: "^x", Absent: true}, {Path: "/etc/b", Data: []byte{0}},

@@ -61,7 +61,10 @@ func (v *view) keyOf(p *provisionrv1.Pool, m *provisionrv1.Machine) poolKey {
 	}
 }
 
-// pool returns the compiled pool for key, reusing the cached component if its dependencies have not changed.
+// pool returns the compiled settings that the machines of pool p share. There are three levels of reuse. If no shared input has changed
+// since the last call (the epoch is the same), the cached entry is returned at once. Otherwise the pool's outside dependencies, such as
+// secret revisions, are encoded as a string. If that string is unchanged, only the member lists and VPN peers are refreshed. If it
+// differs, the settings are compiled again.
 func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 	known, ok := v.pools[key]
 	if ok && known.epoch == v.epoch {

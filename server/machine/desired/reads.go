@@ -67,16 +67,19 @@ func memberDependenciesOf(c *agentv1.PoolComponent, spec *provisionrv1.PoolSpec)
 	return r
 }
 
-// selectMembers returns the entries of members on which every machine of pool depends, or all = true if they depend on the whole list.
-// For example, the machines of a small pool depend on its whole list, because each probes every other.
+// selectMembers returns the entries of the member list members on which every machine of pool depends, or all = true if they depend on
+// the whole list. For example, if a firewall rule of "web" allows "machine:db-2", web depends only on that entry of db's list. If the
+// rule allows "pool:db", web depends on all of it.
 func (r memberDependencies) selectMembers(members *roster.Roster, pool string, in networkRanges) (some []*agentv1.Member, all bool) {
 	if r.whole[members.Pool] {
 		return nil, true
 	}
 	if members.Pool == pool {
+		// In a small pool, each machine probes every other.
 		if len(members.Members) <= roster.AllPeers {
 			return nil, true
 		}
+		// Firewalls list members individually if their addresses are outside the pool's networks.
 		if r.firewall && members.Listed(in.all()...) {
 			return nil, true
 		}

@@ -49,18 +49,25 @@ func TestOnlyReadersOfAMemberConverge(t *testing.T) {
 		address          string
 		level, want      uint32
 	}{
-		{"itself, four observers and its successor", ``, "web", 10, "10.0.9.9", 6, 6},
-		{"older servers hash all members", ``, "web", 10, "10.0.9.9", 5, 30},
-		{"a member outside the network is in every firewall", ``, "web", 10, "192.0.2.1", 6, 30},
-		{"a template without members", `files { path: "/f" template: "{{ .Pool.Name }}" }`, "web", 10, "10.0.9.9", 6, 6},
-		{"a template with members", `files { path: "/f" template: "{{ .Pool.Members }}" }`, "web", 10, "10.0.9.9", 6, 30},
-		{"a template with another pool", `files { path: "/f" template: "{{ members \"db\" }}" }`, "db", 20, "10.0.9.9", 6, 30},
-		{"a rule", `firewall { ssh_from: "self" }`, "web", 10, "10.0.9.9", 6, 30},
-		{"a profile", `verify { profiles: "hadoop" }`, "web", 10, "10.0.9.9", 6, 30},
-		{"a named machine", named, "db", 20, "10.0.9.9", 6, 30},
-		{"another than the named one", named, "db", 21, "10.0.9.9", 6, 0},
-		{"a machine that is waited for", waits, "db", 16, "10.0.9.9", 6, 30},
-		{"one that is not tried", waits, "db", 17, "10.0.9.9", 6, 0},
+		// By default a change affects six machines: the member itself, the four that probe it, and its successor.
+		{name: "no references", pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 6},
+		{name: "older servers hash all members", pool: "web", index: 10, address: "10.0.9.9", level: 5, want: 30},
+		{name: "a member outside the network is in every firewall", pool: "web", index: 10, address: "192.0.2.1", level: 6, want: 30},
+		{name: "a template without members", spec: `files { path: "/f" template: "{{ .Pool.Name }}" }`,
+			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 6},
+		{name: "a template with members", spec: `files { path: "/f" template: "{{ .Pool.Members }}" }`,
+			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 30},
+		{name: "a template with another pool", spec: `files { path: "/f" template: "{{ members \"db\" }}" }`,
+			pool: "db", index: 20, address: "10.0.9.9", level: 6, want: 30},
+		{name: "a firewall rule lists the pool", spec: `firewall { ssh_from: "self" }`,
+			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 30},
+		{name: "Hadoop's checks resolve every member", spec: `verify { profiles: "hadoop" }`,
+			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 30},
+		{name: "the machine that a rule names", spec: named, pool: "db", index: 20, address: "10.0.9.9", level: 6, want: 30},
+		{name: "a machine that no rule names", spec: named, pool: "db", index: 21, address: "10.0.9.9", level: 6, want: 0},
+		// A service that waits for a pool tries only its first 16 members.
+		{name: "a machine that is waited for", spec: waits, pool: "db", index: 16, address: "10.0.9.9", level: 6, want: 30},
+		{name: "a machine that is not tried", spec: waits, pool: "db", index: 17, address: "10.0.9.9", level: 6, want: 0},
 	} {
 		store, compiler := twoPools(t, c.level, c.spec), &Compiler{}
 		hashes := func() (all []string) {
@@ -78,6 +85,7 @@ func TestOnlyReadersOfAMemberConverge(t *testing.T) {
 	}
 }
 
+// web-20 does not depend on the new member web-31. It gets no update until web-31 has an address, and then only a small one for DNS.
 func TestOthersGetOnlyTheChangedMember(t *testing.T) {
 	store, compiler := twoPools(t, state.LevelMembers, ``), &Compiler{}
 	compile := func() *State {
@@ -88,12 +96,12 @@ func TestOthersGetOnlyTheChangedMember(t *testing.T) {
 		return compiled
 	}
 	before := compile()
-	if putReadyMachine(t, store, "web", 31, ""); compile().Outdates(before) {
+	if putReadyMachine(t, store, "web", 31, ""); compile().NeedsSending(before) {
 		t.Error("a member without an address causes an update, want none")
 	}
 	putReadyMachine(t, store, "web", 31, "10.0.9.9")
 	components, u := compile().Update(before)
-	if size := proto.Size(u); !compile().Outdates(before) || len(components) > 0 || len(u.GetHash()) > 0 || size == 0 || size > 100 {
+	if size := proto.Size(u); !compile().NeedsSending(before) || len(components) > 0 || len(u.GetHash()) > 0 || size == 0 || size > 100 {
 		t.Errorf("got %d components and %d bytes (%v), want a new member in 100 bytes", len(components), size, u)
 	}
 }

@@ -13,8 +13,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Recipe returns the part of a pool that can be baked into an image, given its network's mirrors. It has nothing that names the pool or
-// is secret. lock is nil for a pool without one. The error says why the pool cannot have an image.
+// Recipe returns the part of a pool's configuration that can be preinstalled ("baked") in a machine image: packages, repositories, the
+// package manager's settings and some downloads. The recipe contains neither the pool's name nor any secret, because others may be able
+// to read the image. The error says why the pool cannot have an image.
+//
+// lock pins the package versions and may be nil. mirrors are the network's package mirrors, and sharedKernel is set for containers.
 func Recipe(p *provisionrv1.Pool, lock *provisionrv1.PackageLock, mirrors map[string]string, sharedKernel bool) (*agentv1.Recipe, error) {
 	whole, err := poolComponent(p, networkRanges{}, func(string) []string { return nil })
 	if err != nil {

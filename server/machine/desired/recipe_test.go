@@ -14,14 +14,19 @@ func TestRecipeHasOnlyWhatStandsWithoutThePool(t *testing.T) {
 		return &provisionrv1.Download{Path: path, Urls: []string{url}, Owner: owner}
 	}
 	const public = "https://example.org/a"
+	// A recipe lists what is preinstalled in a machine image. Everything that must stay out of it contains the word "hidden".
 	pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "hidden"}, Spec: &provisionrv1.PoolSpec{
 		Packages:    []*provisionrv1.Package{{Name: "nginx"}},
 		Users:       []*provisionrv1.UserAccount{{Name: "hidden", Admin: true, Home: "/opt/home"}},
 		Files:       []*provisionrv1.File{{Path: "/etc/hidden", Secret: "hidden"}},
 		Filesystems: []*provisionrv1.Filesystem{{Path: "/opt/data"}},
 		Downloads: []*provisionrv1.Download{
-			download("/opt/tool", public, ""), download("/opt/hidden", public, "hidden"), download("/opt/data/hidden", public, ""),
-			download("/opt/home/hidden", public, ""), download("/var/hidden", public, ""), download("/opt/signed", public+"?hidden", ""),
+			download("/opt/tool", public, ""),
+			download("/opt/hidden", public, "hidden"),     // Its owner does not exist in the image.
+			download("/opt/data/hidden", public, ""),      // It is on a file system that is mounted later.
+			download("/opt/home/hidden", public, ""),      // It is in a user's home directory.
+			download("/var/hidden", public, ""),           // It is outside /opt and /usr.
+			download("/opt/signed", public+"?hidden", ""), // The query may be a credential.
 		},
 	}}
 	recipe, err := desired.Recipe(pool, nil, nil, true)
@@ -38,10 +43,10 @@ func TestRecipeHasThePackageManagersSettingsUnlessTheyArePrivate(t *testing.T) {
 	const pin = "/etc/apt/preferences.d/pin"
 	for f, baked := range map[*provisionrv1.File]bool{
 		{Path: pin, Content: new("Pin: version 3.*")}:                       true,
-		{Path: pin, Content: new("x"), Mode: "0600"}:                        false,
-		{Path: pin, Template: new("{{ .Vars.pin }}")}:                       false,
+		{Path: pin, Content: new("x"), Mode: "0600"}:                        false, // Not world-readable.
+		{Path: pin, Template: new("{{ .Vars.pin }}")}:                       false, // May differ between machines.
 		{Path: pin, Secret: "pin", Mode: "0644"}:                            false,
-		{Path: "/etc/apt/sources.list", Content: new("deb https://a:b@c/")}: false,
+		{Path: "/etc/apt/sources.list", Content: new("deb https://a:b@c/")}: false, // Contains a password.
 	} {
 		recipe, err := desired.Recipe(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Files: []*provisionrv1.File{f}}}, nil, nil, true)
 		if (err == nil) != baked || baked && len(recipe.GetPool().GetFiles()) != 1 {

@@ -10,9 +10,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// watchable expands the paths in restartOn, reloadOn and runOn to the managed files that they cover. It produces two lists: the list
-// that release 0.3.0 compiled, and the additional files. The first list must never change, because an older agent treats a new path in
-// it as a reason to restart, reload or run.
+// watchable expands the paths in a manifest's restartOn, reloadOn and runOn to the managed files that they cover. For example,
+// "restartOn: [/etc/web]" restarts a service when any managed file in /etc/web changes.
+//
+// Each expansion gives two lists. RestartOn gets exactly the files that release 0.3.0 watched, such as a regular file /etc/web/port.
+// AlsoRestartOn, which older agents ignore, gets the rest, such as a download to /etc/web/app.jar. The first list must never change,
+// because an older agent treats a new path in it as a reason to restart, reload or run.
 type watchable struct {
 	all *spec.Watchable
 	// contents lists the files that a watched directory could cover in 0.3.0. For reloadOn the list was entries, which also has links
@@ -46,9 +49,9 @@ func (w watchable) addTo(c *agentv1.Service, s *provisionrv1.Service) {
 	c.ReloadOn, c.AlsoReloadOn = exceptPaths(reloadOn, c.RestartOn), exceptPaths(also, c.RestartOn)
 }
 
-// expand returns, as first, the names with each directory replaced by the files below it, if there are any. also lists the other paths
-// that the names cover.
-func (w watchable) expand(names, files []string) (first, also []string) {
+// expand returns the two lists for the watched paths in names. In legacy, each directory is replaced by the entries of files below it,
+// if there are any. also lists the other paths that the names cover.
+func (w watchable) expand(names, files []string) (legacy, also []string) {
 	for _, name := range names {
 		name = strings.TrimSuffix(name, "/")
 		below := slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.HasPrefix(file, name+"/") })
@@ -56,12 +59,12 @@ func (w watchable) expand(names, files []string) (first, also []string) {
 			below = []string{name}
 		}
 		for _, file := range below {
-			if !slices.Contains(first, file) {
-				first = append(first, file)
+			if !slices.Contains(legacy, file) {
+				legacy = append(legacy, file)
 			}
 		}
 	}
-	return first, exceptPaths(w.all.Covered(names), first)
+	return legacy, exceptPaths(w.all.Covered(names), legacy)
 }
 
 func exceptPaths(paths, others []string) []string {

@@ -8,6 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A directory in reloadOn expands to the managed files, links and certificate files below it. /etc/web/port and /tls/ca.pem are left
+// out, because restartOn covers them and a restart makes a reload unnecessary.
 func TestWatchedPathsAreExpanded(t *testing.T) {
 	pool := &provisionrv1.PoolSpec{
 		Files: []*provisionrv1.File{
@@ -37,6 +39,7 @@ func TestAllListsCoverTheSameAndOlderAgentsSeeNothingNew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// /site is covered as the target of the link /web/on. /web/own is only created if missing, and /web0 is outside the directory.
 	const split = "[/web/port] [/site /web/jar /web/loop /web/off /web/on]"
 	for _, list := range [][2]string{
 		{fmt.Sprint(c.Services[0].RestartOn, c.Services[0].AlsoRestartOn), split},

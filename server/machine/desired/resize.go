@@ -5,15 +5,18 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// onlyResized reports whether the write of row, a Pool or a Revision, is a plain resize: for the pool's existing machines it changes at
-// most the member list and the generation number. It returns false during a rollout in waves, and for a generation that is forced on
-// all machines at once.
+// onlyResized reports whether a write changed nothing but a pool's size, for example from 100 to 101 machines. The existing machines
+// then need at most a new member list and generation number, so most of them need not be updated immediately. row is the Pool, or the
+// Revision (a stored version of its spec), that was written. d.was and d.is are the states before and after.
+//
+// The result is false while a change is being rolled out in stages (waves), and for a change that is forced on all machines at once.
 func (d *comparison) onlyResized(row any) bool {
 	was, is := d.was.s.Pool(state.PoolOf(row)), d.is.s.Pool(state.PoolOf(row))
 	for _, p := range []*provisionrv1.Pool{was, is} {
 		generation := p.GetMetadata().GetGeneration()
 		inWaves, forced := state.Wanted(p, nil) != generation, p.GetRollout().GetAtOnce() == generation
-		// Backups and drills treat an empty pool and a single machine specially.
+		// Sizes 0 and 1 affect other settings: which pool creates a backup repository (repositoryRole), and whether a test restore
+		// expects peers (hasPeers).
 		if inWaves || forced || p.GetSpec().GetSize() < 2 {
 			return false
 		}

@@ -26,6 +26,8 @@ func unitNames(services []string) (units []string) {
 	return units
 }
 
+// addCommands compiles the manifest's commands into c, the configuration that a pool's agents receive. watched expands the paths in
+// runOn to the files whose changes run the command again.
 func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched watchable) {
 	for _, v := range pool.GetCommands() {
 		runOn, also := watched.expand(v.RunOn, watched.contents)
@@ -39,8 +41,8 @@ func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched 
 	}
 }
 
-// addTimers adds each timer's two units as services. The job is listed as stopped, so that only its timer starts it. The script and
-// its variables stay out of the units, which everyone can read.
+// addTimers compiles scheduled jobs into c. Each becomes two systemd units: a timer, and a oneshot service that is listed as stopped so
+// that only the timer starts it. The script and its environment go into separate files, because every user can read unit files.
 func addTimers(c *agentv1.PoolComponent, timers ...*provisionrv1.Timer) error {
 	for _, t := range timers {
 		events, err := schedule.Calendar(t.Schedule)

@@ -17,6 +17,7 @@ func makeStandby(c *agentv1.PoolComponent) {
 		}
 		s.WaitFor, s.Initialize = nil, nil
 	}
+	// Remove the commands that run after a service has started, and those that run only once for the whole pool.
 	c.Commands = slices.DeleteFunc(c.Commands, func(v *agentv1.Command) bool { return len(v.After) > 0 || v.FirstOnly })
 	c.Checks, c.Profiles, c.PublishedPorts = nil, nil, nil
 	if c.Backups != nil {

@@ -22,10 +22,13 @@ type State struct {
 	machine    string
 	index      uint32
 	generation uint64
-	wait       bool
-	hold       *agentv1.Hold
-	own        roster.Part
-	common     *sharedState
+	// wait tells the agent not to interrupt a service until the leader permits it.
+	wait bool
+	// hold, if set, tells the agent that a person or workflow has suspended changes to the machine.
+	hold *agentv1.Hold
+	// own is the encoded component with the machine's own settings.
+	own    roster.Part
+	common *sharedState
 	// neighbours are the members that this machine probes or waits for. They are part of the hash if common.ring is set.
 	neighbours []*agentv1.Member
 	hash       string

@@ -82,9 +82,10 @@ func (d *difference) add(before, after *roster.Roster) {
 	d.size, d.affectsNames = d.size+len(body), d.affectsNames || named
 }
 
-// Outdates reports whether c must be sent to an agent that has the state before, which may be nil. The agent does not need a new
-// generation with the same content, nor changes to members that it does not depend on and that have no address.
-func (c *State) Outdates(before *State) bool {
+// NeedsSending reports whether c must be sent to an agent whose last state was before, which may be nil. Two kinds of change need no
+// message: a new generation number with the same content, and a change to a pool member that has no address and that the machine does
+// not depend on.
+func (c *State) NeedsSending(before *State) bool {
 	if before == c {
 		return false
 	}

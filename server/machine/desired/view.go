@@ -252,6 +252,7 @@ func (v *view) compileOwn(m *provisionrv1.Machine, b *machineInputs, previous *S
 	if previous != nil && samePart(previous.own, own) {
 		return new(*previous), nil
 	}
+	// Hash the component without the helper programs, which differ between server builds, so that all servers agree on the hash.
 	if len(v.programs) > 0 {
 		component.Programs = nil
 		bare, _ := roster.Encode("machine", component) // This cannot fail, because a superset was just encoded.

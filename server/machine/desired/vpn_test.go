@@ -341,7 +341,7 @@ func TestHelperProgramsDoNotChangeTheHash(t *testing.T) {
 	if errA != nil || errB != nil {
 		t.Fatal(errA, errB)
 	}
-	if a.Hash() != b.Hash() || !a.Outdates(b) {
+	if a.Hash() != b.Hash() || !a.NeedsSending(b) {
 		t.Error("programs must be sent and leave the hash")
 	}
 	m := decode(t, a, "machine", &agentv1.MachineComponent{})
@@ -350,6 +350,8 @@ func TestHelperProgramsDoNotChangeTheHash(t *testing.T) {
 	}
 }
 
+// An external peer's MTU is the smallest network MTU minus WireGuard's 80 bytes (1460 - 80 on Google Cloud). It is at most the VPN's
+// default of 1420, and at least IPv6's minimum of 1280.
 func TestPeerMTUFitsEveryNetwork(t *testing.T) {
 	store := state.New()
 	putRows(t, store, vpnRows(0, map[string]*provisionrv1.PoolVpn{"web": {}}, 2)...)

@@ -7,6 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// A machine's desired state includes its availability zone only if a template reads .Machine.Zone. The second template merely contains
+// those words as plain text.
 func TestOnlyPoolsThatReadTheZoneGetIt(t *testing.T) {
 	for template, want := range map[string]string{"{{ .Machine.Zone }}": "eu-1a", "{{ .Vars.Zone }} .Machine.Zone": ""} {
 		l := newTestCluster(t)

@@ -29,8 +29,11 @@ func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_TakeBack{TakeBack: &raftlogv1.TakeBack{Receipt: r}}}
 }
 
-// Compare compares a machine's actual configuration with the restored state. It returns the next command needed to record the result,
-// or nil if the record is up to date. If the agent has no receipt, Compare uses the hashes of the components in the agent's cache.
+// Compare checks, after the cluster has been restored from a snapshot, whether sending machine id its desired state would roll the
+// machine back. For example, the pool's spec may have been changed after the snapshot was taken. The machine's actual configuration is
+// known from its receipt r or, if r is nil, from cached, the hashes of the components that its agent has.
+//
+// Compare returns the next command needed to record the result, or nil if the record is up to date.
 func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cached [][]byte) (*raftlogv1.Command, error) {
 	m := s.Machine(id)
 	pool := s.Pool(m.GetSpec().GetPool())
@@ -45,6 +48,7 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 		return nil, err
 	}
 	c := &raftlogv1.RecordComparison{Id: id}
+	// The snapshot may have been taken during a rollout that reached this machine later, so also try the pool's newest generation.
 	if newest := pool.GetMetadata().GetGeneration(); len(differs) > 0 && newest != state.Wanted(pool, m) {
 		fromNewest, err := n.differences(s, m, n.newest, r, cached)
 		if err != nil {
@@ -84,7 +88,7 @@ func (n *Notary) differences(
 		return differencesFromCache(s, m, c, cached)
 	}
 	if !s.Recovering() && !restored.Newer(s, r) {
-		return nil, nil // The machine is only behind.
+		return nil, nil // The machine's configuration is older than the state, so an update rolls nothing back.
 	}
 	wanted, err := n.configuration(s, m.GetMetadata().GetName(), c)
 	parts := slices.AppendSeq(slices.Collect(maps.Keys(wanted)), maps.Keys(r.GetConfiguration()))

@@ -16,7 +16,8 @@ import (
 )
 
 // A server whose process was paused declares itself "behind" for a while, so that its agents are not blamed for the silence. Each case
-// lists how late the heartbeats are, and how long the server must then stay behind.
+// lists how late the server's own heartbeats are, and how long it must then stay behind. That is as long as the delay lasted, between
+// minRecovery and maxRecovery. Short pauses count only if they take more than half of the time.
 func TestPausesPutAServerBehind(t *testing.T) {
 	for name, tt := range map[string]struct {
 		pauses    []time.Duration
@@ -56,6 +57,8 @@ func TestQueuedHandshakesPutAServerBehind(t *testing.T) {
 	})
 }
 
+// A second connection from another address just after a message normally indicates a cloned machine. But an overloaded server may have
+// read that message late, so it must not draw that conclusion.
 func TestMessageThatWasReadLateShowsNoClone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, old, _ := sessionAtFollower(t)
@@ -68,6 +71,7 @@ func TestMessageThatWasReadLateShowsNoClone(t *testing.T) {
 	})
 }
 
+// A probe that returns long after its timeout shows that the server itself was paused, so it is retried once.
 func TestPortIsTriedAgainAfterAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for took, want := range map[time.Duration]int{reachTimeout: 1, 2 * reachTimeout: 2} {
@@ -102,6 +106,8 @@ func (p fakeMember) answer(ctx context.Context, _ string, _, reply any, conn *gr
 	return ctx.Err()
 }
 
+// A Router polls another server for its agents. If that server answers late or reports overload, its agents still count as connected,
+// but the list is marked incomplete. If it never answers, they do not count.
 func TestSlowMemberKeepsItsAgents(t *testing.T) {
 	type view struct{ connected, complete, behind bool }
 	for member, want := range map[fakeMember]view{

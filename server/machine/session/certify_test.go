@@ -34,6 +34,7 @@ func TestCertifyService(t *testing.T) {
 		return string(resp.GetCertificate()), errs.FromRPC(err)
 	}
 	address := m.log.store.Read().Machine(a.id).GetStatus().GetAddress()
+	// Expect the machine's address, loopback, and its role, alias, pool and slot with and without the domain, for the default 30 days.
 	want := "[" + address + " 127.0.0.1 ::1 db.role db.role.p.internal localhost q q.p.internal zk zk-1 zk-1.p.internal zk.p.internal] 720h0m0s"
 	if got, err := certify("/tls", request); got != want {
 		t.Errorf("got %q, %v, want %q", got, err, want)

@@ -17,15 +17,17 @@ import (
 // minSharedBytes is the size in bytes from which sharing a body is cheaper than copying it.
 const minSharedBytes = 4 << 10
 
-// sharingCodec encodes like gRPC's codec, but refers to the immutable bodies that many agents get. gRPC would copy them for each agent.
+// sharingCodec is a gRPC codec that avoids copying large byte fields. A server sends the same immutable configuration or member list to
+// many agents, and gRPC's own codec would copy it for each. sharingCodec encodes the rest of the message, and appends the large field
+// as a reference to the original bytes. The result is ordinary protobuf.
 //
-// Sharing matters for memory: gRPC's codec takes a buffer of 1 MiB for a body of 40 KiB, so 1,000 queued messages would need about 1 GiB.
-// BenchmarkCodec compares the two codecs.
+// Sharing matters for memory: gRPC's codec takes a buffer of 1 MiB for a body of 40 KiB, so 1,000 queued messages would need about 1
+// GiB. BenchmarkCodec compares the two codecs.
 type sharingCodec struct{ encoding.CodecV2 }
 
 func newSharingCodec() sharingCodec { return sharingCodec{encoding.GetCodecV2(grpcproto.Name)} }
 
-// Marshal implements [encoding.CodecV2].
+// Marshal encodes v, sharing a large Component.body or MemberUpdate.changes. Other messages go to gRPC's codec.
 func (c sharingCodec) Marshal(v any) (mem.BufferSlice, error) {
 	m, _ := v.(*agentv1.ServerMessage)
 	if component := m.GetComponent(); len(component.GetBody()) >= minSharedBytes {

@@ -59,7 +59,7 @@ func (h *Hub) waiting() (sessions []*session, idle bool) {
 	return slices.Collect(maps.Keys(h.behind)), len(h.sessions) == 0
 }
 
-// release lets sessions have their first desired state.
+// release marks waiting sessions as caught up, and wakes the push loop (push.go), which sends them their first desired state.
 func (h *Hub) release(sessions []*session) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -62,6 +62,7 @@ type noRoots struct{ Authority }
 
 func (noRoots) RootsPEM() []byte { return nil }
 
+// A server that cannot reach the leader may have stale state, so a newly connected agent gets nothing until the server has caught up.
 func TestLaggingServerSendsNoDesiredState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, s, _ := sessionAtFollower(t)
@@ -76,6 +77,8 @@ func TestLaggingServerSendsNoDesiredState(t *testing.T) {
 	})
 }
 
+// A server that loses the leader keeps its agents through a short outage, such as an election. After cutOffAfter it disconnects them,
+// so that they move to other servers.
 func TestCutOffServerReleasesItsAgents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _, session := sessionAtFollower(t)

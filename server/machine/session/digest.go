@@ -8,9 +8,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// proofsDigest returns the digest of the stored proofs that the agent of report r has made, or nil if one of them has a Failure. It
-// also returns nil unless r is the agent's latest report in the snapshot, because only then is the snapshot known to be current, and
-// [Hub.endOverwritten] will notice if the report is lost later.
+// proofsDigest returns a hash of the proofs (check results) that the cluster has stored from the agent that sent r. The first
+// acknowledgement of a session carries it, so that a reconnecting agent need not resend its proofs if they hash to the same value.
+//
+// It returns nil, which matches nothing, in two cases. The first is that a stored proof has failure details. The second is that the
+// snapshot does not have r as the agent's latest report, because the snapshot is then not known to be current. If r is overwritten
+// later, [Hub.endOverwritten] makes the agent report again.
 func proofsDigest(snapshot *state.Snapshot, r *report) []byte {
 	machine := r.session.machine
 	if !proto.Equal(snapshot.Machine(machine).GetStatus().GetAgent().GetReported(), r.status.GetReported()) {

@@ -8,7 +8,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// The first acknowledgement in each session has the digest of all proofs that the server has stored from this agent.
+// The first acknowledgement in each session has a hash of all proofs (check results) that the server has stored from this agent, so
+// that the agent can skip resending them. The agent connects three times, and sends the first proof, the second, and then none.
 func TestANewSessionIsToldWhichProofsAreStored(t *testing.T) {
 	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))

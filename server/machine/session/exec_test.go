@@ -9,6 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Nobody reads a command's output. Once the buffer is full, the session waits for one slowReaderTimeout, not one per message. It then
+// cancels the command and ends the output with an error.
 func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}
@@ -33,6 +35,7 @@ func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 	})
 }
 
+// The session ends while a command's output and exit status are still buffered for a slow caller. Exec must deliver them and succeed.
 func TestExitStatusOutlivesTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}

@@ -41,6 +41,8 @@ func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
 			return nil
 		})
 	}
+	// lockWith turns on package locking (pinned packages, stored on the servers) for pool zk, and assigns it the lock with the given
+	// ID. The lock "1234" contains the test's file.
 	lockWith := func(id string) {
 		m.log.mu.Lock()
 		defer m.log.mu.Unlock()
@@ -56,6 +58,7 @@ func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
 	if err := put(); !errs.Is(err, errs.Denied) {
 		t.Errorf("an upload without a lock: %v, want Denied", err)
 	}
+	// While its lock is pending, the pool may upload the file but not download it.
 	lockWith("")
 	if err := errors.Join(put(), put()); err != nil {
 		t.Fatal(err)

@@ -8,10 +8,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// withConvergedReport simulates an agent that has proven one desired state, and then reports that it has converged to the next but not
-// proven it yet. edit modifies that second report. It then calls f, whose argument commands sleeps for a duration and returns the
-// number of commands committed since the second report.
-func withConvergedReport(t *testing.T, edit func(*agentv1.Report), f func(h *Hub, s *session, commands func(after time.Duration) uint64)) {
+// afterUnprovenReport simulates an agent that has applied (converged to) and checked (proven) desired state 1, and then reports that it
+// has applied state 2 but not checked it yet. The server normally defers such a report, to commit it together with the check results.
+//
+// edit modifies the second report. f then runs the test. Its argument commands sleeps for a duration and returns the number of Raft
+// commands committed since the second report.
+func afterUnprovenReport(t *testing.T, edit func(*agentv1.Report), f func(h *Hub, s *session, commands func(after time.Duration) uint64)) {
 	synctest.Test(t, func(t *testing.T) {
 		log, s, _ := sessionAtFollower(t)
 		h := log.hub
@@ -33,7 +35,7 @@ func withConvergedReport(t *testing.T, edit func(*agentv1.Report), f func(h *Hub
 
 // A report that only says "converged" is deferred, and committed in one command with the proofs that follow it.
 func TestConvergedWaitsForItsProofs(t *testing.T) {
-	withConvergedReport(t, func(*agentv1.Report) {}, func(h *Hub, s *session, commands func(time.Duration) uint64) {
+	afterUnprovenReport(t, func(*agentv1.Report) {}, func(h *Hub, s *session, commands func(time.Duration) uint64) {
 		if got := commands(time.Second); got != 0 {
 			t.Errorf("%d commands before the proofs, want 0", got)
 		}
@@ -45,7 +47,7 @@ func TestConvergedWaitsForItsProofs(t *testing.T) {
 }
 
 func TestConvergedDoesNotWaitForEver(t *testing.T) {
-	withConvergedReport(t, func(*agentv1.Report) {}, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
+	afterUnprovenReport(t, func(*agentv1.Report) {}, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
 		if got := commands(waitForProofs + 2*reportRetryDelay); got != 1 {
 			t.Errorf("%d commands, want 1", got)
 		}
@@ -63,7 +65,7 @@ func TestReportWithOtherContentIsNotDeferred(t *testing.T) {
 		"restart":   func(r *agentv1.Report) { r.StartedServices = true },
 		"unsettled": func(r *agentv1.Report) { r.DesiredHash, r.ProvenHash = []byte{1}, []byte{} },
 	} {
-		withConvergedReport(t, edit, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
+		afterUnprovenReport(t, edit, func(_ *Hub, _ *session, commands func(time.Duration) uint64) {
 			if got := commands(100 * time.Millisecond); got != 1 {
 				t.Errorf("%s: %d commands, want 1", name, got)
 			}
@@ -71,6 +73,7 @@ func TestReportWithOtherContentIsNotDeferred(t *testing.T) {
 	}
 }
 
+// A deferred report is acknowledged before it is committed, because the agent sends its proofs only after the acknowledgement.
 func TestDeferredReportIsAcknowledged(t *testing.T) {
 	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))

@@ -11,8 +11,12 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// Initialize records that a machine is about to run a service's one-time initialisation, or that the initialisation has completed. It
-// accepts only a service and epoch that the machine's own spec lists.
+// Initialize is called by an agent before and after it runs a service's one-time initialisation, such as formatting a database. The
+// first call asks for permission and records the start, and the second, with Completed set, records the end. The record is kept in the
+// cluster's state so that a destructive command is not repeated, for example by a replacement machine.
+//
+// The epoch is a number in the manifest that the user raises to allow another initialisation. Initialize accepts only a service and
+// epoch that the calling machine's own spec lists.
 func (h *Hub) Initialize(ctx context.Context, req *agentv1.InitializeRequest) (*agentv1.InitializeResponse, error) {
 	m, err := h.authenticate(ctx, "initialize")
 	if err != nil {

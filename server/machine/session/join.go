@@ -237,8 +237,8 @@ func (h *Hub) trust(s *state.Snapshot, network string) *agentv1.Trust {
 
 // logRefusal logs a refused call and its caller. The agent receives the same error.
 func (h *Hub) logRefusal(ctx context.Context, what, machineID string, err error) {
-	h.cfg.Logger.Warn("agent refused", "call", what, "machine", text.Head(machineID, maxID), "from", remoteAddress(ctx), "kind",
-		string(errs.KindOf(err)), "error", err)
+	h.cfg.Logger.Warn("agent refused", "call", what, "machine", text.Head(machineID, maxID), "from", remoteAddress(ctx),
+		"kind", string(errs.KindOf(err)), "error", err)
 }
 
 func keyOf(csr []byte) (key any, fingerprint string, err error) {

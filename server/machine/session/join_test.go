@@ -99,7 +99,7 @@ func TestJoinRefused(t *testing.T) {
 // A machine with kept disks cannot join until the provider's launch has returned, because only then are the disks attached.
 func TestJoinAwaitsDisks(t *testing.T) {
 	m := startServer(t, nil)
-	id := m.log.launch(t, "zk", 1, 2)
+	id := m.log.launch(t, "zk", 1, 2) // Slot zk-1, with disk 2 kept.
 	key, err := pki.NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -164,6 +164,7 @@ func TestJoinedAfterSnapshot(t *testing.T) {
 	}
 }
 
+// A join token that is used with a second key has been copied, so the machine is quarantined: neither key may connect.
 func TestSecondKeyQuarantines(t *testing.T) {
 	m := startServer(t, nil)
 	a := m.join(t, m.log.launch(t, "zk", 1))

@@ -13,8 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/network/dnszone"
 )
 
-// Knock probes TCP ports of a machine from this server and from some of the machine's peers. It returns the ports that accepted a
-// connection, the ports that refused one, and whether any peer took part.
+// Knock probes TCP ports of a machine from this server and from some of the machine's peers. The leader uses it to find out whether a
+// machine whose agent has disconnected is still serving. It returns the ports that accepted a connection, the ports that refused one,
+// and whether any peer took part.
 func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open, refused []uint32, byPeer bool) {
 	snapshot := h.cfg.State.Read()
 	m := snapshot.Machine(machineID)

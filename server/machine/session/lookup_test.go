@@ -96,6 +96,8 @@ func awaitAnswer(t *testing.T, resolver, name string, kind uint16, want string) 
 	}
 }
 
+// The agent's member list lacks web-41, and the DNS server is silent. The lookup can succeed only if the agent requests the missing
+// member over its session.
 func TestNewNameIsFetchedOnDemand(t *testing.T) {
 	_, resolver, newest := startResolver(t)
 	awaitAnswer(t, resolver, "WEB-41.p.internal", dns.TypeA, newest.String())
@@ -106,6 +108,7 @@ func TestNewPointerIsFetchedOnDemand(t *testing.T) {
 	awaitAnswer(t, resolver, zone.ReverseName(newest), dns.TypePTR, "web-41.p.internal.")
 }
 
+// A server that shuts down first sends its agents the members that they lack, so the name resolves without any server.
 func TestNewNameOutlivesAnOrderlyStop(t *testing.T) {
 	m, resolver, newest := startResolver(t)
 	m.stopHub()

@@ -7,16 +7,18 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/roster"
 )
 
-// levelAsksForNames is the feature level from which agents request missing DNS names on demand. An agent answers DNS queries from its
-// copy of the pools' member lists, to which new members are added in batches. If it lacks a name, it sends an empty Want message and
-// waits for an Update.
+// levelAsksForNames is the feature level (protocol version) from which agents request missing DNS names on demand.
+//
+// An agent answers its machine's DNS queries from a local copy of the pools' member lists. To save messages in large pools, the server
+// sends new members in delayed batches. For example, if web-10 looks up the new web-41 before the next batch, its agent sends an empty
+// Want message, and waits for the Update that adds web-41.
 const levelAsksForNames = 8
 
 // lastBatchTimeout bounds the time that a stopping server spends on sending the names that agents lack.
 const lastBatchTimeout = 5 * time.Second
 
-// requestNames handles such a request. It makes the push loop send the session its missing members, and send further membership changes
-// without batching for [roster.FollowFor].
+// requestNames handles an agent's request for missing DNS names. It wakes the push loop (push.go) to send the missing members. For the
+// next [roster.FollowFor], the agent also gets each membership change without waiting for a batch.
 func (h *Hub) requestNames(s *session) {
 	s.followsUntil.Store(time.Now().Add(roster.FollowFor).UnixNano())
 	if !h.callLimit.allow(s.machine) {
@@ -31,7 +33,9 @@ func (h *Hub) requestNames(s *session) {
 	}
 }
 
-// needsMembersNow reports whether a session must get a membership change of the given pools without waiting for the next batch.
+// needsMembersNow reports whether a session must get a membership change of the given pools without waiting for the next batch. An
+// agent that cannot request names, whose desired state is withheld after a restore, or that has just requested names, needs every
+// change to a pool that it knows. Any other agent needs the change only if its configuration depends on those members.
 func (s *session) needsMembersNow(pools map[string]bool, now time.Time) bool {
 	if !s.asksForNames || s.withheld || now.UnixNano() < s.followsUntil.Load() {
 		return s.compiled.Reads(pools)
@@ -47,7 +51,7 @@ func (o *outbox) confirmNames() {
 	o.wakeSender()
 }
 
-// serveBatch offers all sessions the members that they lack.
+// serveBatch sends the delayed batch of membership changes to all sessions now, bypassing the rate limit.
 func (p *pusher) serveBatch() {
 	p.serveChanged(time.Now()) // It adds the latest changes to the batch.
 	maps.Copy(p.pendingForAll, p.batch)

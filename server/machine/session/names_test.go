@@ -26,13 +26,16 @@ func webPool(size uint32, template string) *raftlogv1.Command {
 	}))
 }
 
-// largePool is a pusher that has served the ready machines of the pool web. Nothing runs in the background.
+// largePool is a push loop with a connected agent for each of the largeSize ready machines of pool "web". Nothing runs in the
+// background: tests call pass to send urgent changes, and serveBatch to send the membership changes that were allowed to wait.
 type largePool struct {
 	*pusher
 	log *fakeRaft
 	web []*session
 }
 
+// newLargePool returns a largePool whose spec has one file with the given template. asksForNames says whether the agents are new enough
+// to request missing members on demand.
 func newLargePool(t *testing.T, template string, asksForNames bool) *largePool {
 	l, p, _ := newTestPusher(t)
 	l.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
@@ -80,6 +83,8 @@ func peersKnownTo(t *testing.T, s *session) []*agentv1.Member {
 	return state.Members["web"]
 }
 
+// A new member is sent immediately only to the neighbours that probe it, unless a template lists all members or the agents are too old
+// to request it. want is the number of agents that are updated before the batch.
 func TestNewMemberGoesAtOnceOnlyToThoseWhoNeedIt(t *testing.T) {
 	for _, c := range []struct {
 		name, template string
@@ -100,6 +105,7 @@ func TestNewMemberGoesAtOnceOnlyToThoseWhoNeedIt(t *testing.T) {
 	}
 }
 
+// A receipt is the signed copy of a machine's record that its agent stores. Its receiptBasis changes whenever it is rebuilt.
 func TestReceiptIsMadeAgainOnlyAfterAWriteThatMayChangeIt(t *testing.T) {
 	p := newLargePool(t, "plain", true)
 	s := p.web[10]

@@ -99,7 +99,7 @@ func errSlowAgent() error {
 func (o *outbox) offer(c *desired.State) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !c.Outdates(o.sent) {
+	if !c.NeedsSending(o.sent) {
 		o.offered = o.sent
 		return false
 	}

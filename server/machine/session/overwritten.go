@@ -8,14 +8,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// endOverwritten ends each session whose last committed report is missing from the state, because a restore or a delayed older report
-// has overwritten it. It also ends sessions whose reports were stripped for older servers, once the feature level has risen. Agents
-// report only changes, so the wrong status would otherwise persist. In a new session they report their status again, and their proofs
-// if those differ.
+// endOverwritten disconnects the agents whose stored status is out of date, so that they report it again. Agents report only changes,
+// so a wrong status would otherwise persist. In a new session they repeat their status, and their proofs if those differ. There are two
+// causes:
 //
-// Committing the status again would be unsafe, because the agent may already have left this session for another server.
+//   - The session's last report was overwritten, by a restore or by an older report that was delayed at the agent's previous server.
 //
-// It returns the number of machine records that it read. It skips the machines with no write and no report since the last call.
+//   - During an upgrade the report was stored without the fields that older servers lack, and all servers have since been upgraded.
+//
+// The server cannot simply commit the report again, because the agent may already have moved to another server.
+//
+// endOverwritten returns the number of machine records that it read. It skips machines with no write and no report since the last call.
 func (h *Hub) endOverwritten() (read int) {
 	snapshot := h.cfg.State.Read()
 	writes, known := snapshot.Diff(h.checked)
@@ -32,10 +35,10 @@ func (h *Hub) endOverwritten() (read int) {
 			s.checked, read = s.committed, read+1
 		}
 		switch {
-		case s.commands.Load() > 0:
+		case s.commands.Load() > 0: // Disconnecting would kill an operator's running command, so wait.
 		case s.overwritten:
 			s.end(errs.New(errs.Unavailable, "a restore or another report replaced this session's report: reconnect"))
-		case s.loweredTo != 0 && snapshot.FeatureLevel() > s.loweredTo:
+		case s.downgradedToLevel != 0 && snapshot.FeatureLevel() > s.downgradedToLevel:
 			s.end(errs.New(errs.Unavailable, "the servers can store all of this session's report now: reconnect"))
 		}
 	}

@@ -39,6 +39,8 @@ func TestLateReportDoesNotLast(t *testing.T) {
 	})
 }
 
+// The session commits another report before the periodic check. It must still end, because the delayed report may also have overwritten
+// proofs.
 func TestNextReportDoesNotHideALateOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, s, session := overwriteReport(t)
@@ -49,6 +51,8 @@ func TestNextReportDoesNotHideALateOne(t *testing.T) {
 	})
 }
 
+// The delayed report lands while the session's own report is being committed. The session must end, whether that commit succeeds or
+// times out.
 func TestLateReportDuringACommitIsNoticed(t *testing.T) {
 	for _, outcome := range []error{nil, context.DeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
@@ -88,6 +92,7 @@ func TestLateReportDoesNotKillARunningCommand(t *testing.T) {
 	})
 }
 
+// The check for overwritten reports reads all three machines once, and afterwards only those with a new write or report.
 func TestOnlyChangedRecordsAreComparedWithReports(t *testing.T) {
 	l, p, sessions := newTestPusher(t)
 	for _, step := range []struct {

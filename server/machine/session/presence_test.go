@@ -6,7 +6,9 @@ import (
 	"time"
 )
 
-// addSession distinguishes a cloned machine from a machine that reconnects, by the boot IDs, addresses and timing of its connections.
+// addSession must distinguish a cloned machine from one that reconnects. It reports a clone only if both the boot ID and the address
+// differ, and either the previous connection was active within aliveWithin, or a displaced connection comes back within returnsIn. Each
+// connection is {boot ID, address, time since the previous connection}.
 func TestClone(t *testing.T) {
 	type connection struct {
 		boot, address string

@@ -93,7 +93,14 @@ func (h *Hub) watch() <-chan struct{} {
 		state.TableVpns, state.TableVpnPeers, state.TableSecrets, state.TableRuns)
 }
 
-// pusher is the state of the push loop. It tracks which changes have yet to be offered to which sessions.
+// pusher is the state of the push loop, which sends desired states to the connected agents. It tracks which changes have yet to be
+// queued ("offered") for which sessions. A change is sent at one of three speeds:
+//
+//   - The next pass of the loop sends changed settings, and changes to the neighbours that a machine probes.
+//
+//   - A rate-limited round sends an urgent membership change, such as a changed address, to every agent that knows the pool.
+//
+//   - A delayed batch sends the remaining membership changes, such as a new member, which agents need only for DNS.
 type pusher struct {
 	*Hub
 	// last is the snapshot that all current sessions have, except those of the machines in recent, which began with a later one.
@@ -154,7 +161,7 @@ func (p *pusher) missedUpdates(sessions []*session) (machines []string) {
 		if err != nil || s.compiled.Reads(p.pendingForAll) || s.needsMembersNow(p.pendingForFollowers, time.Now()) {
 			continue
 		}
-		if now.Reconfigures(s.compiled) || now.Outdates(s.compiled) && !s.compiled.Reads(p.batch) {
+		if now.Reconfigures(s.compiled) || now.NeedsSending(s.compiled) && !s.compiled.Reads(p.batch) {
 			machines = append(machines, s.machine)
 		}
 	}

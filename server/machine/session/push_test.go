@@ -16,6 +16,7 @@ func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
 	m := startServer(t, nil)
 	m.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
 		setFeatureLevel(fsm.Level))
+	// This spec uses a feature that an agent at feature level 0 does not support.
 	m.log.mustCommit(t, apply(poolObject("new", &provisionrv1.PoolSpec{
 		Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
 		Files: []*provisionrv1.File{{Path: "/srv/data", Directory: true, Owner: "999"}},
@@ -47,7 +48,9 @@ func (o *outbox) hasOfferedState() bool {
 	return o.offered != nil
 }
 
-// newTestPusher returns a pusher with three sessions, of which it has served two. Nothing runs in the background.
+// newTestPusher returns the state of a push loop, which sends desired states to agents, with sessions for the three machines of pool
+// "zk". The first two have received their state, and the third still waits for the server to catch up. Nothing runs in the background:
+// tests call serveChanged, which returns the number of sessions that it considered for an update ("visited").
 func newTestPusher(t *testing.T) (*fakeRaft, *pusher, []*session) {
 	l := newFakeRaft(t)
 	h, err := New(Config{
@@ -92,7 +95,8 @@ func TestOtherPoolsAreNotVisited(t *testing.T) {
 	}
 }
 
-// missedUpdates reports a session that lacks a change only if no pending round would deliver it.
+// A peer's readiness waits for the next rate-limited round of updates, which is not a missed update. The test then discards the pending
+// round, and missedUpdates must report the peer.
 func TestOverlookedSessionIsNamed(t *testing.T) {
 	l, p, sessions := newTestPusher(t)
 	p.nextRoundAt = time.Now().Add(time.Hour)
@@ -107,6 +111,8 @@ func TestOverlookedSessionIsNamed(t *testing.T) {
 	}
 }
 
+// A machine goes from ready to unreachable and back between two passes, so the passes see no difference. A session that began in
+// between has seen it unreachable, and must still be corrected.
 func TestNewSessionLearnsThatAChangeWasUndone(t *testing.T) {
 	l, p, sessions := newTestPusher(t)
 	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
@@ -116,7 +122,7 @@ func TestNewSessionLearnsThatAChangeWasUndone(t *testing.T) {
 	p.serveNew()
 	seen := sessions[2].out.offered
 	l.setPhase(t, sessions[0].machine, provisionrv1.Phase_PHASE_READY)
-	if p.serveChanged(time.Now()); !sessions[2].out.offered.Outdates(seen) {
+	if p.serveChanged(time.Now()); !sessions[2].out.offered.NeedsSending(seen) {
 		t.Error("the session still has the state in which its peer was unreachable")
 	}
 }
@@ -134,6 +140,8 @@ func TestMembershipChangesAreRateLimited(t *testing.T) {
 	}
 }
 
+// A desired state consists of components. A full transfer sends those that the agent lacks, and then the list of all ("desired"). An
+// agent that supports it gets later changes as one incremental "update".
 func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
 	l, p, sessions := newTestPusher(t)
 	o := &sessions[0].out
@@ -174,6 +182,7 @@ func TestChangeOfMembersWaitsOneRoundAtMost(t *testing.T) {
 	}
 }
 
+// The pause after a pass is five times its duration, but at least PushInterval and at most a second.
 func TestSlowPassDelaysTheNextChangeByASecondAtMost(t *testing.T) {
 	h := &Hub{cfg: Config{PushInterval: 100 * time.Millisecond}}
 	for took, want := range map[time.Duration]time.Duration{

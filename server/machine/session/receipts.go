@@ -70,8 +70,9 @@ type receiptBasis struct {
 	hash   string
 }
 
-// updateWithheld records and reports whether the session's desired state must be withheld because of a restore. When that ends, it asks
-// the agent for all its proofs again, because proofs about machines that had no record yet were dropped.
+// updateWithheld records and reports whether the session's desired state must be withheld. After a restore it is withheld as long as
+// sending it might roll the machine back to an older configuration. Once it is released, the agent is asked to send all its proofs
+// again, because proofs about machines that had no record yet were dropped.
 func (s *session) updateWithheld(snapshot *state.Snapshot, m *provisionrv1.Machine) bool {
 	before := s.withheld
 	if s.withheld = snapshot.KeepsConfiguration(m); before && !s.withheld {

@@ -147,6 +147,8 @@ func TestRestoreSendsNoOlderConfiguration(t *testing.T) {
 	}
 }
 
+// Revision 2 of a secret is lost in the restore, and the number is then reused for another value. The servers must notice that the
+// machine has a different value, and send the new one after the operator resumes the cluster.
 func TestRestoreTellsTwoValuesOfOneRevisionApart(t *testing.T) {
 	r := startRestorable(t)
 	a := r.addReadyMachine("m-a", "db", 1)
@@ -163,6 +165,7 @@ func TestRestoreTellsTwoValuesOfOneRevisionApart(t *testing.T) {
 	}
 }
 
+// An agent connects only after the operator has resumed the cluster. Its newer secret must still not be rolled back.
 func TestRestoreProtectsAnAgentThatWasAway(t *testing.T) {
 	r := startRestorable(t)
 	a := r.addReadyMachine("m-a", "db", 1)
@@ -179,6 +182,8 @@ func TestRestoreProtectsAnAgentThatWasAway(t *testing.T) {
 	}
 }
 
+// Two machines were created after the snapshot. When their agents connect, their records, slots and addresses are recreated from their
+// receipts.
 func TestRestoreTakesBackAReplacementAndAnAddedSlot(t *testing.T) {
 	r := startRestorable(t)
 	r.addReadyMachine("m-old", "db", 1)
@@ -214,6 +219,8 @@ func TestRestoreTakesNothingBackWithoutItsOwnReceipt(t *testing.T) {
 	}
 }
 
+// The snapshot lacks the machine's whole pool, so the agent is told to retry. Its slot and address stay reserved, and it is accepted
+// once the pool has been applied again.
 func TestRestoreKeepsASlotAndAddressForAMachineOfAMissingPool(t *testing.T) {
 	r := startRestorable(t)
 	r.save()
@@ -255,6 +262,8 @@ func TestRestoreKeepsAnUnknownInstance(t *testing.T) {
 	r.log.mustCommit(t, pause(""), reap)
 }
 
+// The operator applies the lost manifest again and resumes immediately. The machine must go straight to that generation, without being
+// rolled back to the snapshot's first.
 func TestResumingBeforeTheNextComparisonSkipsTheRestoredGeneration(t *testing.T) {
 	r := startRestorable(t)
 	a := r.addReadyMachine("m-a", "db", 1)

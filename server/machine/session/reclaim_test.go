@@ -17,6 +17,8 @@ func TestOnlyASpotMachineIsReclaimed(t *testing.T) {
 	m := startServer(t, nil)
 	self := &provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}
 	m.log.mustCommit(t, putMember(self), setFeatureLevel(fsm.Level))
+	// An agent reports that the cloud will reclaim its machine at Unix time 7. That cannot be true of an on-demand machine, so the
+	// notice must be stored only for the spot machine.
 	for index, spot := range []bool{false, true} {
 		id := m.log.launch(t, "zk", uint32(index+1))
 		m.log.mustCommit(t, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{

@@ -49,7 +49,9 @@ const reportRetryDelay = time.Second
 // waitForProofs is how long a report waits for the proofs that follow it, so that a change costs one command instead of two.
 const waitForProofs = 3 * time.Second
 
-// reports buffers agents' reports until they are committed, merged into one per session.
+// reports buffers agents' reports until they are committed through Raft. A report has the agent's status, its proofs (the results of
+// its checks), events such as repaired drift, and facts about the machine such as its kernel version. Reports of one machine that
+// arrive before the next commit are merged.
 type reports struct {
 	mu      sync.Mutex
 	pending map[string]*report
@@ -119,8 +121,9 @@ func convergedCleanly(in *agentv1.Report) bool {
 	return in.GetConverged() && !in.GetFailed() && in.GetFailure() == nil && in.GetMessage() == "" && len(in.GetInterrupts()) == 0
 }
 
-// awaitsProofs reports whether a report only says that a machine has gone from the proven state to another, whose proofs are to follow.
-// Until it is committed, the machine looks as if it had not finished the change.
+// awaitsProofs reports whether a report says nothing except that the machine has applied a new desired state and has yet to check it.
+// proven is the hash of the previous, checked state. Deferring such a report is harmless: the machine merely appears to be still
+// applying the change.
 func awaitsProofs(in *agentv1.Report, proven []byte) bool {
 	movedOn := len(proven) > 0 && bytes.Equal(in.GetProvenHash(), proven) && !bytes.Equal(in.GetDesiredHash(), proven)
 	return movedOn && convergedCleanly(in) && !in.GetStartedServices() && len(in.GetProofs()) == 0 && in.GetFacts() == nil
@@ -259,7 +262,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	}
 	if level := snapshot.FeatureLevel(); level < state.LevelServing {
 		if c = proto.CloneOf(c); downgradeReport(c, level) {
-			s.loweredTo = level
+			s.downgradedToLevel = level
 		}
 	}
 	// Backup and package facts have separate rate limits. Otherwise the frequent facts of a disk that is filling up could suppress

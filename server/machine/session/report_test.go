@@ -34,6 +34,7 @@ func TestPendingInterruptionsAreStored(t *testing.T) {
 	}
 }
 
+// Servers below the feature level LevelSubjects cannot store an event's Subject, so it is left empty until the cluster has that level.
 func TestEventsNameTheirResourceOnceAllServersStoreIt(t *testing.T) {
 	for level, want := range map[uint32]string{state.LevelSubjects - 1: "", state.LevelSubjects: "file//a b"} {
 		m := startServer(t, nil)

@@ -67,7 +67,7 @@ func timeLeft(ctx context.Context) *durationpb.Duration {
 
 // Exec runs a command on a machine through whichever member has its session.
 func (r *Router) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
-	// Whatever error send returns, it must not make the command run again.
+	// Stop retrying once any output has arrived. Otherwise a NotFound error from send would run the command a second time.
 	following, stop := context.WithCancel(ctx)
 	defer stop()
 	return r.retryWhileMoving(following, machineID, func() error {

@@ -10,6 +10,8 @@ type noSessions struct{ Local }
 
 func (noSessions) IsConnected(string) bool { return false }
 
+// Server s2 has stopped answering polls, and its last answer still lists machine m, which has since moved to s3. The lookup is repeated
+// because map iteration order is random.
 func TestAgentIsFoundAfterItLeftASilentServer(t *testing.T) {
 	r := &Router{config: RouterConfig{Self: "s1", Local: noSessions{}}, members: map[string]remoteSessions{
 		"s2": {machines: setOf([]string{"m"}), at: time.Unix(1, 0)},

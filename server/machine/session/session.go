@@ -26,13 +26,14 @@ const helloTimeout = 10 * time.Second
 // maxBoot bounds the boot id that an agent names.
 const maxBoot = 128
 
-// session is the stream of one machine.
+// session is the server's side of one agent's long-lived stream. Three goroutines work on it: Hub.receive handles the agent's messages,
+// Hub.push (push.go) queues desired states, and Hub.commitReports (report.go) commits the agent's reports.
 type session struct {
 	machine, slot, network string
 	boot, address, version string
 	// program is the hash of the agent's program in hexadecimal, or empty.
 	program string
-	// takesTurns is set if the agent supports Desired.wait.
+	// takesTurns is set if the agent can wait for the leader's permission (a turn) before it interrupts a service.
 	takesTurns bool
 	// asksForNames is set if the agent requests missing pool members on demand. awaitsNames is set from such a request until Hub.push
 	// handles it. The agent then gets each membership change without batching until followsUntil, in Unix nanoseconds.
@@ -69,8 +70,8 @@ type session struct {
 	// Only commitReports uses these fields.
 	committed, checked []time.Time
 	overwritten        bool
-	// loweredTo is the feature level at which a report was stored without details that older servers do not know, or 0.
-	loweredTo uint32
+	// downgradedToLevel is the feature level at which a report was stored without details that older servers do not know, or 0.
+	downgradedToLevel uint32
 	// commands counts the operators' commands in progress, which would end with the session.
 	commands atomic.Int32
 	// calls counts the agent's own calls in progress, such as transfers and confirmations.

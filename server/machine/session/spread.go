@@ -24,7 +24,8 @@ const (
 	// settledAfter is how long an agent must have sent nothing before it is sent away. One that comes back sooner than that has therefore
 	// reached no other server.
 	settledAfter = time.Minute
-	// minSilentAfter is the shortest safety.silentAfter that leaves an agent time to try servers that it cannot reach.
+	// Agents are not moved if their pool's safety.silentAfter, the time for which a machine may be disconnected, is below
+	// minSilentAfter. They might not have enough time to try servers that they cannot reach.
 	minSilentAfter = 2 * time.Minute
 )
 
@@ -43,7 +44,8 @@ func (h *Hub) Spread(ctx context.Context, surplus func() int) error {
 	return nil
 }
 
-// Surplus returns how many agents this member has above the average. It is 0 if the members are evenly loaded, or one is down or behind.
+// Surplus returns how many agents this server has above the average of all servers. For example, with 150, 150 and 0 agents, the first
+// two servers each have a surplus of 50. It is 0 if the load is about even, or if any server is down or overloaded.
 func (r *Router) Surplus() int {
 	if r.Behind() {
 		return 0

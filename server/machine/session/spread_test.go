@@ -34,6 +34,8 @@ func (m *testServer) sendsAway() bool {
 	return len(m.handovers) > 0
 }
 
+// An agent that is disconnected to balance the load counts as connected during a short handover, so that its machine is not reported as
+// unreachable.
 func TestAgentCountsAsConnectedWhileItChangesServers(t *testing.T) {
 	m, a := restingAgent(t)
 	if !m.sendsAway() || !errs.Is(a.waitForEnd(), errs.Unavailable) {
@@ -86,7 +88,13 @@ func routerWith(own int, others ...int) *Router {
 // A server's surplus is the number of agents that it should send to other servers. Each key lists the agents of this server and two
 // others.
 func TestOnlyAnUnevenHealthyClusterHasASurplus(t *testing.T) {
-	for agents, want := range map[[3]int]int{{150, 150, 0}: 50, {0, 150, 150}: 0, {105, 105, 90}: 0, {9, 0, 0}: 0, {300, 0, -1}: 0} {
+	for agents, want := range map[[3]int]int{
+		{150, 150, 0}:  50, // The average is 100.
+		{0, 150, 150}:  0,  // This server is below the average.
+		{105, 105, 90}: 0,  // The emptiest server has evenPercent of the average.
+		{9, 0, 0}:      0,  // The difference is less than minDifference.
+		{300, 0, -1}:   0,  // A server is down.
+	} {
 		if got := routerWith(agents[0], agents[1:]...).Surplus(); got != want {
 			t.Errorf("with %v agents the surplus is %d, want %d", agents, got, want)
 		}

@@ -9,17 +9,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// watchSSH returns a channel that is closed at the next change that may revoke an SSH certificate.
 func (h *Hub) watchSSH() <-chan struct{} {
 	return h.cfg.State.Watch(state.TableUsers, state.TableRevocations)
 }
 
-// refreshSSH tells all sessions which SSH certificates are revoked now.
+// refreshSSH recomputes which users' SSH certificates are revoked, and queues the result for the connected agents, so that sshd on
+// their machines rejects those certificates. The push loop (push.go) calls it whenever watchSSH fires.
 func (p *pusher) refreshSSH() {
 	p.ssh = p.cfg.State.Read().SSHAccess(time.Now())
 	p.offerSSH(p.served())
 }
 
-// offerSSH queues the list of revoked SSH certificates for sessions. It is sent even to agents whose desired state is withheld.
+// offerSSH queues each pool's SSH revocations for those of the sessions whose agents are new enough to support them. Revocations travel
+// separately from the desired state, so they also reach machines whose configuration is frozen after a restore.
 func (p *pusher) offerSSH(sessions []*session) {
 	snapshot := p.cfg.State.Read()
 	for _, s := range sessions {
@@ -29,7 +32,7 @@ func (p *pusher) offerSSH(sessions []*session) {
 	}
 }
 
-// offerSSH queues a message in place of any earlier one, unless the agent has it already.
+// offerSSH queues the revocations for one agent, replacing any unsent version. It does nothing if they have not changed.
 func (o *outbox) offerSSH(access *agentv1.SshAccess) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

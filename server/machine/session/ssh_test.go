@@ -13,6 +13,7 @@ import (
 func TestSSHRevocationsArriveDuringARecovery(t *testing.T) {
 	r := startRestorable(t)
 	a := r.addReadyMachine("m-1", "db", 1)
+	// Take a snapshot, give the machine a newer time zone, and restore the snapshot.
 	r.save()
 	r.applyPool("db", 1, "Europe/Berlin")
 	r.update(a)
