@@ -32,7 +32,8 @@ func (m *Metrics) discoverServers(w http.ResponseWriter, _ *http.Request) {
 	writeGroups(w, groups)
 }
 
-// discoverMachines lists the machines as targets behind this server or, if the query has a port, at their own addresses.
+// discoverMachines serves Prometheus service discovery for machines. By default each target is this server's /metrics/machines/SLOT.
+// With a query such as ?port=9100, it is that port on the machine's own address, for an exporter that runs there.
 func (m *Metrics) discoverMachines(w http.ResponseWriter, r *http.Request) {
 	pool, port := r.URL.Query().Get("pool"), r.URL.Query().Get("port")
 	if n, err := strconv.ParseUint(port, 10, 16); port != "" && (err != nil || n == 0) {

@@ -156,6 +156,8 @@ func TestServerMetrics(t *testing.T) {
 	}
 }
 
+// While the list of connected agents is incomplete, stored proofs count. Once it is known to be complete and empty, nobody can repeat
+// them, so they are reported as missing.
 func TestProofsOfDisconnectedAgentsAreMissing(t *testing.T) {
 	r := newFixture(t)
 	r.get("", "/metrics", http.StatusOK, `pool_proofs{pool="web",result="proven"} 1`, `pool_failing_machines{kind="proof",pool="web"} 1`)

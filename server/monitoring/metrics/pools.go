@@ -79,7 +79,7 @@ func collectPool(out samples, snapshot *state.Snapshot, pool *provisionrv1.Pool)
 // collectProofs adds the totals of a pool's proofs. It looks at individual proofs only if some are missing or have failed.
 func collectProofs(out samples, snapshot *state.Snapshot, sheet findings.Sheet) {
 	pool, totals := sheet.Pool.GetMetadata().GetName(), sheet.Totals(sheet.Machines...)
-	out.add("pool_verified", "Whether `provisionr verify --cached` passes.", oneIf(totals.Hold() && sheet.Holds()), "pool", pool)
+	out.add("pool_verified", "Whether `provisionr verify --cached` passes.", oneIf(totals.Hold() && sheet.Passes()), "pool", pool)
 	for result, n := range totals {
 		out.add("pool_proofs", "Assumptions on machines, by result.", float64(n), "pool", pool, "result", findings.Result(result).String())
 	}

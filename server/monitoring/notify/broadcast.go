@@ -31,8 +31,9 @@ func (w *Warner) broadcast(ctx context.Context, targets []Target, key string, n 
 	return errors.Join(forEachTarget(targets, func(t Target) error { return w.send(ctx, t, key, n) })...)
 }
 
-// SendRunMessage sends a workflow run's message to every target that has not already accepted the message with that id, from this or an
-// earlier leader. The recorded events omit the text, because it may quote the run's output, which not every user may read.
+// SendRunMessage sends a message from a workflow run, such as a request for approval, to the notification targets (webhooks and mail
+// addresses). Each delivery is recorded as an event, and a target that has already accepted the message with this id is skipped, even
+// if an earlier leader sent it. The events omit the text, because it may quote the run's output, which not every user may read.
 func (w *Warner) SendRunMessage(ctx context.Context, run, id, text string) error {
 	subject, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if !strings.HasPrefix(subject, "run "+run+" ") {

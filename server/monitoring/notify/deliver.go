@@ -26,7 +26,8 @@ const (
 	sendTimeout = 15 * time.Second
 )
 
-// Sender delivers notices and records the results. All fields are required.
+// Sender delivers notices to notification targets such as webhooks. It records each result as an event in the cluster's state, so that
+// a later leader does not repeat the notice. All fields are required.
 type Sender struct {
 	Store *state.Store
 	// Console is the URL of this server's console, without a final slash.
@@ -36,7 +37,7 @@ type Sender struct {
 	Logger *slog.Logger
 }
 
-// send delivers a notice, with retries, and records the result in an event under a key.
+// send delivers a notice, with retries, and records the result. key identifies the notice for deduplication.
 func (s Sender) send(ctx context.Context, t Target, key string, n Notice) error {
 	err := deliver(ctx, t, s.complete(n))
 	if ctx.Err() == nil {
@@ -72,7 +73,7 @@ func (s Sender) record(ctx context.Context, t Target, key string, n Notice, fail
 }
 
 func (s Sender) commitEvent(ctx context.Context, e *provisionrv1.Event) error {
-	state.Lower(e, s.Store.Read().FeatureLevel())
+	state.Lower(e, s.Store.Read().FeatureLevel()) // Clear the fields that older servers cannot store.
 	return s.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
 }
 

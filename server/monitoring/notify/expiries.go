@@ -23,8 +23,10 @@ const (
 // renewal is a key or certificate that a person must renew. The pool is empty if it is a provider's.
 type renewal struct{ pool, message string }
 
-// announceRenewals announces each due renewal that no leader has announced yet, and returns the set of announced renewals. The caller
-// passes that set to the next call as before, because a busy cluster drops the event that records an announcement in less than 30 days.
+// announceRenewals notifies the operators, once, of each expiring key or certificate that Provisionr cannot renew itself. It returns
+// the set that has been announced, which the caller passes to the next call as before. An announcement is also recorded as an event for
+// later leaders. The event alone is not enough, because a busy cluster drops events in less than 30 days, while the renewal may still
+// be due.
 func (w *Warner) announceRenewals(ctx context.Context, before map[renewal]bool) map[renewal]bool {
 	snapshot, announced := w.Store.Read(), map[renewal]bool{}
 	for _, r := range dueRenewals(snapshot, time.Now()) {
@@ -60,6 +62,7 @@ func expiriesIn(s *state.Snapshot, pool string) []string {
 				continue
 			}
 			lines[expiry.Line(w.GetSubject(), w.GetCause(), w.GetNext())] = true
+			// If several items expire, the warning's evidence has a line for each additional item.
 			for _, further := range w.GetEvidence() {
 				lines[further] = true
 			}

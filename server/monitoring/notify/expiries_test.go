@@ -36,8 +36,10 @@ func withExpiries(t *testing.T, ca string) *state.Store {
 	return store
 }
 
+// Each expiring item is announced once, although two machines report it, the leader changes, and the events are eventually dropped.
 func TestEachRenewalIsAnnouncedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		// The CA certificate was issued 900 days ago and expires in 20.
 		ca, to := expirytest.Certificate(t, "CA", "CA", -900, 20), &inbox{}
 		w := &Warner{Sender: newSender(withExpiries(t, ca)), Targets: []Target{to}}
 		w.announceRenewals(t.Context(), nil)

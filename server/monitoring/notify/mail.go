@@ -52,6 +52,7 @@ func parseMailto(u *url.URL) (targets []Target, _ error) {
 
 func (m mailbox) String() string { return "mailto:" + m.to }
 
+// Describe returns the format, and an explanation if sendmail is missing or cannot gain the privileges that it needs.
 func (m mailbox) Describe() (Format, string) {
 	instead := "use --notify 'smtp://localhost?from=ADDRESS&to=" + m.to + "', or another mail server in place of localhost"
 	if _, err := exec.LookPath(m.sendmail); err != nil {

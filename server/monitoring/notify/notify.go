@@ -74,8 +74,8 @@ type Config struct {
 // faults of the key that encrypts secrets, and a cluster that waits after a restore.
 type Notifier struct {
 	config Config
-	// told holds the latest notice about silent machines of each pool.
-	told map[string]sentNotice
+	// silenceNotices holds the latest notice about silent machines of each pool.
+	silenceNotices map[string]sentNotice
 	// alarms has the latest notice that the target was sent about each workflow.
 	alarms map[string]alarm
 	// unreachable holds the machines in that phase by ID, as of mark.
@@ -84,7 +84,7 @@ type Notifier struct {
 }
 
 // New makes a Notifier.
-func New(c Config) *Notifier { return &Notifier{config: c, told: map[string]sentNotice{}} }
+func New(c Config) *Notifier { return &Notifier{config: c, silenceNotices: map[string]sentNotice{}} }
 
 // Run sends notices until ctx ends. Only the leader may call it.
 func (n *Notifier) Run(ctx context.Context) error {

@@ -88,12 +88,12 @@ func runAsLeader(t *testing.T, store *state.Store, target Target, rollouts ...*p
 // A rollout that needs an operator is reported once, even across a change of leader. A target that keeps failing is given up.
 func TestEachStateIsToldOnce(t *testing.T) {
 	halted := &provisionrv1.RolloutStatus{Pool: "zk", Generation: 5, State: "halted"}
-	asks := &provisionrv1.RolloutStatus{Pool: "web", Generation: 2, State: "waiting", Asks: true}
-	goes := &provisionrv1.RolloutStatus{Pool: "db", Generation: 2, State: "waiting"}
+	needsApproval := &provisionrv1.RolloutStatus{Pool: "web", Generation: 2, State: "waiting", Asks: true}
+	continuesAlone := &provisionrv1.RolloutStatus{Pool: "db", Generation: 2, State: "waiting"}
 	synctest.Test(t, func(t *testing.T) {
 		store, to := state.New(), &flakyTarget{failing: 2}
-		runAsLeader(t, store, to, halted, asks, goes)
-		events := runAsLeader(t, store, to, halted, asks, goes) // the next leader
+		runAsLeader(t, store, to, halted, needsApproval, continuesAlone)
+		events := runAsLeader(t, store, to, halted, needsApproval, continuesAlone) // the next leader
 		if to.delivered != 2 || strings.Join(events, "; ") != "NoticeSent test: generation 5 is halted; NoticeSent test: generation 2 is waiting" {
 			t.Errorf("told %d times: %q, want 2", to.delivered, events)
 		}
@@ -117,6 +117,8 @@ func (i *inbox) Send(_ context.Context, n Notice) error {
 	return nil
 }
 
+// A pool's unreachable ("silent") machines get one notice, about the machine whose repair is due first. A new leader does not repeat
+// it, but a new deadline causes another.
 func TestEachDeadlineOfSilentMachinesIsToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, to, since := state.New(), &inbox{}, timestamppb.Now()

@@ -11,8 +11,9 @@ import (
 // comparisonTime is how long a restored cluster may wait for providers and agents before people are told.
 const comparisonTime = 2 * time.Minute
 
-// notifyRecovery sends one notice if a cluster that was restored from a snapshot cannot resume by itself, because the machines differ
-// from the snapshot or could not be compared with it in time.
+// notifyRecovery sends one notice if a restored cluster needs an operator. After a restore from a snapshot, the cluster pauses and
+// compares the snapshot with the real machines, and resumes by itself only if they match. The notice is sent if there are differences
+// once the comparison has finished or comparisonTime has passed.
 func (n *Notifier) notifyRecovery(ctx context.Context, snapshot *state.Snapshot) {
 	const subject = "the cluster waits after a restore"
 	recovery := snapshot.Cluster().GetRecovery()

@@ -29,18 +29,18 @@ type sentNotice struct {
 // next repair step changes.
 func (n *Notifier) notifySilence(ctx context.Context, snapshot *state.Snapshot) {
 	pools := n.silentMachines(snapshot)
-	maps.DeleteFunc(n.told, func(pool string, t sentNotice) bool {
+	maps.DeleteFunc(n.silenceNotices, func(pool string, t sentNotice) bool {
 		return pools[pool] == nil && time.Since(t.at) >= silenceNoticeInterval
 	})
 	for _, pool := range slices.Sorted(maps.Keys(pools)) {
 		first := slices.MinFunc(pools[pool], byUrgency)
-		key, last, since := silenceKey(first, len(pools[pool])), n.told[pool], first.GetStatus().GetSince().AsTime()
+		key, last, since := silenceKey(first, len(pools[pool])), n.silenceNotices[pool], first.GetStatus().GetSince().AsTime()
 		remembered := last.key == key && !last.at.Before(since) // An outage can push the event out of the log.
 		if remembered || time.Since(last.at) < silenceNoticeInterval || n.notified(snapshot, pool, key, since) {
 			continue
 		}
 		n.send(ctx, key, silenceNotice(first, len(pools[pool])))
-		n.told[pool] = sentNotice{key, time.Now()}
+		n.silenceNotices[pool] = sentNotice{key, time.Now()}
 	}
 }
 

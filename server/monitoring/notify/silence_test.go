@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The incrementally updated set of silent machines equals the set that a new Notifier computes from scratch.
+// A Notifier tracks silent machines (those whose agents are unreachable) incrementally. After each batch of random writes, its set must
+// equal the set that a new Notifier computes from scratch.
 func TestFollowedSilenceEqualsThatOfANewLeader(t *testing.T) {
 	random, store, n := rand.New(rand.NewPCG(1, 0)), state.New(), New(Config{})
 	phases := []provisionrv1.Phase{provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_UNREACHABLE}

@@ -90,6 +90,7 @@ func (r relay) defaultPort() string {
 
 func (r relay) String() string { return r.to + " via " + net.JoinHostPort(r.host, r.port) }
 
+// Describe returns the format, and an explanation if the password or the CA file cannot be loaded.
 func (r relay) Describe() (Format, string) {
 	_, errPassword := r.password()
 	_, errTLS := r.tlsConfig()

@@ -56,8 +56,8 @@ func TestMailArrivesWhole(t *testing.T) {
 		{"smtps", "LOGIN", "smtps://me@example.org@%s?"},
 	} {
 		address, caFile, mails := mailServer(t, c.mode, c.mechanism)
-		if err := mustParseTarget(t, fmt.Sprintf(c.url, address)+"from=me@example.org&to=ops+a@example.org&ca-file="+caFile).Send(t.Context(),
-			n); err != nil {
+		target := mustParseTarget(t, fmt.Sprintf(c.url, address)+"from=me@example.org&to=ops+a@example.org&ca-file="+caFile)
+		if err := target.Send(t.Context(), n); err != nil {
 			t.Fatalf("%v: %v", c, err)
 		}
 		var got map[string]string

@@ -25,6 +25,8 @@ func mustParseTarget(t *testing.T, text string) Target {
 	return targets[0]
 }
 
+// Each URL maps to the format and name of its targets, or to "" if it must be rejected. Neither names nor errors may contain the
+// secret.
 func TestParse(t *testing.T) {
 	const mail = "?from=a@x.org&to=b@x.org"
 	for text, want := range map[string]string{

@@ -40,10 +40,12 @@ func TestStalledNotificationIsRetried(t *testing.T) {
 	})
 }
 
+// Credentials cause a warning in the last ten days before they expire, and failing backups cause one at any time.
 func TestWhatIsWarnedAbout(t *testing.T) {
 	now, store := time.Now(), state.New()
 	inDays := func(n int) *timestamppb.Timestamp { return timestamppb.New(now.AddDate(0, 0, n)) }
 	tx := store.Begin()
+	// Each token has {created, expires} in days from now. Only "due" needs a warning; "short" was created to be short-lived.
 	for name, life := range map[string][2]int{"due": {-85, 5}, "fresh": {-5, 85}, "short": {-1, 1}, "expired": {-91, -1}} {
 		tx.Put(&provisionrv1.Token{Metadata: &provisionrv1.Metadata{Name: name, Created: inDays(life[0])}, Expires: inDays(life[1])})
 	}

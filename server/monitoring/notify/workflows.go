@@ -23,7 +23,7 @@ const flapInterval = 15 * time.Minute
 
 // alarm records what one notification target has been sent about a workflow's failures.
 type alarm struct {
-	// raised means that the last notice it accepted said that the workflow fails.
+	// raised is set if the target has been notified that the workflow is failing, and not yet that the failure has ended.
 	raised bool
 	// tried is when a notice of a failure was last sent or given up.
 	tried time.Time
@@ -81,6 +81,7 @@ func (n *Notifier) workflowNotice(name string) (notice Notice, due bool) {
 	snapshot, a := n.config.Store.Read(), n.alarms[name]
 	w := snapshot.Workflow(name)
 	f, interval := w.GetStatus().GetFailure(), flapInterval
+	// A failure that the target already knows of is repeated only daily.
 	if a.raised && !f.GetSince().AsTime().After(a.tried) {
 		interval = warningRepeat
 	}
@@ -96,7 +97,8 @@ func (n *Notifier) workflowNotice(name string) (notice Notice, due bool) {
 	return Notice{}, false
 }
 
-// endOfFailure returns the notice that a workflow no longer needs a person, in the words of the event that says why.
+// endOfFailure returns the notice that a workflow has recovered or that an operator has acknowledged its failure. The message is taken
+// from the latest event about that.
 func endOfFailure(snapshot *state.Snapshot, w *provisionrv1.Workflow) Notice {
 	name := w.GetMetadata().GetName()
 	subject := "workflow " + name + " no longer needs a person"

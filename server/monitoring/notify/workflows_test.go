@@ -16,7 +16,8 @@ import (
 func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, to, since := state.New(), &inbox{}, timestamppb.Now()
-		// Each call has a new leader.
+		// expect stores a workflow's failure (nil for none) and runs a new leader. It expects one notice that contains want, or none
+		// for "".
 		expect := func(f *provisionrv1.TriggerFailure, want string) {
 			t.Helper()
 			tx := store.Begin()

@@ -18,10 +18,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Instrument makes an API trace its calls, their writes and their requests to agents. The config must have an Observe.
+// Instrument modifies an API's configuration so that it creates a span for each call, with child spans for Raft commits and for
+// requests to agents. It wraps c.Observe, which must not be nil.
 func (t *Tracer) Instrument(c *api.Config) {
 	observe := c.Observe
-	c.Proposer, c.Agents = proposer{c.Proposer, t}, agents{c.Agents, t}
+	c.Proposer, c.Agents = tracingProposer{c.Proposer, t}, tracingAgents{c.Agents, t}
 	c.RequestContext = func(r *http.Request) context.Context {
 		return propagation.TraceContext{}.Extract(r.Context(), propagation.HeaderCarrier(r.Header))
 	}
@@ -35,12 +36,16 @@ func (t *Tracer) Instrument(c *api.Config) {
 	}
 }
 
-type proposer struct {
+type tracingProposer struct {
 	api.Proposer
 	tracer *Tracer
 }
 
-func (p proposer) Do(ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command) (*provisionrv1.Version, error) {
+// Do commits a command within a span. If all servers support it, the trace context is stored with the command, so that the leader can
+// add the resulting launches to the same trace.
+func (p tracingProposer) Do(
+	ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command,
+) (*provisionrv1.Version, error) {
 	ctx, end := p.tracer.start(ctx, "raft.commit", trace.SpanKindInternal)
 	span := trace.SpanFromContext(ctx)
 	if caller != nil && span.IsRecording() && p.tracer.config.Store.Read().FeatureLevel() >= state.LevelTraces {
@@ -55,30 +60,32 @@ func (p proposer) Do(ctx context.Context, caller *provisionrv1.Caller, requestID
 	return version, err
 }
 
-type agents struct {
+type tracingAgents struct {
 	api.Agents
 	tracer *Tracer
 }
 
-func (a agents) start(ctx context.Context, name, machineID string) (context.Context, func(error)) {
+func (a tracingAgents) start(ctx context.Context, name, machineID string) (context.Context, func(error)) {
 	return a.tracer.start(ctx, name, trace.SpanKindClient, machineAttributes(a.tracer.config.Store.Read().Machine(machineID))...)
 }
 
-func (a agents) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
+func (a tracingAgents) Exec(
+	ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error,
+) error {
 	ctx, end := a.start(ctx, "agent.exec", machineID)
 	err := a.Agents.Exec(ctx, machineID, slot, req, send)
 	end(err)
 	return err
 }
 
-func (a agents) Verify(ctx context.Context, machineID string) error {
+func (a tracingAgents) Verify(ctx context.Context, machineID string) error {
 	ctx, end := a.start(ctx, "agent.verify", machineID)
 	err := a.Agents.Verify(ctx, machineID)
 	end(err)
 	return err
 }
 
-func (a agents) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+func (a tracingAgents) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	ctx, end := a.start(ctx, "agent.ask", machineID)
 	answer, err := a.Agents.Ask(ctx, machineID, ask)
 	end(err)

@@ -15,6 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// A machine fails after booting for a minute. That becomes a span in the trace of the request that last changed its pool, unless the
+// request is older than maxTraceAge.
 func TestFailedBootJoinsOnlyARecentTrace(t *testing.T) {
 	for age, want := range map[time.Duration][]string{time.Hour: {"machine.booting 1m0s Error"}, 2 * maxTraceAge: nil} {
 		now, store, recorder := time.Now(), state.New(), tracetest.NewSpanRecorder()
