@@ -210,22 +210,22 @@ func (t *tracker) updateSlot(name string, before *provisionrv1.Slot) {
 	}
 	ready := poolview.Serves(holder)
 	g := t.view.pools[poolName]
-	touched, unknown := g.set(name, ready)
-	if unknown {
+	touched, needsRebuild := g.set(name, ready)
+	if needsRebuild {
 		t.fillPool(pool)
 	}
-	if touched || unknown {
+	if touched || needsRebuild {
 		for n := range t.s.PoolNames(pool) {
 			t.names[nameKey{n.Zone, n.Name}] = true
 		}
 	}
 	for _, role := range RolesOf(pool) {
 		key := roleKey{t.s.ZoneName(pool), role}
-		touched, unknown := t.roles[key].set(name, ready)
-		if unknown {
+		touched, needsRebuild := t.roles[key].set(name, ready)
+		if needsRebuild {
 			t.fillRole(key)
 		}
-		if touched || unknown {
+		if touched || needsRebuild {
 			t.names[nameKey{key.zone, role + RoleSuffix}] = true
 		}
 	}

@@ -20,7 +20,7 @@ func meta(name string) *provisionrv1.Metadata {
 	return &provisionrv1.Metadata{Name: name, Version: &provisionrv1.Version{Incarnation: 1, Index: 1}}
 }
 
-// put commits rows and publishes them.
+// put commits rows and publishes them. The zones' serial becomes zoneIndex - 1, because the serial base is 2^32 - 1 and wraps around.
 func put(t *testing.T, store *state.Store, zoneIndex uint64, rows ...any) {
 	t.Helper()
 	tx := store.Begin()
@@ -77,6 +77,8 @@ func newTestStore(t *testing.T) *state.Store {
 	return store
 }
 
+// Every machine with an address has its own name and PTR record, but the pool's name and alias list only the ready machines, so not
+// zk-2. The PTR of 10.88.0.2 names the machine, not the static record "twin".
 func TestRecords(t *testing.T) {
 	var got []string
 	for _, r := range dnszone.Records(newTestStore(t).Read()) {

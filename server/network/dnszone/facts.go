@@ -12,8 +12,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// SameFacts reports whether two versions of a machine have the same TXT and SSHFP facts. The state machine uses it to decide whether a zone
-// changed, so its result must not change within a feature level.
+// SameFacts reports whether two versions of a machine's record give the same DNS records about its software (TXT) and its SSH host keys
+// (SSHFP). The replicated state machine uses it to decide whether a zone has changed. All servers must reach the same decision, so the
+// rule may change only with a new feature level of the cluster.
 func SameFacts(before, after *provisionrv1.Machine) bool {
 	b, a := before.GetStatus(), after.GetStatus()
 	f, g := b.GetFacts(), a.GetFacts()

@@ -195,6 +195,7 @@ func TestLargeZoneKeepsNobodyWaiting(t *testing.T) {
 	if _, err := p.Publish(t.Context(), store.Read()); err != nil {
 		t.Fatal(err)
 	}
+	// Expect three publications: the initial one, one in which only the large zone still has serial 8, and one with all zones at 9.
 	if len(*out) != 3 || !strings.Contains((*out)[1], "o.internal.8 p.internal.9") || !strings.Contains((*out)[2], "o.internal.9 p.internal.9") {
 		t.Errorf("published %q", *out)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// answers counts what is published.
+// answers is a fake DNS server. It counts the calls of Set and stores the zones of the last call.
 type answers struct {
 	set   int
 	zones []*zone.Zone
@@ -34,6 +34,7 @@ func newPublisher(t *testing.T, store *state.Store, a *answers, delta func(from,
 	return p
 }
 
+// When a zone is deleted, the Delta callback, which feeds zone transfers, is called with a nil new version.
 func TestDeltaReportsADeletedZone(t *testing.T) {
 	w, a := newTestCluster(t), &answers{}
 	var gone []string

@@ -20,8 +20,9 @@ func compareByRank(a, b rankedSlot) int {
 	return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.slot, b.slot))
 }
 
-// readyGroup selects the machines that the shared DNS name of a pool or role resolves to: the [zone.MaxShared] ready slots with the
-// lowest ranks. It is updated incrementally.
+// readyGroup selects the machines that the shared DNS name of a pool or role, such as web.provisionr.internal, resolves to. A large
+// pool does not fit in one answer, so the name lists only the [zone.MaxShared] ready slots with the lowest ranks. The group also
+// remembers the next-best slots, so that when a listed machine fails, its successor is known without scanning the pool.
 type readyGroup struct {
 	// best lists the ready slots with the lowest ranks in order, at most maxCandidates of them.
 	best []rankedSlot

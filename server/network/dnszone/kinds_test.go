@@ -31,6 +31,8 @@ func (w *testCluster) addReadyMachine(id, pool string, index uint32) {
 	w.mustApply(setPhase(id, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_LAUNCHING))
 }
 
+// Static records, a pool's endpoints and roles, and a machine's facts produce the expected record types. web-2 is not ready, so it
+// keeps its own name but is missing from the SRV and role records.
 func TestKindsOfRecords(t *testing.T) {
 	w := newTestCluster(t)
 	w.mustApply(apply(zoneObject("default", &provisionrv1.ZoneSpec{Domain: "p.internal", Ttl: 60, Records: []*provisionrv1.StaticRecord{
@@ -70,8 +72,8 @@ func TestKindsOfRecords(t *testing.T) {
 		"www 60 CNAME web.p.internal.",
 	}
 	got := formatRecords(records, "p.internal.", "_http._tcp.web.p.internal.", "_ldap._tcp.p.internal.", "_quic._udp.web.p.internal.",
-		"edge.role.p.internal.",
-		"far.away.p.internal.", "front.role.p.internal.", "motto.web.p.internal.", "six.p.internal.", "web-1.p.internal.", "web-2.p.internal.", "www.p.internal.")
+		"edge.role.p.internal.", "far.away.p.internal.", "front.role.p.internal.", "motto.web.p.internal.", "six.p.internal.",
+		"web-1.p.internal.", "web-2.p.internal.", "www.p.internal.")
 	got = slices.DeleteFunc(got, func(r string) bool { return strings.Contains(r, " SOA ") || strings.Contains(r, " NS ") })
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// ptrRecord returns an address's PTR record, if it has one. The target is the machine that claimed the address (the first by name, if several
-// did in different networks), or else the first static record with that address.
+// ptrRecord returns the reverse DNS (PTR) record of addr, if it has one. name is the record's name under in-addr.arpa or ip6.arpa. The
+// record points to the machine for which the address is reserved, or else to the first user-defined (static) record with that address.
 func (v *view) ptrRecord(addr netip.Addr, name string) []zone.Record {
 	target := cmp.Or(v.claimedBy(addr), v.layout.statics.target(addr))
 	if target == "" {
@@ -22,12 +22,15 @@ func (v *view) ptrRecord(addr netip.Addr, name string) []zone.Record {
 	return []zone.Record{r}
 }
 
-// claimedBy returns the FQDN of the machine that has an address, or "". It searches all networks and providers, because an address may be
-// outside its network's range, and some providers have no networks.
+// claimedBy returns the FQDN of the machine that has a reservation (claim) for addr, or "". Only a slot's current machine qualifies,
+// not its pending replacement. If machines in different networks have the address, the first slot by name wins.
+//
+// Claims are stored per network, or per provider for providers without networks. All of them are searched, because an address may lie
+// outside its network's range.
 func (v *view) claimedBy(addr netip.Addr) string {
 	slot, fqdn := "", ""
-	considerClaim := func(domain string) {
-		m := v.s.Machine(v.s.Claim(domain, addr.String()).GetMachine())
+	considerClaim := func(scope string) {
+		m := v.s.Machine(v.s.Claim(scope, addr.String()).GetMachine())
 		if len(Addresses(v.s, m)) == 0 {
 			return
 		}

@@ -49,10 +49,10 @@ func BenchmarkPublish(b *testing.B) {
 		s := store.Read()
 		b.StartTimer()
 		begin := time.Now()
-		anew, err := p.Publish(b.Context(), s)
+		rebuilt, err := p.Publish(b.Context(), s)
 		times = append(times, time.Since(begin))
-		if err != nil || anew {
-			b.Fatalf("built anew: %v, %v", anew, err)
+		if err != nil || rebuilt {
+			b.Fatalf("built anew: %v, %v", rebuilt, err)
 		}
 		if i == changeable {
 			break
@@ -62,6 +62,7 @@ func BenchmarkPublish(b *testing.B) {
 	slices.Sort(times)
 	b.ReportMetric(float64(times[len(times)/2].Microseconds()), "µs-p50")
 	b.ReportMetric(float64(times[len(times)*99/100].Microseconds()), "µs-p99")
+	// Measure the memory of the publisher's index for incremental updates by dropping it.
 	with := heap()
 	p.Forget()
 	b.ReportMetric(float64(with-heap())/1024, "index-KiB")

@@ -11,8 +11,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Signing provides the DNSSEC keys of zones. Its results must depend only on the snapshot, so that all servers sign alike. Changed
-// results are published only with the next change of DNS names, so they must be committed together with one. Origins have no final dot.
+// Signing provides the DNSSEC keys of zones. A zone is signed either in advance (presigned) or at query time (online). Origins are zone
+// names without the final dot.
+//
+// The results must depend only on the snapshot, so that all servers produce the same signatures. The [Publisher] picks up new results
+// only when the DNS data changes, so a command that changes keys must also count as such a change.
 type Signing interface {
 	// Mode returns the signing mode in effect: wanted, or unsigned while the zone has no active key.
 	Mode(s *state.Snapshot, origin string, wanted zone.Signing) zone.Signing

@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// update holds the next versions of all zones.
+// update is one pending publication of the DNS zones. A Publisher prepares it with updateIncrementally or rebuild.
+// Publisher.signAndServe (publisher.go) then runs its DNSSEC signing jobs and serves the result.
 type update struct {
 	// versions has the finished zones by origin. The zones that still need signing are in jobs.
 	versions map[string]version

@@ -65,7 +65,7 @@ func compile(generations []view, maxAddresses int) Group {
 		if err != nil {
 			continue // Admission rejects invalid rules. Fail closed anyway.
 		}
-		w := v.world()
+		w := v.topology()
 		w.MostAddresses = maxAddresses
 		rules, kept := f.Cloud(own, w)
 		if i == 0 {

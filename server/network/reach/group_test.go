@@ -64,6 +64,9 @@ func sources(s *state.Snapshot, pool string, network int, port uint16) (all []st
 
 // Safeguard: During a move, firewall groups admit both the old machines and the new ones.
 func TestGroupsFollowAMove(t *testing.T) {
+	// Pool web moves from network 1 either to another provider (network 2) or within its provider (network 3), and has one machine on
+	// each side. In want, "web" is a reference to web's own security group. That works only within one network, so machines elsewhere
+	// are listed by address. Port 7448 is for copying disks between providers.
 	acrossProviders, within := stateDuringMove(t, 2, map[int]int{1: 1, 2: 1}, ""), stateDuringMove(t, 3, map[int]int{1: 1, 3: 1}, "")
 	for _, c := range []struct {
 		what    string
@@ -73,17 +76,21 @@ func TestGroupsFollowAMove(t *testing.T) {
 		port    uint16
 		want    []string
 	}{
-		{"the old place", acrossProviders, "web", 1, 80, []string{"10.2.0.1/32", "web"}},
-		{"the new place", acrossProviders, "web", 2, 80, []string{"10.1.0.1/32", "web"}},
-		{"a pool that refers to it", acrossProviders, "db", 1, 80, []string{"10.2.0.1/32", "web"}},
-		{"its networks", acrossProviders, "web", 1, 22, []string{"10.1.0.0/16", "10.2.0.0/16"}},
-		{"another pool's network", acrossProviders, "db", 1, 22, []string{"10.1.0.0/16"}},
-		{"the copy", acrossProviders, "web", 1, 7448, []string{"10.2.0.1/32", "web"}},
-		{"no copy within a provider", within, "web", 1, 7448, nil},
-		{"the old network of one provider", within, "web", 1, 80, []string{"10.1.0.1/32", "10.3.0.1/32"}},
-		{"the new network of one provider", within, "web", 3, 80, []string{"10.1.0.1/32", "10.3.0.1/32"}},
-		{"afterwards", stateDuringMove(t, 2, map[int]int{2: 1}, ""), "db", 1, 80, []string{"10.2.0.1/32"}},
-		{"too many for EC2", stateDuringMove(t, 2, map[int]int{2: 299, 3: 1}, ""), "db", 1, 80, []string{"10.2.0.0/16", "10.3.0.1/32"}},
+		{what: "the old place", s: acrossProviders, pool: "web", network: 1, port: 80, want: []string{"10.2.0.1/32", "web"}},
+		{what: "the new place", s: acrossProviders, pool: "web", network: 2, port: 80, want: []string{"10.1.0.1/32", "web"}},
+		{what: "a pool that refers to it", s: acrossProviders, pool: "db", network: 1, port: 80, want: []string{"10.2.0.1/32", "web"}},
+		// SSH is allowed from "network", which means every network that the pool is in.
+		{what: "its networks", s: acrossProviders, pool: "web", network: 1, port: 22, want: []string{"10.1.0.0/16", "10.2.0.0/16"}},
+		{what: "another pool's network", s: acrossProviders, pool: "db", network: 1, port: 22, want: []string{"10.1.0.0/16"}},
+		{what: "the copy", s: acrossProviders, pool: "web", network: 1, port: 7448, want: []string{"10.2.0.1/32", "web"}},
+		{what: "no copy within a provider", s: within, pool: "web", network: 1, port: 7448},
+		// Networks of one account may share a group, so both get the same rules, by address.
+		{what: "the old network of one provider", s: within, pool: "web", network: 1, port: 80, want: []string{"10.1.0.1/32", "10.3.0.1/32"}},
+		{what: "the new network of one provider", s: within, pool: "web", network: 3, port: 80, want: []string{"10.1.0.1/32", "10.3.0.1/32"}},
+		{what: "afterwards", s: stateDuringMove(t, 2, map[int]int{2: 1}, ""), pool: "db", network: 1, port: 80, want: []string{"10.2.0.1/32"}},
+		// Above EC2's limit of 300 rules, the network with the most machines is allowed by range.
+		{what: "too many for EC2", s: stateDuringMove(t, 2, map[int]int{2: 299, 3: 1}, ""), pool: "db", network: 1, port: 80,
+			want: []string{"10.2.0.0/16", "10.3.0.1/32"}},
 	} {
 		if diff := cmp.Diff(c.want, sources(c.s, c.pool, c.network, c.port)); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.what, diff)
@@ -104,6 +111,8 @@ func TestNoRangeWithoutAHostFirewall(t *testing.T) {
 	}
 }
 
+// Slot web-1 has a machine in each network, so it appears twice. All machines reach db's port 80, but only the one in db's own network
+// reaches SSH.
 func TestListSeesBothPlaces(t *testing.T) {
 	s := stateDuringMove(t, 2, map[int]int{1: 1, 2: 2}, "")
 	for port, want := range map[uint32][]string{

@@ -9,12 +9,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// RulesOfLastMove returns the rules that a pool's cloud firewall group in one provider and network had while the pool was last moving
-// between networks or providers. The cloud keeps those rules until the servers next update or delete the group. The result is nil once
-// the records of the machines that the move deleted are gone.
+// RulesOfLastMove returns the rules that a pool's cloud firewall (such as a security group) in one provider and network had while the
+// pool was last moving between networks or providers. For example, during a move from network a to b, the firewall in b also allows
+// traffic from a. The cloud keeps such rules until the servers next update or delete the firewall.
+//
+// The rules are reconstructed from the records of the machines that the move deleted, so the result is nil once those records are gone.
 func RulesOfLastMove(s *state.Snapshot, pool *provisionrv1.Pool, provider string, network *provisionrv1.Network) []firewall.Allow {
 	v, present := currentView(s, pool, provider, network), s.Places(pool)
 	var generations []uint64
+	// Collect the places (provider and network) that the pool has left, and the generations of the spec that its machines had there.
 	for m := range s.MachinesOf(pool.GetMetadata().GetName()) {
 		at := state.PlaceOf(m)
 		if slices.Contains(present, at) {
@@ -37,7 +40,8 @@ func RulesOfLastMove(s *state.Snapshot, pool *provisionrv1.Pool, provider string
 	return compile(views, 0).Rules
 }
 
-// FormerAddresses returns the addresses of recently deleted machines that no other machine has now.
+// FormerAddresses maps the address of each recorded machine to whether it is unused, that is, whether every machine that had the
+// address has been deleted.
 func FormerAddresses(s *state.Snapshot) map[netip.Addr]bool {
 	former := map[netip.Addr]bool{}
 	for m := range s.Machines() {

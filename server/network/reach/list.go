@@ -28,8 +28,12 @@ type source struct {
 	firewall.Packet
 }
 
-// List returns which sources can reach which ports of which pools. The error is of kind NotFound for an unknown pool or source, and
-// Exhausted for more than [Max] rows. A pool that the caller does not see is no destination, and has no name as a source.
+// List reports which sources can reach which ports of which pools, by evaluating a sample packet from each source against the machines'
+// firewall rules and the cloud's. A row says, for example, that pool web can reach TCP port 5432 of pool db through the rule "sql".
+//
+// sees reports whether the caller may view a pool. Other pools are omitted as destinations, and appear as the source "other pools"
+// unless the destination's rules name them. The error has kind NotFound for an unknown pool or source, and Exhausted for more than
+// [Max] rows.
 func List(s *state.Snapshot, q *provisionrv1.ListReachRequest, sees func(pool string) bool) ([]*provisionrv1.Reach, error) {
 	if q.GetTo() != "" && (s.Pool(q.GetTo()) == nil || !sees(q.GetTo())) {
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", q.GetTo()).WithHint("`provisionr get pools` lists them")
@@ -89,9 +93,9 @@ func appendNew(list, rows []*provisionrv1.Reach) []*provisionrv1.Reach {
 
 // target is a destination pool.
 type target struct {
-	name   string
-	world  firewall.Topology
-	policy firewall.Policy
+	name     string
+	topology firewall.Topology
+	policy   firewall.Policy
 	// groups holds the rules of each cloud firewall that is in front of the machines.
 	groups [][]firewall.Allow
 	// vpn is the range of the pool's Vpn.
@@ -105,7 +109,7 @@ func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &target{name: pool.GetMetadata().GetName(), world: v.world(), policy: f.Policy(own), vpn: vpnRange(s, pool)}
+	t := &target{name: pool.GetMetadata().GetName(), topology: v.topology(), policy: f.Policy(own), vpn: vpnRange(s, pool)}
 	for _, at := range v.places {
 		if spec.Cloud(s.Provider(at.Provider)) {
 			t.groups = append(t.groups, GroupOf(s, pool, at.Provider, s.Network(at.Network)).Rules)
@@ -123,7 +127,7 @@ func (t *target) sources(wanted string) []source {
 		return []source{{wanted, t.packetFrom(a.Unmap())}}
 	}
 	if pool, index := firewall.SplitSlot(wanted); index > 0 {
-		for _, h := range t.world.Machines(pool) {
+		for _, h := range t.topology.Machines(pool) {
 			if h.Slot == wanted {
 				return []source{{wanted, t.packetFrom(h.Addresses[0])}}
 			}
@@ -131,7 +135,7 @@ func (t *target) sources(wanted string) []source {
 	}
 	ranges := t.ranges()
 	var all []source
-	for _, p := range t.world.Peers() {
+	for _, p := range t.topology.Peers() {
 		if wanted == "" || wanted == p.Name {
 			all = append(all, t.poolSources(p, len(ranges) > 0)...)
 		}
@@ -140,8 +144,8 @@ func (t *target) sources(wanted string) []source {
 		return !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(a) }) && t.packetFrom(a).Pool == ""
 	}
 	// Represent "network" by an address in it that belongs to no machine and that no rule names.
-	if t.world.Network.IsValid() {
-		for a, left := t.world.Network.Addr().Next(), 1024; t.world.Network.Contains(a) && left > 0; a, left = a.Next(), left-1 {
+	if t.topology.Network.IsValid() {
+		for a, left := t.topology.Network.Addr().Next(), 1024; t.topology.Network.Contains(a) && left > 0; a, left = a.Next(), left-1 {
 			if unnamed(a) {
 				all = append(all, source{"network", firewall.Packet{From: a}})
 				break
@@ -152,7 +156,7 @@ func (t *target) sources(wanted string) []source {
 		all = append(all, source{"vpn", firewall.Packet{From: t.vpn.Addr().Next(), VPN: true}})
 	}
 	for _, text := range outsideAddresses {
-		if a := netip.MustParseAddr(text); unnamed(a) && !t.world.InNetwork(a) {
+		if a := netip.MustParseAddr(text); unnamed(a) && !t.topology.InNetwork(a) {
 			all = append(all, source{"outside", firewall.Packet{From: a}})
 			break
 		}
@@ -182,7 +186,7 @@ func (t *target) poolSources(p firewall.Peer, apart bool) []source {
 	})
 	whole := source{p.Name, firewall.Packet{Pool: p.Name, From: p.Network.Addr()}}
 	var all []source
-	for _, h := range t.world.Machines(p.Name) {
+	for _, h := range t.topology.Machines(p.Name) {
 		whole.From = h.Addresses[0]
 		all = append(all, source{h.Slot, firewall.Packet{Pool: p.Name, Slot: h.Slot, From: h.Addresses[0]}})
 	}
@@ -202,7 +206,7 @@ func (t *target) rulesDistinguish(all []source) bool {
 			}
 			matches := func(from source) bool {
 				if s.Kind == firewall.Network {
-					return t.world.InNetwork(from.From)
+					return t.topology.InNetwork(from.From)
 				}
 				return s.Name == from.Slot && s.Name != "" || s.Range.Contains(from.From)
 			}
@@ -216,8 +220,8 @@ func (t *target) rulesDistinguish(all []source) bool {
 
 // packetFrom returns a packet from an address, attributed to the machine that has it, if any.
 func (t *target) packetFrom(a netip.Addr) firewall.Packet {
-	for _, p := range t.world.Peers() {
-		for _, h := range t.world.Machines(p.Name) {
+	for _, p := range t.topology.Peers() {
+		for _, h := range t.topology.Machines(p.Name) {
 			if slices.Contains(h.Addresses, a) {
 				return firewall.Packet{Pool: p.Name, Slot: h.Slot, From: a}
 			}
@@ -244,7 +248,7 @@ func (t *target) reachRows(from source, q *provisionrv1.ListReachRequest) (all [
 		for _, ports := range parts {
 			packet := from.Packet
 			packet.Protocol, packet.Port = protocol, ports.First
-			rule, decided := t.policy.Decide(t.world, packet)
+			rule, decided := t.policy.Decide(t.topology, packet)
 			r := &provisionrv1.Reach{
 				From: from.name, To: t.name, Protocol: string(protocol), First: uint32(ports.First), Last: uint32(ports.Last),
 				Open: decided && !rule.Drop, Rule: rule.Name,
@@ -274,7 +278,7 @@ func (t *target) reachRows(from source, q *provisionrv1.ListReachRequest) (all [
 // cloudVerdict returns "open" if the groups of all places admit a packet, or else "shut".
 func (t *target) cloudVerdict(p firewall.Packet) string {
 	for _, group := range t.groups {
-		if !slices.ContainsFunc(group, func(a firewall.Allow) bool { return a.Admits(t.world, p) }) {
+		if !slices.ContainsFunc(group, func(a firewall.Allow) bool { return a.Admits(t.topology, p) }) {
 			return "shut"
 		}
 	}

@@ -15,7 +15,11 @@ import (
 
 func everyPool(string) bool { return true }
 
-// List combines the machines' firewall with the cloud's. Each expected row has the form "FROM TO PROTOCOL PORTS OPEN RULE CLOUD".
+// List combines the machines' firewall with the cloud's. Each expected row has the form "FROM TO PROTOCOL PORTS OPEN RULE CLOUD". RULE
+// names the rule that decided, and is empty if none matched. CLOUD is the cloud firewall's decision, and is empty inside the VPN.
+//
+// Pool db allows SSH from its VPN and from 192.0.2.0/28, and port 5432 from pool web, except that the rule "no" drops web-2. Its VPN
+// port, 5555, is open to everyone.
 func TestList(t *testing.T) {
 	store := state.New()
 	tx := store.Begin()

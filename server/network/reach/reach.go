@@ -16,7 +16,7 @@ import (
 func Policies(s *state.Snapshot, pool *provisionrv1.Pool) (in, out firewall.Side, err error) {
 	v := finalView(s, pool, s.NamedPlaces(pool)[0])
 	f, own, err := v.firewall()
-	in = firewall.Side{Policy: f.Policy(own), World: v.world(), VPN: vpnRange(s, pool)}
+	in = firewall.Side{Policy: f.Policy(own), World: v.topology(), VPN: vpnRange(s, pool)}
 	out = in
 	out.Policy = f.Outbound()
 	return in, out, err
@@ -31,7 +31,7 @@ func KeptOut(s *state.Snapshot, pool *provisionrv1.Pool) (all []string) {
 		if err != nil || !slices.ContainsFunc(f.Rules, func(r firewall.Rule) bool { return r.Drop }) {
 			return nil
 		}
-		_, blocked := f.Cloud(own, v.world())
+		_, blocked := f.Cloud(own, v.topology())
 		all = append(all, slices.DeleteFunc(blocked, func(text string) bool { return slices.Contains(all, text) })...)
 	}
 	return all

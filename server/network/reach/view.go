@@ -75,9 +75,9 @@ func (v view) rangeOf(at state.Place) netip.Prefix {
 	return rangeOf(v.s.Network(at.Network))
 }
 
-// world returns the resolver for the pools, roles and machines that the pool's rules name. If the pool has [view.placesInSameAccount],
+// topology returns the resolver for the pools, roles and machines that the pool's rules name. If the pool has [view.placesInSameAccount],
 // sources are given by address and never by firewall group, so that the rules are the same in all these networks and valid in each.
-func (v view) world() firewall.Topology {
+func (v view) topology() firewall.Topology {
 	name, byGroup := v.pool.GetMetadata().GetName(), len(v.placesInSameAccount()) == 0
 	w := firewall.Topology{
 		Pool: name, Network: rangeOf(v.network), Machines: v.machines,

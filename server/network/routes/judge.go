@@ -17,8 +17,12 @@ type Verdict struct {
 	Route
 }
 
-// Judge checks the routes that pools need after a change. If a returned route does not exist, the change must be refused. A pair that
-// had no route before the change is omitted, because the change is not the cause, and may even be undoing the cause.
+// Judge checks that the machines of a pool that spans several networks after a change, as during a move, can reach each other, the
+// pools that they work with, and the servers. For example, if db moves from network a to b and app refers to db, then db's machines in
+// b need routes to both db and app in a.
+//
+// If a returned route does not exist, the caller must refuse the change. A pair that had no route before the change is omitted, because
+// the change is not the cause, and may even be undoing the cause.
 func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 	relations := RelationsIn(after)
 	// endBefore returns an end as it was before the change, and whether it existed.

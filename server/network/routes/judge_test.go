@@ -54,6 +54,8 @@ func snapshot(t *testing.T, rows ...any) *state.Snapshot {
 	return store.Read()
 }
 
+// formatVerdicts formats each checked route as "POOL@NETWORK POOL@NETWORK HOW". A missing route gets the prefix "refused" and its
+// remedy. A bare "@" is the servers.
 func formatVerdicts(verdicts []Verdict) (all []string) {
 	for _, v := range verdicts {
 		line := fmt.Sprintf("%s@%s %s@%s %s", v.From.Pool, v.From.At.Network, v.To.Pool, v.To.At.Network, v.How)

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Relations knows which pools of one snapshot refer to each other. It reads each pool's references once.
+// Relations finds the pools that must be able to reach each other. One pool refers to another if a template lists its members, a
+// service waits for it, or a firewall rule allows it. Each pool's references are computed once and cached.
 type Relations struct {
 	s       *state.Snapshot
 	targets map[string][]firewall.Source

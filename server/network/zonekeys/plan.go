@@ -68,7 +68,9 @@ func removableAt(k *provisionrv1.ZoneKey, ttl time.Duration) time.Time {
 	return k.GetSince().AsTime().Add(dnssec.Timing{TTL: ttl, DS: parentTTL}.Retire())
 }
 
-// refreshSigningTime advances a zone's signing time. For online signing, the time only has to stay recent enough for a switch to presigning.
+// refreshSigningTime advances the signing time that is stored with a zone's active key, if that is due. Servers derive the validity of
+// signatures from that time instead of their clocks, so that they all produce the same signatures. A zone that is signed at query time
+// (online) is refreshed less often, because its time only has to stay recent enough for a switch to presigning.
 func (p *plan) refreshSigningTime(k *provisionrv1.ZoneKey, mode zone.Signing, now time.Time) {
 	signed := k.GetSigned().AsTime()
 	step := dnssec.Tick

@@ -25,7 +25,7 @@ type signer struct {
 	*dnssec.Signer
 }
 
-// Mode implements dnszone.Signing: a zone without an active key is not signed.
+// Mode returns the signing mode in effect for a zone: wanted, or unsigned while the zone has no active key.
 func (k *Keeper) Mode(s *state.Snapshot, origin string, wanted zone.Signing) zone.Signing {
 	if s.ActiveZoneKey(canonical(origin)) == nil {
 		return zone.Unsigned
@@ -33,7 +33,7 @@ func (k *Keeper) Mode(s *state.Snapshot, origin string, wanted zone.Signing) zon
 	return wanted
 }
 
-// Signer implements dnszone.Signing.
+// Signer returns a signer with the zone's decrypted keys. It returns the same signer until those keys or their signing time change.
 func (k *Keeper) Signer(s *state.Snapshot, origin string) (dnszone.Signer, error) {
 	origin = canonical(origin)
 	rows := keysOf(s, origin)
@@ -67,7 +67,7 @@ func (k *Keeper) progress(origin string) func(done, total int) {
 	}
 }
 
-// Keys implements dnszone.Signing. It needs no private keys.
+// Keys returns the DNS records that publish a zone's keys. It decrypts no private keys.
 func (k *Keeper) Keys(s *state.Snapshot, origin string) []zone.Record {
 	origin = canonical(origin)
 	var states []dnssec.KeyState

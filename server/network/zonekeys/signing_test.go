@@ -237,8 +237,8 @@ func TestPolicyWaitsForTheDataKey(t *testing.T) {
 func TestFollowTriesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSignedCluster(t, "online")
-		first, second := w.requireOneKey(domain, state.KeyActive).GetMetadata().GetName(),
-			w.requireOneKey(reverse, state.KeyActive).GetMetadata().GetName()
+		first := w.requireOneKey(domain, state.KeyActive).GetMetadata().GetName()
+		second := w.requireOneKey(reverse, state.KeyActive).GetMetadata().GetName()
 		w.setUndecryptable(true, first, second)
 		ctx, cancel := context.WithCancel(t.Context())
 		o, done := &online{dnssec.NewOnline(dnssec.OnlineConfig{}), make(chan int, 100)}, make(chan error, 1)

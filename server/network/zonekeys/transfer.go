@@ -23,7 +23,8 @@ type policy struct {
 	transfer.Policy
 }
 
-// Policy returns a zone's current transfer policy. Reverse zones use the default zone's. An unusable key is skipped and logged once.
+// Policy returns the settings for transferring a zone to secondary DNS servers: the TSIG keys that authorise transfers, and the
+// secondaries to notify of changes. Reverse zones use the default zone's settings. An unusable key is skipped and logged once.
 func (k *Keeper) Policy(origin string) transfer.Policy {
 	s := k.cfg.State.Read()
 	z := zoneOf(s, canonical(origin))
