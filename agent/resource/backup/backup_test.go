@@ -15,12 +15,13 @@ import (
 // Safeguard: A failed dump makes no snapshot that could displace good ones.
 func TestFailedDumpMakesNoSnapshot(t *testing.T) {
 	r := newTestMachine(t)
+	// The dump fails after it has written some output. The backups.after script appends a line each time that it runs.
 	r.After, r.Dump = "echo >>$D/after", "{ head -c 3M /dev/urandom; echo lost the server >&2; false; } | cat"
 	r.wantError("save", "the script dump failed (exit status 1): lost the server")
 	r.Dump = "true"
 	r.wantError("save", "wrote nothing")
 	r.wantSnapshots(0)
-	r.wantOutput("wc -l <after", "2")
+	r.wantOutput("wc -l <after", "2") // backups.after has run despite both failures.
 }
 
 // Safeguard: A path without data makes no snapshot that could displace good ones.
@@ -28,6 +29,7 @@ func TestPathWithoutDataMakesNoSnapshot(t *testing.T) {
 	r := newTestMachine(t)
 	r.State.Pool.Filesystems = []*agentv1.Filesystem{{Path: r.dir}}
 	r.wantError("run", "is not mounted")
+	// Neither a file from the manifest, an empty directory nor lost+found is data.
 	r.State.Pool.Filesystems, r.State.Pool.Files = nil, []*agentv1.File{{Path: r.dir + "/data/f"}}
 	r.sh("mkdir data/empty data/lost+found; touch data/lost+found/1")
 	r.wantError("save", "has no data")
@@ -37,6 +39,7 @@ func TestPathWithoutDataMakesNoSnapshot(t *testing.T) {
 // Safeguard: A machine that has booted with data is not restored from a snapshot at a boot, even if its data is gone by then.
 func TestMachineWithDataIsNeverRestoredUnasked(t *testing.T) {
 	r := newTestMachine(t)
+	// The repository does not exist, so any attempt to restore would fail and leave a difference.
 	r.StartFrom, r.Repository = "other", "/proc/none"
 	first := r.boot()
 	r.sh("rm data/f")
@@ -45,6 +48,7 @@ func TestMachineWithDataIsNeverRestoredUnasked(t *testing.T) {
 	}
 }
 
+// Backups start 3 s apart, so an hour has 1,200 start times. With 10,000 machines, at most 9 share one.
 func TestLargePoolsStartApart(t *testing.T) {
 	r, starts := newTestMachine(t), map[time.Duration]int{}
 	r.Spread = durationpb.New(time.Hour)
@@ -66,6 +70,8 @@ func TestFailedBackupStartsNothingThatWasDown(t *testing.T) {
 	}
 }
 
+// The servers know that an earlier machine of this name was backed up, but the repository has no snapshot. Starting without data would
+// hide that loss, so the restore must remain outstanding.
 func TestSlotThatHadABackupDoesNotStartEmpty(t *testing.T) {
 	r := newTestMachine(t)
 	r.sh("rm data/f")
@@ -75,6 +81,8 @@ func TestSlotThatHadABackupDoesNotStartEmpty(t *testing.T) {
 	}
 }
 
+// When a machine moves to another provider, its replacement first boots on standby. It must then be restored from a backup only if its
+// data was not copied from the old machine. Files that a package has written meanwhile do not prevent the restore.
 func TestMovedSlotStartsFromItsCopyOrElseItsBackup(t *testing.T) {
 	for _, copied := range []bool{true, false} {
 		r := newTestMachine(t)

@@ -74,21 +74,21 @@ func (barrier) Name() string { return "data/barrier" }
 // Before implements converge.Preceding.
 func (barrier) Before() []string { return []string{"package"} }
 
-// plan returns the units that still have to be blocked, or lift if all units should be unblocked. It never blocks a running unit. It
-// returns nothing during a restore, which manages the blocks itself.
+// plan returns the units that still have to be blocked. If the machine needs no restore, it sets lift instead, which means that all
+// units should be unblocked. It never blocks a running unit. It returns nothing during a restore, which manages the blocks itself.
 func (b barrier) plan(ctx context.Context) (add []string, lift bool, err error) {
 	if Restoring(b.Host) {
 		return nil, false, nil
 	}
-	note, errNote := b.restoreDecision().Read()
+	decision, errNote := b.restoreDecision().Read()
 	blocked, err := b.blockedUnits()
 	if err := cmp.Or(errNote, err); err != nil {
 		return nil, false, err
 	}
-	if note == "" {
-		note = survey(b).finding()
+	if decision == "" {
+		decision = survey(b).finding() // Nothing is recorded yet, so look at the backed-up paths.
 	}
-	if note == noRestoreNeeded || !b.mayStartFromBackup() {
+	if decision == noRestoreNeeded || !b.mayStartFromBackup() {
 		return nil, len(blocked) > 0, nil
 	}
 	skip := append(blocked, b.running(ctx, b.config().Services)...)

@@ -26,6 +26,8 @@ func (r *testMachine) wantBlocked(want bool) {
 	}
 }
 
+// A new machine must not start its service without data while a backup might exist. The barrier resource blocks the service, and boot
+// runs the agent's restore.
 func TestServiceIsBlockedUntilTheRepositoryIsKnownToBeEmpty(t *testing.T) {
 	r := newTestMachine(t)
 	r.becomeNew()
@@ -35,6 +37,7 @@ func TestServiceIsBlockedUntilTheRepositoryIsKnownToBeEmpty(t *testing.T) {
 	r.sh("touch repo")
 	r.boot()
 	r.wantBlocked(true)
+	// The repository definitely does not exist, so there is nothing to restore.
 	r.sh("rm repo")
 	r.boot()
 	r.wantBlocked(false)
@@ -49,6 +52,7 @@ func TestRemovingBackupsUnblocksTheService(t *testing.T) {
 	r.wantBlocked(false)
 }
 
+// The test machine's db.service is already running, so it is left alone even though a restore is due.
 func TestRunningServiceIsNotBlocked(t *testing.T) {
 	r := newTestMachine(t)
 	r.StartFrom = "db"

@@ -38,8 +38,12 @@ func (j *Job) recordFinished(n *journal) error {
 	return conffile.SaveJSON(j.Host, finishedPath, n)
 }
 
-// putBack undoes the restore that a cancelled workflow run has started or finished. The journal, the on-disk record of a restore, says
-// how far it got. putBack succeeds only if the machine then has its earlier data.
+// putBack undoes the restore that a cancelled workflow run has started or finished. It succeeds only if the machine then has its
+// earlier data.
+//
+// A restore downloads the snapshot (up to the stage fetched), moves the earlier data aside, and moves the snapshot into place. Its
+// journal, an on-disk record, has the current stage; restore.go lists the stages. If no restore is replacing data, putBack uses the
+// journal of the last finished restore instead.
 func (j *Job) putBack(ctx context.Context, run string) error {
 	n, err := j.loadJournal()
 	finished := n.Stage <= fetched
@@ -107,7 +111,7 @@ func (j *Job) checkReversible(ctx context.Context, n *journal) error {
 	})
 }
 
-// changedSince reports whether anything in a path has changed after a time, or cannot be read.
+// changedSince reports whether anything under path has changed after since, or cannot be read.
 func changedSince(path string, since time.Time) bool {
 	return nil != filepath.WalkDir(path, func(name string, d fs.DirEntry, err error) error {
 		var stat unix.Stat_t
@@ -117,7 +121,7 @@ func changedSince(path string, since time.Time) bool {
 		case d.IsDir() && notData(d.Name()):
 			return fs.SkipDir
 		case time.Unix(stat.Ctim.Unix()).After(since):
-			return fs.ErrExist
+			return fs.ErrExist // Any error stops the walk and means "changed".
 		}
 		return nil
 	})

@@ -34,6 +34,8 @@ func TestCancelledRestorePutsTheDataBack(t *testing.T) {
 	}
 }
 
+// Workflow run-1 restores a snapshot, and the application then writes new data. Neither a retry of the run's restore nor its rollback
+// (put-back) may discard that data.
 func TestLateRetryOrCancellationKeepsNewerWrites(t *testing.T) {
 	r := newTestMachine(t)
 	r.mustDo("save")
@@ -47,6 +49,8 @@ func TestLateRetryOrCancellationKeepsNewerWrites(t *testing.T) {
 	r.wantOutput("cat data/f", "newer")
 }
 
+// A new machine's service stays blocked when its backup exists but cannot be restored: first because the load script fails, and then
+// because the snapshot is corrupt.
 func TestFailedLoadOrUnreadableSnapshotStartsNothingEmpty(t *testing.T) {
 	r := newTestMachine(t)
 	r.Dump, r.Load = "cat $D/data/f", "false"

@@ -20,7 +20,7 @@ import (
 const checkWithin = time.Minute
 
 // stateOfBackedUpMachine returns the desired state with the machine and pool names under which the snapshots were made. They differ
-// from this machine's only in a drill.
+// from this machine's only in a drill (see [Job.drill]): when it tests the backup of db-2, they are db-2 and db.
 func (j *Job) stateOfBackedUpMachine() *desired.State {
 	slot := j.config().DrillOf
 	if slot == "" {

@@ -35,7 +35,8 @@ func asksAnotherHost(c *agentv1.Check) bool {
 	return c.Dns != ""
 }
 
-// runChecks runs the pool's health checks and adds their outcomes to r. It returns an error if a check fails that is not optional.
+// runChecks runs the pool's health checks against the restored data. Passed checks go into r.Shown, the list of what the drill has
+// demonstrated, and failed optional checks into r.NotShown. Any other failed check is an error.
 func (j *Job) runChecks(ctx context.Context, r *drill.Result) error {
 	request := proto.CloneOf(&agentv1.Examine{Checks: j.config().DrillChecks})
 	for _, c := range request.Checks {

@@ -28,7 +28,8 @@ type serviceWatch struct {
 	monitor *vitals.Monitor
 	// units must stay up. stopped are the units that the drill.check script has stopped.
 	units, stopped []string
-	// runs has the last seen run of each unit, and upSince is since when all have been up.
+	// runs has systemd's last seen invocation ID for each unit; a new ID means a restart. upSince is the time since which no unit has
+	// restarted.
 	runs    map[string]string
 	upSince time.Time
 }
@@ -87,7 +88,7 @@ func (w *serviceWatch) poll(ctx context.Context, name string, overdue bool) erro
 	if err != nil {
 		return err
 	}
-	// The job of a timer may well need the network.
+	// Ignore a failed job of a timer, because the job may need the network, from which the machine is isolated.
 	fails := s.Failure != nil && s.Failure.Kind != agentv1.FailureKind_FAILURE_KIND_JOB
 	switch {
 	case fails && (overdue || s.Loops() || len(s.Down) > 0):

@@ -14,8 +14,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// A drill is a test restore. In each case the service has the state first, and after 8 s the state later. The drill's result or error
-// must contain want.
+// A drill is a test restore on an isolated machine. Its result lists what it has demonstrated ("shown") and what it could not ("not
+// shown"); a crashing service or a failed health check is an error.
+//
+// In each case the service starts in the state c.first and changes to c.later after 8 s, within the 10 s for which it must stay up. The
+// result or error must contain c.want. The fake program "yes" succeeds and "no" fails.
 func TestDrillSaysWhatItHasShown(t *testing.T) {
 	up := host.Detail{Unit: host.Unit{Load: "loaded", Active: "active", Sub: "running"}, Invocation: "1"}
 	crashed := host.Detail{Unit: host.Unit{Load: "loaded", Active: "failed"}, Invocation: "1", Exited: true, Status: 1}
@@ -38,8 +41,9 @@ func TestDrillSaysWhatItHasShown(t *testing.T) {
 		"stopped by script": {&agentv1.Backups{Check: "true"}, stopped, stopped, "not shown: that db.service can stay up"},
 		"passing check":     {&agentv1.Backups{DrillChecks: checks("yes", "")}, up, up, "  shown: check c passed"},
 		"failing check":     {&agentv1.Backups{DrillChecks: checks("no", "")}, up, up, "check c fails with the restored data"},
-		"leader check":      {&agentv1.Backups{DrillChecks: checks("no", "one")}, up, up, "not shown: that check c passes"},
-		"quorum check":      {&agentv1.Backups{DrillChecks: checks("no", ""), DrillLacksPeers: true}, up, up, "not shown: that check c passes"},
+		// These checks need other machines, so their failure on an isolated machine is not an error.
+		"leader check": {&agentv1.Backups{DrillChecks: checks("no", "one")}, up, up, "not shown: that check c passes"},
+		"quorum check": {&agentv1.Backups{DrillChecks: checks("no", ""), DrillLacksPeers: true}, up, up, "not shown: that check c passes"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

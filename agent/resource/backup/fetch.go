@@ -14,8 +14,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// fetch downloads a snapshot into work directories next to the data that it will replace, unless that is already done. It returns the
-// journal, the on-disk record of the restore's progress.
+// fetch is the first step of a restore. It downloads a snapshot into work directories next to the data that it will replace, unless
+// that is already done, and does not touch that data.
+//
+// It returns the journal, the on-disk record of the restore's progress. The journal's stages are ordered (see restore.go): none,
+// fetching, fetched, and then the stages that replace data.
 func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
 	switch existing, err := j.loadJournal(); {
 	case err != nil:
@@ -60,6 +63,8 @@ func (j *Job) fetchAnew(ctx context.Context, id string) error {
 
 var errNoSnapshot = errors.New("the repository has no snapshot")
 
+// newJournal plans the restore of s, with one place (a path and its work directory) for each path to replace. A snapshot contains
+// either the paths themselves or a dump, which is the output of the backups.dump script.
 func (j *Job) newJournal(s snapshot) (*journal, error) {
 	n := &journal{Snapshot: s, Services: j.config().Services}
 	name := workPrefix + time.Now().UTC().Format("20060102-150405.000")
@@ -96,6 +101,7 @@ func (j *Job) skipMissingPath(s snapshot, path string) error {
 	return nil
 }
 
+// download has restic restore the snapshot into the work directories, and maps the files' owners to this machine's account IDs.
 func (j *Job) download(ctx context.Context, n *journal) error {
 	r, err := j.repositoryOf(ctx, n.Snapshot)
 	if err := cmp.Or(err, j.advance(n, fetching)); err != nil {
@@ -120,7 +126,7 @@ func (j *Job) download(ctx context.Context, n *journal) error {
 					j.printf("sparse files in %s may take their full size: %v", p.Path, err)
 				}
 			}
-		case i == 0:
+		case i == 0: // A dump is downloaded once, into the first work directory.
 			err = r.run(ctx, nil, j.Out, args...)
 		}
 		if err := cmp.Or(err, context.Cause(ctx)); err != nil {

@@ -21,7 +21,7 @@ import (
 
 const (
 	stateDir = conffile.StateDir + "/backup/"
-	// maxState bounds the files in it.
+	// maxState limits the size of each file in stateDir, in bytes.
 	maxState = 1 << 20
 	// stagger is the time between the scheduled backups of consecutive machines of a pool.
 	stagger = 3 * time.Second
@@ -50,7 +50,8 @@ func (j *Job) config() *agentv1.Backups { return j.State.Pool.GetBackups() }
 
 func (j *Job) printf(format string, args ...any) { fmt.Fprintf(j.Out, format+"\n", args...) }
 
-// shouldBackUp reports whether this machine is to be backed up.
+// shouldBackUp reports whether this machine is to be backed up. It is not if the servers have put its backups on standby, or if another
+// machine has its name during a replacement (BesideSlot). With FirstOnly, only the pool's first machine is backed up.
 func (j *Job) shouldBackUp() bool {
 	if j.config() == nil || j.config().Standby || j.State.Machine.GetBesideSlot() {
 		return false
@@ -63,7 +64,7 @@ func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
 	if j.config() == nil {
 		return fmt.Errorf("%s has no backups yet: see `provisionr rollout status %s`", j.State.Machine.GetName(), j.State.Machine.GetPool())
 	}
-	id := cmp.Or(cmp.Or(args...), latest)
+	id := cmp.Or(cmp.Or(args...), latest) // the first argument, by default "latest"
 	var work func(context.Context) error
 	switch verb {
 	case "list":

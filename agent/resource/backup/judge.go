@@ -33,8 +33,8 @@ func (a *attempt) describeGaps() string {
 }
 
 // verifySnapshot checks that the new snapshot contains every source and has not shrunk suspiciously. It stores its findings, called
-// verdicts, in the repository. A snapshot without any data is withdrawn, and only a complete one is recorded as the machine's last
-// backup.
+// verdicts, in the repository, where later restores and pruning read them (see verdicts.go). A snapshot without any data is withdrawn,
+// so that no restore uses it. Only a complete snapshot is recorded as the machine's last backup.
 func (a *attempt) verifySnapshot(ctx context.Context) error {
 	saved, err := a.contents(ctx, a.made.ID)
 	if err != nil {

@@ -22,7 +22,7 @@ func (r *testMachine) listed() []*provisionrv1.Snapshot {
 	return list.Snapshots
 }
 
-// saveAsEarlierRelease makes a snapshot without verdicts and without the tag of its machine.
+// saveAsEarlierRelease makes a snapshot as older agents did: its contents are not verified, and no tag says which machine made it.
 func (r *testMachine) saveAsEarlierRelease(options ...string) {
 	repo, err := r.repository(r.t.Context())
 	r.must(err)
@@ -31,17 +31,21 @@ func (r *testMachine) saveAsEarlierRelease(options ...string) {
 	r.must(repo.run(r.t.Context(), nil, nil, slices.Concat(args, options, r.Paths, r.accountFiles())...))
 }
 
+// addExcludedPaths adds two paths to the backup, all of whose files match backups.exclude.
 func (r *testMachine) addExcludedPaths() {
 	r.sh("mkdir -p cache/uploads logs; echo saved | tee cache/uploads/f logs/f.log")
 	r.Paths, r.Exclude = append(r.Paths, r.dir+"/cache/uploads", r.dir+"/logs"), []string{"cache", "*.log"}
 }
 
+// restoresAllButExcludedPaths changes a file in each path and restores. Only data/f may revert, because the snapshot lacks the others.
 func (r *testMachine) restoresAllButExcludedPaths() {
 	r.sh("echo later | tee data/f cache/uploads/f logs/f.log")
 	r.mustDo("restore")
 	r.wantOutput("cat data/f cache/uploads/f logs/f.log; ls -A cache", "saved\nlater\nlater\nuploads")
 }
 
+// Paths that are excluded, missing, unreadable or contain a mount point cannot be saved. The backup fails and names each, but still
+// saves the one good path.
 func TestPathsThatAreNotSavedAreNamedAndBlockNoOther(t *testing.T) {
 	r := newTestMachine(t)
 	r.addExcludedPaths()
@@ -63,6 +67,7 @@ func TestOldSnapshotEmptiesNoPathThatItLacks(t *testing.T) {
 	r.restoresAllButExcludedPaths()
 }
 
+// Only the link to wal deserves a warning. The other links lead to a system file, to nothing, and to a file that is saved.
 func TestLinkToUnsavedDataIsNamed(t *testing.T) {
 	r := newTestMachine(t)
 	r.sh("mkdir wal; touch wal/1; ln -s ../wal /bin/sh ../nowhere data/; ln -s f data/inside")
@@ -72,6 +77,8 @@ func TestLinkToUnsavedDataIsNamed(t *testing.T) {
 	}
 }
 
+// The pool retains one snapshot, and "run" prunes. The first snapshot survives anyway, because it appears to be the last of a machine
+// that was replaced.
 func TestLastSnapshotOfAnEarlierMachineIsKept(t *testing.T) {
 	r := newTestMachine(t)
 	r.saveAsEarlierRelease()
@@ -83,6 +90,8 @@ func TestLastSnapshotOfAnEarlierMachineIsKept(t *testing.T) {
 	}
 }
 
+// A snapshot with far less data than the previous one is suspected of data loss. The larger one is protected from pruning, and no new
+// machine starts from the smaller one until an operator accepts it.
 func TestShrunkSnapshotIsSuspectUntilItIsAccepted(t *testing.T) {
 	r := newTestMachine(t)
 	r.sh("seq 1000 >data/f")
@@ -104,9 +113,11 @@ func TestShrunkSnapshotIsSuspectUntilItIsAccepted(t *testing.T) {
 	if r.mustDo("run"); r.Report().Suspect != "" {
 		t.Errorf("report = %v, want no suspect snapshot", r.Report())
 	}
-	r.wantSnapshots(3) // The large one, the verdict that keeps it, and the latest.
+	r.wantSnapshots(3) // The large one, the metadata snapshot that protects it, and the latest.
 }
 
+// Without backups.keep the repository is only appended to, and shrinkage must still be detected. The metadata snapshot that records it
+// must not become restic's "latest". The suspicion ends when the data is back.
 func TestShrunkDumpIsSuspectWhereNothingMayBeRemoved(t *testing.T) {
 	r := newTestMachine(t)
 	r.Keep, r.Dump = nil, "seq 1000"

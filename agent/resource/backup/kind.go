@@ -75,7 +75,8 @@ func newSurvey(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (survey) Name() string { return "data/survey" }
 
-// After implements converge.Ordered. Without file systems it waits for nothing, because all resources of their kind follow the packages.
+// After orders the survey after the pool's file systems are mounted. If the pool has none, it declares no dependency, because depending
+// on "filesystem" would delay the survey until packages are installed.
 func (s survey) After() []string {
 	if len(s.State.Pool.GetFilesystems()) == 0 {
 		return nil
@@ -83,7 +84,8 @@ func (s survey) After() []string {
 	return []string{"filesystem"}
 }
 
-// New implements converge.Newcomer: a path may look empty only because its file system is waiting to be mounted.
+// New implements converge.Newcomer. It returns true so that the survey waits while a change to a file system is postponed: a path may
+// look empty only because its file system is not mounted yet.
 func (survey) New(context.Context) (bool, error) { return true, nil }
 
 // Check implements converge.Resource.
@@ -152,7 +154,7 @@ func newRestorer(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (restorer) Name() string { return "backup/restore" }
 
-// After implements converge.Ordered. Files may hold the keys of the repository.
+// After lists the kinds of resource to apply first. Files are among them because they may contain the repository's keys.
 func (restorer) After() []string {
 	return []string{"data", "filesystem", "package", "user", "download", "file", "firewall"}
 }
@@ -165,15 +167,16 @@ func (r restorer) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: r.whyIncomplete()}, nil
 }
 
-// Interrupts implements converge.Interrupting. A restore that has already begun needs no further permission to interrupt services.
+// Interrupts describes how starting the restore would interrupt running services, so that the agent gets the servers' permission first.
+// It returns "" if no automatic restore is due: a restore that has already begun needs no further permission.
 func (r restorer) Interrupts(ctx context.Context) (string, error) {
 	if !r.awaitsRestore() {
 		return "", nil
 	}
-	return starts.Of(r.State, r.Host).Under(ctx, "restore the latest backup", "the machine has no data")
+	return starts.Of(r.State, r.Host).DescribeInterruption(ctx, "restore the latest backup", "the machine has no data")
 }
 
-// Takes implements converge.Lengthy.
+// Takes returns the time that Apply may need.
 func (r restorer) Takes() time.Duration { return r.config().GetTimeout().AsDuration() }
 
 // Apply implements converge.Resource.
@@ -196,10 +199,12 @@ func (r restorer) Apply(ctx context.Context) error {
 			return fmt.Errorf("the repository has no snapshot of pool %s for this slot: correct backups, or remove startFrom to start empty",
 				r.config().StartFrom)
 		}
+		// No backup of this machine's slot was ever made, so the machine starts empty.
 		return r.decide(ctx, noRestoreNeeded)
 	})
 	if err == nil || errors.Is(err, errBusy) {
-		// The pool's files within the paths are checked again before the services start.
+		// Report "pending" even after success. The restore may have overwritten files that the manifest manages, and the agent must
+		// check those again before it starts the services.
 		return fmt.Errorf("%w for the end of the restore", converge.ErrPending)
 	}
 	return err

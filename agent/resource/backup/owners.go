@@ -30,11 +30,12 @@ func idsByName(file string) map[string]uint32 {
 	return all
 }
 
-// renumbering maps the IDs in the snapshot's copy of passwd or group to the IDs that the same names have on this machine.
+// renumbering maps the IDs in the snapshot's copy of passwd or group to the IDs that the same names have on this machine. For example,
+// it maps 105 to 108 if postgres had UID 105 at the backup and has 108 here.
 func (p place) renumbering(file string) map[uint32]uint32 {
 	ids, now := map[uint32]uint32{}, idsByName(file)
 	for name, was := range idsByName(p.fetched(file)) {
-		if ids[was] != was {
+		if ids[was] != was { // If several names shared the ID, a name that still has it wins.
 			ids[was] = cmp.Or(now[name], was)
 		}
 	}

@@ -55,7 +55,8 @@ func (j *Job) checkMounted(path string) error {
 	return nil
 }
 
-// checkReplaceable fails if a restore could not move a path.
+// checkReplaceable returns an error if a restore could not move a backed-up path aside, because the path is a symbolic link, contains a
+// mount point or is not mounted.
 func (j *Job) checkReplaceable(path string) error {
 	if target, err := os.Readlink(path); err == nil {
 		return fmt.Errorf("%s is a link: name %s in backups.paths", path, target)
@@ -78,17 +79,19 @@ func (j *Job) checkSource(path string) error {
 	return err
 }
 
-// notData reports whether an entry of a directory belongs to the file system or to a restore.
+// notData reports whether a directory entry is lost+found or the work directory of a restore.
 func notData(name string) bool { return name == "lost+found" || strings.HasPrefix(name, workPrefix) }
 
-// isData reports whether a file within a path belongs neither to the file system nor to the manifest.
+// isData reports whether a file under the backed-up path is application data. Files that the manifest manages are not, because the
+// agent can write them again, and neither is anything that [notData] matches.
 func (j *Job) isData(path, file string) bool {
 	ofManifest := func(f *agentv1.File) bool { return f.Path == file && !f.IfMissing }
 	names := strings.Split(strings.TrimPrefix(file, path), "/")
 	return !slices.ContainsFunc(names, notData) && !slices.ContainsFunc(j.State.Pool.GetFiles(), ofManifest)
 }
 
-// hasData reports whether a path has a file that the pool has not written. What cannot be read counts as data.
+// hasData reports whether path contains application data (see [Job.isData]). To be safe, it also returns true if something cannot be
+// read.
 func (j *Job) hasData(path string) bool { return j.hasDataUnder("", resolved(path)) }
 
 // hasDataUnder is hasData for the copy of a path in another directory.
@@ -101,7 +104,7 @@ func (j *Job) hasDataUnder(root, path string) bool {
 		case d.IsDir() && notData(d.Name()):
 			return fs.SkipDir
 		case d.Type().IsRegular() && j.isData(path, strings.TrimPrefix(name, root)):
-			return fs.ErrExist
+			return fs.ErrExist // Stop at the first data file.
 		}
 		return nil
 	})

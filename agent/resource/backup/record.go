@@ -30,8 +30,10 @@ type record struct {
 	Begun bool
 	// Lost is set from when the repository is found to be gone until the next snapshot.
 	Lost bool
-	// Known is the hash of the repository that was last opened, and Tried that of all settings at the last attempt.
-	Known, Tried   string
+	// Known is a hash that identifies the repository that was last opened. Tried is a hash of all settings at the last attempt to open
+	// it.
+	Known, Tried string
+	// Opened is the time of that attempt, and Pruned the time of the last pruning.
 	Opened, Pruned time.Time
 	// Judged is the last snapshot whose contents were verified. Sizes caches its sizes, and those of the snapshots that it was compared
 	// with.
@@ -86,7 +88,8 @@ func (j *Job) Report() *agentv1.BackupReport {
 	return report
 }
 
-// Tend cleans up after a backup that was killed. It also tries new settings of the repository, so that a mistake shows at once.
+// Tend does the running agent's housekeeping between backups. It cleans up after a backup that was killed. It also opens the repository
+// when its settings have changed, so that a mistake is reported at once and not at the next backup.
 func (j *Job) Tend(ctx context.Context) error {
 	if j.config() == nil || j.State.Pool.GetAudit() {
 		return nil
@@ -103,8 +106,8 @@ func (j *Job) Tend(ctx context.Context) error {
 		switch {
 		case err != nil:
 			return j.updateRecord(func(r *record) { r.OpenError, r.Tried = j.maskedText(err), "" })
-		case r.OpenError == "" && (!repo.mayCreate() || !resticInstalled()):
-		case r.OpenError == "" && repo.isDirectory() && r.Known != repo.name(): // It may have yet to be mounted.
+		case r.OpenError == "" && (!repo.mayCreate() || !resticInstalled()): // Leave it to the next backup.
+		case r.OpenError == "" && repo.isDirectory() && r.Known != repo.name(): // A new directory may not be mounted yet.
 		case r.Tried != repo.settings(), r.OpenError != "" && time.Since(r.Opened) > reopenEvery:
 			_ = repo.open(ctx) // open stores its error in the record.
 		}

@@ -7,6 +7,9 @@ import (
 	"testing"
 )
 
+// A missing repository lets a service start without data, so rejected credentials must never be mistaken for one. testdata/stores.txt
+// has restic's error output for several storage backends, each under a line "== heading". A heading that begins with "missing" marks a
+// missing repository; all others are rejected credentials.
 func TestMissingRepositoryIsToldFromRefusedKey(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/stores.txt")
 	if err != nil {
@@ -21,7 +24,7 @@ func TestMissingRepositoryIsToldFromRefusedKey(t *testing.T) {
 		err := &resticError{errors.New("failed"), tail{data: []byte(stderr)}}
 		missing := strings.HasPrefix(heading, "missing")
 		if stderrMatches(err, missingPattern) != missing || strings.Contains(err.Error(), "refuses the credentials") == missing {
-			t.Errorf("%s: taken for missing: %v; %v", heading, stderrMatches(err, missingPattern), err)
+			t.Errorf("%s: classified as missing = %v, want %v; error: %v", heading, stderrMatches(err, missingPattern), missing, err)
 		}
 	}
 }

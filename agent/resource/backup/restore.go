@@ -36,8 +36,8 @@ const (
 // journal is the progress of a restore. It is saved before each stage, so that the agent can finish the restore after a crash or
 // reboot.
 type journal struct {
-	Snapshot snapshot
-	Places   []place
+	Snapshot snapshot // the snapshot being restored
+	Places   []place  // the paths to replace, each with its work directory
 	Services []string
 	Stage    stage
 	// Failure is the reason for a rollback, or "".
@@ -51,7 +51,7 @@ type journal struct {
 
 func (n *journal) isDump() bool { return slices.Equal(n.Snapshot.Paths, []string{dumpName}) }
 
-// isLive reports whether the snapshot is loaded into running services.
+// isLive reports whether the snapshot is a dump that is loaded into running services. That is the case if the pool lists no paths.
 func (n *journal) isLive() bool { return n.Places[0].Path == "" }
 
 // writeMarkers marks each path as half restored.
@@ -232,6 +232,8 @@ func (j *Job) loadLive(ctx context.Context, n *journal) error {
 // half-replaced data, and contains the explanation.
 func (j *Job) halfLoaded() once.Note { return once.Note{Host: j.Host, Path: stateDir + "half-loaded"} }
 
+// loadOver runs the load script over the services' current data. If it fails, the halfLoaded file stays and the error is reported to
+// the servers.
 func (j *Job) loadOver(ctx context.Context, n *journal) error {
 	note := j.halfLoaded()
 	warning := fmt.Sprintf("the data may be half replaced: restore again, or load %s by hand and remove %s", n.Places[0].aside(), note.Path)
@@ -248,6 +250,7 @@ func (j *Job) loadOver(ctx context.Context, n *journal) error {
 	}))
 }
 
+// finish records that the restore has succeeded, removes its temporary files, and prints where the replaced data is.
 func (j *Job) finish(n *journal) (err error) {
 	if j.loadRecord().Snapshot == "" {
 		err = j.recordSnapshot(n.Snapshot.ID, n.Snapshot.Time)

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// printReplacedData is a shell command that prints each copy of data/f that a restore has moved aside.
 const printReplacedData = "find . -path '*/replaced/*' -name f | xargs cat"
 
 // crashRestoreAt runs a restore up to and including the work of a stage, but does not record that the stage is done.
@@ -39,6 +40,8 @@ func TestAgentFinishesAnInterruptedRestore(t *testing.T) {
 			}
 			r.sh("echo saved >data/f; chmod 750 data")
 			r.mustDo("save")
+			// Crash after moving the current data aside, and then after moving the snapshot into place. Backups are refused until the
+			// next boot has finished the restore.
 			for _, at := range []stage{settingAside, filling} {
 				r.sh(fmt.Sprintf("echo later %d >data/f; touch data/new", at))
 				r.crashRestoreAt(at)
@@ -48,6 +51,7 @@ func TestAgentFinishesAnInterruptedRestore(t *testing.T) {
 				}
 				r.wantOutput("ls data; cat data/f; stat -c %a data", "f\nsaved\n750")
 			}
+			// The data that each restore replaced still exists. 3 and 4 are the numbers of the two stages.
 			r.wantOutput(printReplacedData+" | sort", "later 3\nlater 4")
 		})
 	}
@@ -72,6 +76,7 @@ func TestFailedLoadBringsTheDataBack(t *testing.T) {
 	r.sh("echo later >data/f")
 	r.wantError("restore", "the earlier data is back")
 	r.wantOutput("ls -A; ls data; cat data/f", "data\nrepo\nf\nlater")
+	// The rollback also works when the agent continues the restore after a crash.
 	r.crashRestoreAt(settingAside)
 	r.sh("mkdir data") // As a boot would.
 	r.boot()
@@ -88,6 +93,7 @@ func TestDumpWithoutPathsIsLoadedIntoRunningServices(t *testing.T) {
 	if log := r.units.Log(); len(log) > 0 {
 		t.Errorf("unit operations = %q, want none", log)
 	}
+	// A failed load into running services cannot be rolled back, so backups are refused until a restore succeeds.
 	r.Load = "false"
 	r.wantError("restore", "half replaced")
 	r.wantError("save", "half replaced")
@@ -110,6 +116,8 @@ func TestDamagedSnapshotReplacesNothing(t *testing.T) {
 	}
 }
 
+// The pool "copy" starts from a backup of the pool "db". The account db had the IDs 101:101 there and has 105:107 here, so the restored
+// file must get the new IDs and keep its setgid bit.
 func TestNewPoolStartsFromAnotherWithItsOwnAccounts(t *testing.T) {
 	r := newTestMachine(t)
 	r.sh("chown -R 101:101 data; chmod 2750 data/f")
@@ -117,6 +125,7 @@ func TestNewPoolStartsFromAnotherWithItsOwnAccounts(t *testing.T) {
 	r.sh("rm -r data")
 	r.replaceMachine()
 	r.State.Machine.Name, r.State.Machine.Pool, r.Uid, r.StartFrom = "copy-1", "copy", "u2", "db"
+	// The machine is found to be empty before its package writes sample data, so that data does not prevent the restore.
 	r.converge(newSurvey(r.State, r.Host))
 	r.sh("mkdir data; echo of the package >data/f")
 	hosttest.Write(t, *r.Host, "/etc/passwd", "db:x:105:107::/:/bin/sh\n")

@@ -48,7 +48,8 @@ func (a *attempt) maker() string {
 	return fmt.Sprint(own, time.Now().Unix())
 }
 
-// bySlot returns the pool's own snapshots of each slot, in the same order.
+// bySlot groups the pool's own snapshots by slot, which is a stable name such as db-1 that passes from a machine to its replacement. It
+// preserves their order.
 func (j *Job) bySlot(all []snapshot) map[string][]snapshot {
 	slots := map[string][]snapshot{}
 	for _, s := range all {
@@ -115,18 +116,18 @@ func (r *repository) expire(ctx context.Context, listing []snapshot) error {
 	if err != nil {
 		return err
 	}
-	all, judged := annotate(listing), r.loadRecord().Judged
-	kept, stays := r.protectedSnapshots(all, time.Now()), map[string]bool{}
+	all, lastVerified := annotate(listing), r.loadRecord().Judged
+	protected, stays := r.protectedSnapshots(all, time.Now()), map[string]bool{}
 	var ids []string
 	for _, ofSlot := range r.bySlot(all) {
 		// A slot's newest snapshot may not be verified yet. If its data turns out to have shrunk, the snapshot before it will be
 		// protected.
 		newest := ofSlot[len(ofSlot)-1]
-		undecided := newest.ID != judged && time.Since(newest.Time) < r.config().Timeout.AsDuration()
+		undecided := newest.ID != lastVerified && time.Since(newest.Time) < r.config().Timeout.AsDuration()
 		for i, s := range ofSlot {
 			mayBecomeProtected := undecided && i == len(ofSlot)-2
-			needed := s.ID == newest.ID || s.ID == judged || mayBecomeProtected
-			stays[s.ID] = needed || kept[s.ID] != "" || !outdated[s.hostAndTime()]
+			needed := s.ID == newest.ID || s.ID == lastVerified || mayBecomeProtected
+			stays[s.ID] = needed || protected[s.ID] != "" || !outdated[s.hostAndTime()]
 			if !stays[s.ID] {
 				ids = append(ids, s.ID)
 			}

@@ -15,6 +15,8 @@ import (
 // protected for as long as later ones lack a path.
 func TestSnapshotsAreKeptForTheStatedTime(t *testing.T) {
 	r, now := newTestMachine(t), time.Now()
+	// The tag machine=ID@TIME names the machine that made a snapshot, and the Unix time of its first. m2 has just replaced m1. m1's
+	// time is 0, so the protection of the snapshot before it has long expired.
 	first, second := []string{"uid=u1", "machine=m1@0"}, []string{"uid=u1", fmt.Sprint("machine=m2@", now.Unix())}
 	all := []snapshot{
 		{ID: "before-upgrade", Tags: []string{"uid=u1"}},

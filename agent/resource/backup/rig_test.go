@@ -21,7 +21,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// testMachine is a machine with real restic, whose data is the file data/f. Scripts find its directory in $D.
+// testMachine is the fixture of the backup tests: the machine db-1, with real restic and a fake systemd that runs db.service. Its
+// temporary directory contains the only data file, data/f, and the repository, repo. Backup scripts find that directory in $D. Tests
+// change the backup settings through the embedded Backups.
 type testMachine struct {
 	*Job
 	*agentv1.Backups
@@ -30,6 +32,7 @@ type testMachine struct {
 	units *hosttest.Units
 }
 
+// password is a fake secret store that returns the same value for every secret.
 type password string
 
 func (p password) Secret(context.Context, string) ([]byte, error) { return []byte(p), nil }
@@ -76,6 +79,7 @@ func (r *testMachine) must(err error) {
 	}
 }
 
+// mustDo runs a backup subcommand, such as "save", "restore" or "run" (save and prune), and expects success.
 func (r *testMachine) mustDo(verb string) {
 	r.t.Helper()
 	r.must(r.Do(r.t.Context(), verb))

@@ -61,7 +61,7 @@ func (j *Job) prepare(ctx context.Context) (*attempt, error) {
 		err = r.open(ctx)
 	}
 	if err == nil && (len(j.config().Stop) > 0 || j.config().Before != "") {
-		err = r.run(ctx, nil, nil, "cat", "config") // This waits for a prune.
+		err = r.run(ctx, nil, nil, "cat", "config") // This needs a lock, so it waits here for a running prune, while the services are still up.
 	}
 	if err != nil {
 		return nil, err

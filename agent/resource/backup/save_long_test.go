@@ -46,6 +46,8 @@ func TestUnreachableRepositoryIsNotEmpty(t *testing.T) {
 	}
 }
 
+// A 4 MB backup does not fit in a 2 MB repository. The service must be restarted, and the earlier snapshot must be restorable even when
+// no byte is free.
 func TestFullRepositoryLosesNothing(t *testing.T) {
 	r := newTestMachine(t)
 	r.mount("repo")
@@ -74,6 +76,7 @@ func TestSnapshotThatLacksFilesDoesNotCount(t *testing.T) {
 	r := newTestMachine(t)
 	r.mustDo("save")
 	r.Paths = []string{"/proc/self/mem"} // Reading it is an I/O error.
+	// With a retention policy the useless snapshot is deleted, and without one it is marked invalid. Either way it cannot be restored.
 	for _, r.Keep = range []map[string]uint32{r.Keep, nil} {
 		r.wantError("run", "was withdrawn")
 		if all, err := r.candidates(t.Context()); len(all) != 1 || all[0].ID != r.Report().Snapshot {
@@ -86,15 +89,18 @@ func TestSnapshotThatLacksFilesDoesNotCount(t *testing.T) {
 func TestOnlyOwnSnapshotsAgeOut(t *testing.T) {
 	r := newTestMachine(t)
 	r.mustDo("run")
+	// Become another pool of the same name. "run" saves and then prunes down to one snapshot, so each pool is left with one.
 	r.Uid = "u2"
 	r.mustDo("run")
 	r.mustDo("run")
 	r.wantSnapshots(2)
+	// Without a retention policy nothing is deleted.
 	r.Keep = nil
 	r.mustDo("run")
 	r.wantSnapshots(3)
 }
 
+// Of the machines that share a repository, only the first by name prunes it.
 func TestOneMachinePrunes(t *testing.T) {
 	r := newTestMachine(t)
 	for _, slot := range []string{"db-1", "db-2", "web-1"} {
@@ -113,6 +119,7 @@ func TestLockIsRemovedOnlyOnceItsProcessIsGone(t *testing.T) {
 	r.mustDo("save")
 	repo, err := r.repository(t.Context())
 	r.must(err)
+	// Another restic process locks the repository, so pruning times out and deletes nothing.
 	other := command(t.Context(), repo.env, "restic", "backup", "--stdin")
 	input, _ := other.StdinPipe()
 	r.must(other.Start())
@@ -121,6 +128,7 @@ func TestLockIsRemovedOnlyOnceItsProcessIsGone(t *testing.T) {
 	r.Timeout = durationpb.New(15 * time.Second)
 	r.wantError("prune", "cannot remove old snapshots")
 	r.wantSnapshots(2)
+	// Once that process is dead, its lock is stale and pruning removes it.
 	_, _ = other.Process.Kill(), other.Wait()
 	r.Timeout = durationpb.New(time.Minute)
 	r.mustDo("prune")

@@ -57,7 +57,8 @@ func (r *repository) snapshots(ctx context.Context, filter ...string) (all []sna
 	return all, wrapError("cannot list the snapshots", err)
 }
 
-// candidatesInRepository returns the [Job.candidates] in one repository. A repository that does not exist has none.
+// candidatesInRepository returns the snapshots in the job's repository from which this machine can be restored. For db-2 with
+// backups.startFrom set to old, these are the snapshots of db-2 and old-2. A repository that does not exist has none.
 func (j *Job) candidatesInRepository(ctx context.Context) ([]snapshot, error) {
 	r, err := j.repository(ctx)
 	if err == nil {
@@ -110,8 +111,8 @@ func (j *Job) list(ctx context.Context) error {
 	return json.NewEncoder(j.Out).Encode(map[string]any{"snapshots": entries, "latest": j.pick(all, latest).ID})
 }
 
-// prune applies the pool's retention, and returns the failure of the last backup or its own. It follows a failed backup too, which may
-// have lacked space.
+// prune deletes the snapshots that backups.keep does not retain. It returns the error of the last backup, if any, or else its own. It
+// also runs after a failed backup, because that may have failed for lack of space.
 func (j *Job) prune(ctx context.Context) error {
 	if !j.shouldBackUp() {
 		return nil
@@ -136,15 +137,15 @@ func (j *Job) forget(ctx context.Context, last record) error {
 		return err
 	}
 	all, err := r.snapshots(ctx, "--tag="+mayPruneTag, "--tag="+j.uidTag(), "--tag="+verdictsTag+j.config().Uid)
-	earlier := slices.DeleteFunc(slices.Clone(all), func(s snapshot) bool {
+	ofPrecedingMachines := slices.DeleteFunc(slices.Clone(all), func(s snapshot) bool {
 		order := cmp.Or(cmp.Compare(s.Hostname, j.State.Machine.GetName()), slices.Compare(s.Tags, j.tags()))
 		return order >= 0 || !slices.Contains(s.Tags, mayPruneTag) || time.Since(s.Time) > j.config().MaxAge.AsDuration()
 	})
-	if err != nil || slices.ContainsFunc(earlier, func(s snapshot) bool { return slices.Contains(s.Tags, j.uidTag()) }) {
+	if err != nil || slices.ContainsFunc(ofPrecedingMachines, func(s snapshot) bool { return slices.Contains(s.Tags, j.uidTag()) }) {
 		return err
 	}
 	due := time.Since(last.Pruned) > pruneEvery || last.SaveError != ""
-	if err := r.expire(ctx, all); err != nil || len(earlier) > 0 || !due {
+	if err := r.expire(ctx, all); err != nil || len(ofPrecedingMachines) > 0 || !due {
 		return err
 	}
 	j.printf("pruning the repository")

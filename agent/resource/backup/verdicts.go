@@ -26,8 +26,8 @@ const (
 )
 
 const (
-	// withdrawsTag is the prefix of a tag that marks the snapshot with the following ID as invalid. No release treats the snapshot that
-	// carries this tag as data.
+	// withdrawsTag is the prefix of a tag, withdraws=ID, that marks snapshot ID as invalid. All releases of the agent also ignore the
+	// snapshot that carries the tag, so snapshots of verdicts are tagged withdraws=nothing to keep them from being restored.
 	withdrawsTag = "withdraws="
 	// verdictsTag precedes the UID of the pool that has written some verdicts.
 	verdictsTag = "verdicts-of="
