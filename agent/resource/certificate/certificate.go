@@ -152,7 +152,8 @@ func (c *certificate) files() ([]conffile.File, error) {
 	}, nil
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts describes the service restart that writing the new files would cause, or returns "". The agent defers such a change until
+// the servers permit it.
 func (c *certificate) Interrupts(ctx context.Context) (string, error) {
 	files, err := c.files()
 	if err != nil {
@@ -173,7 +174,7 @@ func (c *certificate) Interrupts(ctx context.Context) (string, error) {
 	return "", nil
 }
 
-// Reloads implements converge.Reloading.
+// Reloads describes, for previews, the service reload that the new certificate would cause, or returns "".
 func (c *certificate) Reloads(ctx context.Context) (string, error) {
 	content := c.record.Cert
 	if c.unsigned() {
@@ -188,7 +189,8 @@ const placeholder = "unsigned"
 // unsigned reports whether a new certificate is due that this resource will not request.
 func (c *certificate) unsigned() bool { return c.certifier == nil && c.due(c.record) != "" }
 
-// ApplyRest implements converge.Divisible. It creates missing files and fixes owners and modes, none of which needs a restart.
+// ApplyRest does the harmless part of a change whose restart is deferred: it creates missing files and fixes owners and modes, but
+// keeps the existing contents.
 func (c *certificate) ApplyRest(ctx context.Context) error {
 	if what, err := c.Interrupts(ctx); what == "" || err != nil {
 		return err // Apply follows.
@@ -201,7 +203,7 @@ func (c *certificate) ApplyRest(ctx context.Context) error {
 	})
 }
 
-// Apply implements converge.Resource.
+// Apply writes the files. It first records each change that a service must pick up, so that a crash cannot lose the restart or reload.
 func (c *certificate) Apply(context.Context) error {
 	return c.write(func(f *conffile.File) error {
 		if !c.services.Watches(f.Path) {
@@ -221,7 +223,7 @@ func (c *certificate) write(prepare func(*conffile.File) error) error {
 		return err
 	}
 	if !conffile.Exists(c.host, c.spec.Path) {
-		if err := conffile.Ours(c.host, c.spec.Path); err != nil {
+		if err := conffile.MarkCreated(c.host, c.spec.Path); err != nil {
 			return err
 		}
 	}

@@ -151,6 +151,7 @@ func TestWithoutAServerItIsProvenUntilItExpires(t *testing.T) {
 		m := newMachine(t)
 		m.converge()
 		m.offline = true
+		// With less than a quarter of the lifetime left, the proof passes with a warning. After expiry it fails.
 		time.Sleep(lifetime * 4 / 5)
 		if diff := m.converge(); !diff.Empty() || !m.proven() || m.verdict().Failure == nil {
 			t.Errorf("got %q and %+v, want no difference and a proof that warns", diff.Text, m.verdict())
@@ -173,6 +174,8 @@ func TestTheFirstCertificateWaitsForAServer(t *testing.T) {
 	}
 }
 
+// A new certificate would restart app.service, so it must wait for the servers' permission. ApplyRest, which the agent calls meanwhile,
+// must still fix the mode of a world-readable key.
 func TestARestartWaitsButModesDoNot(t *testing.T) {
 	m := newMachine(t)
 	m.converge()

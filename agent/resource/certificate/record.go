@@ -22,7 +22,8 @@ const (
 	requestTimeout = 5 * time.Second
 )
 
-// errOtherState means that the server signed for a desired state that has yet to arrive.
+// errOtherState means that the signed certificate does not match this agent's desired state, for example because the server already
+// knows a new name of the machine.
 var errOtherState = errors.New("the certificate is for another desired state")
 
 // record is the stored key and the newest certificate of one directory. The zero value has none.

@@ -36,10 +36,12 @@ type unlisted struct {
 	places map[string]bool
 }
 
-// Name implements converge.Resource. It is not of the kind certificate, which comes before files.
+// Name has the prefix "old-certificate", because resources named "certificate" are applied before files and this one must come after
+// them.
 func (u *unlisted) Name() string { return "old-certificate/" + u.dir }
 
-// After implements converge.Ordered. The certificate stays until no file names it any more, and removed services have stopped.
+// After delays the removal until configuration files, which may refer to the certificate, are updated, and the services that were
+// removed from the manifest ("service/left") have stopped.
 func (u *unlisted) After() []string { return []string{"file", "service/left"} }
 
 // New implements converge.Newcomer, so that the removal is deferred whenever a predecessor's change is.
@@ -66,7 +68,8 @@ func (u *unlisted) Interrupts(ctx context.Context) (string, error) {
 // Vet implements converge.Vetted. It refuses the removal if a service that uses the certificate was rolled back to its earlier files.
 func (u *unlisted) Vet(context.Context) error { return u.services.Refusal(recordPath(u.dir)) }
 
-// Apply implements converge.Resource.
+// Apply first saves the files, so that their services can be rolled back if they fail without them. It then removes each file, or
+// restores the original that it replaced.
 func (u *unlisted) Apply(ctx context.Context) error {
 	files := pki.ServiceFiles(u.dir)
 	users, err := u.services.Users(files)
