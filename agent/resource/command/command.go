@@ -79,7 +79,8 @@ func (c *command) Name() string { return "command/" + c.want.Name }
 // After implements converge.Ordered.
 func (c *command) After() []string { return c.after }
 
-// New implements converge.Newcomer, because a guard may fail only because a change to a package or file system is still deferred.
+// New implements converge.Newcomer. It returns true so that the command waits while a change to a package or file system is deferred,
+// because its guard may fail for that reason alone.
 func (c *command) New(context.Context) (bool, error) { return true, nil }
 
 func (c *command) stateFile(ending string) once.Note {
@@ -92,7 +93,7 @@ func (c *command) Check(ctx context.Context) (diff converge.Diff, err error) {
 	return converge.Diff{Text: c.found.why}, err
 }
 
-// Foresee implements converge.Dependent.
+// Foresee predicts, for previews, that the script will run if a file that it depends on is about to change.
 func (c *command) Foresee(differs func(resource string) bool) converge.Diff {
 	for _, file := range slices.Concat(c.want.RunOn, c.want.AlsoRunOn) {
 		if differs("file/"+file) || differs("download/"+file) || differs("certificate/"+path.Dir(file)) {
@@ -115,7 +116,7 @@ func (c *command) evaluate(ctx context.Context) (finding, error) {
 	if err != nil {
 		return finding{}, err
 	}
-	down, shaky, err := c.checkServices(ctx)
+	down, justStarted, err := c.checkServices(ctx)
 	if err != nil {
 		return finding{}, err
 	}
@@ -129,7 +130,7 @@ func (c *command) evaluate(ctx context.Context) (finding, error) {
 	inGrace := c.withinGrace(satisfied, j.done(note))
 	next, why := c.decide(j, satisfied, note)
 	testFails := !satisfied && c.want.Test != ""
-	mayBeTransient := testFails && (shaky || inGrace)
+	mayBeTransient := testFails && (justStarted || inGrace)
 	if next == stepRun && (down != "" || mayBeTransient) {
 		next = stepWait
 	}
@@ -165,7 +166,7 @@ func (c *command) decide(j *job, satisfied bool, note string) (step, string) {
 
 // checkServices examines the services that the command depends on. It returns the first that is down, or else whether any has only just
 // come up.
-func (c *command) checkServices(ctx context.Context) (down string, shaky bool, err error) {
+func (c *command) checkServices(ctx context.Context) (down string, justStarted bool, err error) {
 	for _, unit := range c.want.After {
 		u, err := c.host.Units.Unit(ctx, unit)
 		if err != nil {
@@ -178,9 +179,9 @@ func (c *command) checkServices(ctx context.Context) (down string, shaky bool, e
 		if !u.Runs() && !u.Ended() || len(status.Down) > 0 {
 			return unit, false, nil
 		}
-		shaky = shaky || status.Shaky
+		justStarted = justStarted || status.Shaky
 	}
-	return "", shaky, nil
+	return "", justStarted, nil
 }
 
 // withinGrace records the guard's result, and reports whether a guard that depends on services began to fail less than testFailureGrace
@@ -204,12 +205,13 @@ func (c *command) guardSatisfied(ctx context.Context, j *job) (bool, error) {
 	return c.test(ctx, j)
 }
 
-// Interrupts implements converge.Interrupting. A script may do anything to the services.
+// Interrupts describes a due run as an interruption, which needs the servers' permission, because a script may do anything to the
+// services.
 func (c *command) Interrupts(ctx context.Context) (string, error) {
 	if c.found.step != stepRun {
 		return "", nil
 	}
-	return starts.Of(c.state, c.host).Under(ctx, "run command "+c.want.Name, c.found.why)
+	return starts.Of(c.state, c.host).DescribeInterruption(ctx, "run command "+c.want.Name, c.found.why)
 }
 
 // Apply implements converge.Resource.
@@ -227,6 +229,7 @@ func (c *command) Apply(ctx context.Context) error {
 	case stepNoEffect:
 		return c.failure(ctx, f.why, "correct the guard or the script, or remove "+note.Path+" to try again")
 	case stepRun:
+		// shipped.Accepting keeps the script's changes to packages' files from being treated as drift.
 		work := func() error { return shipped.Accepting(c.host, func() error { return c.run(ctx, f.job) }) }
 		satisfied, err := note.Attempt(f.attempt, f.attempt, work, func() (bool, error) { return c.guardSatisfied(ctx, f.job) })
 		if err != nil {

@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	password = "it's $ecret"
-	ran      = "/var/lib/provisionr-agent/commands/one.ran"
+	password      = "it's $ecret"
+	successMarker = "/var/lib/provisionr-agent/commands/one.ran"
 )
 
 // machine runs real scripts in its root directory, but without systemd.
@@ -67,14 +67,15 @@ func (m *machine) converge(c *agentv1.Command) error {
 	return r.Apply(m.t.Context())
 }
 
-// expect converges a command, and checks its error and the content of /runs, to which the test scripts append a letter at each run.
-func (m *machine) expect(c *agentv1.Command, failure, runs string) {
+// expect converges a command. The error must contain wantError, or be nil if that is "". The test scripts append a letter to /runs at
+// each run, and wantRuns is the expected content: expect(c, "", "xx") means no error and two runs so far.
+func (m *machine) expect(c *agentv1.Command, wantError, wantRuns string) {
 	m.t.Helper()
-	if err := m.converge(c); (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
-		m.t.Errorf("error %v, want %q", err, failure)
+	if err := m.converge(c); (err == nil) != (wantError == "") || err != nil && !strings.Contains(err.Error(), wantError) {
+		m.t.Errorf("error %v, want %q", err, wantError)
 	}
-	if got := m.read("/runs"); got != runs {
-		m.t.Errorf("runs %q, want %q", got, runs)
+	if got := m.read("/runs"); got != wantRuns {
+		m.t.Errorf("runs %q, want %q", got, wantRuns)
 	}
 }
 
@@ -83,20 +84,22 @@ func (m *machine) read(name string) string {
 	return string(content)
 }
 
+// A command's guard says whether its work is done: a path that must have data (Creates), or a script that must succeed (Test). Editing
+// the script does not rerun it; undoing its work does.
 func TestRunsOnlyWhileTheGuardFails(t *testing.T) {
 	for _, c := range []*agentv1.Command{{Creates: "/made"}, {Test: "test -e made"}} {
 		m := newMachine(t)
 		c.Run = "printf x >>runs; touch made"
 		m.expect(c, "", "x")
-		first := m.read(ran)
+		first := m.read(successMarker)
 		c.Run += " # edited"
 		m.expect(c, "", "x")
 		if err := m.Remove("/made"); err != nil {
 			t.Fatal(err)
 		}
 		m.expect(c, "", "xx")
-		if m.read(ran) == first {
-			t.Errorf("%s is still %q", ran, first)
+		if m.read(successMarker) == first {
+			t.Errorf("%s is still %q", successMarker, first)
 		}
 	}
 }
@@ -118,6 +121,7 @@ func TestHalfDoneIsNeitherDoneNorOverwritten(t *testing.T) {
 	c := &agentv1.Command{Run: "printf x >>runs; touch made; echo no space >&2; false; echo unreached", Creates: "/made"}
 	m.expect(c, "(exit 1): no space", "x")
 	m.expect(c, "left data in /made: no space", "x")
+	// A corrected script may run.
 	c.Run = "printf y >>runs"
 	m.expect(c, "", "xy")
 }
@@ -174,6 +178,7 @@ func TestTimeout(t *testing.T) {
 	newMachine(t).expect(c, "killed after 10ms", "")
 }
 
+// A script may interrupt services, so a check must report that it needs the servers' permission (a turn), and must not run it.
 func TestARunNeedsATurn(t *testing.T) {
 	m := newMachine(t)
 	run, err := converge.Check(t.Context(), []converge.Resource{m.resource(&agentv1.Command{Run: "printf x >>runs", Creates: "/runs"})})
@@ -212,6 +217,7 @@ func TestNewlyCoveredPathRunsNothingUntilItChanges(t *testing.T) {
 	m.expect(c, "", "x")
 	hosttest.Write(t, m.Host, "/jar", "2")
 	m.expect(c, "", "xx")
+	// Dropping the path from the list runs nothing. Deleting the file afterwards causes exactly one more run.
 	c.AlsoRunOn = nil
 	m.expect(c, "", "xx")
 	if err := m.Remove("/jar"); err != nil {

@@ -15,7 +15,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Kind registers the package with the agent. Commands are applied after those of the other kinds that services also wait for.
+// Kind returns the agent's registration for the manifest's commands. others are the remaining kinds of resource. Commands are applied
+// after every kind that must precede services, such as packages and files.
 func Kind(others []resource.Kind) resource.Kind {
 	prerequisites := resource.BeforeServices(others)
 	build := func(s *desired.State, h *host.Host) []converge.Resource { return New(s, h, prerequisites...) }
@@ -41,6 +42,7 @@ func validate(s *desired.State, v *desired.Validator) {
 func New(s *desired.State, h *host.Host, prerequisites ...string) (list []converge.Resource) {
 	renderer, db := render.New(s), accounts.NewReader(h)
 	for _, want := range s.Pool.GetCommands() {
+		// A FirstOnly command runs only on the first machine of the pool.
 		if want.FirstOnly && once.Predecessor(s) != nil {
 			continue
 		}
@@ -52,6 +54,7 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) (list []conver
 			after = append(after, "service/"+unit)
 		}
 		c := &command{host: h, state: s, want: want, after: after, renderer: renderer, accounts: db}
+		// During a drill, which is a test restore of a backup, a command is tried once and may fail.
 		if s.Pool.GetBackups().GetDrillOf() != "" {
 			list = append(list, inDrill{c})
 		} else {

@@ -15,7 +15,8 @@ import (
 // maxOutput is how many of the last bytes of a run's output are read. A failure keeps only the last lines of them.
 const maxOutput = 16 << 10
 
-// failure describes a failure with the output of the last run.
+// failure returns an error for the operator, with the end of the script's log and a command that shows all of it. next says what
+// happens next or what to do.
 func (c *command) failure(ctx context.Context, cause, next string) error {
 	f := c.describe(ctx, cause, next, c.output())
 	f.Command = "provisionr exec " + c.state.Machine.GetName() + " -- cat " + c.stateFile(".log").Path
@@ -40,7 +41,8 @@ func (c *command) output() string {
 	return whole
 }
 
-// describe returns a failure whose evidence is a script's output, and whose cause ends with the last line of that.
+// describe returns a failure with a script's output, secrets masked, as evidence. The last line of the output is appended to cause, as
+// in "the script failed (exit 1): no space".
 func (c *command) describe(ctx context.Context, cause, next, output string) *converge.Failure {
 	f := &converge.Failure{Kind: agentv1.FailureKind_FAILURE_KIND_STEP, Cause: cause, Next: next}
 	output = strings.ToValidUTF8(c.mask(ctx, output), "?")

@@ -9,9 +9,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 )
 
-// maxPaths bounds NAME.paths, which has the hashes of AlsoRunOn at the last success.
+// maxPaths limits the size in bytes of a command's state file NAME.paths.
 const maxPaths = 4 << 20
 
+// loadPaths reads NAME.paths. AlsoRunOn lists files whose change makes a command's script run again, and NAME.paths maps each to the
+// hash of its content when the script last succeeded.
 func (c *command) loadPaths() (hashes map[string]string, err error) {
 	err = conffile.LoadJSON(c.host, c.stateFile(".paths").Path, maxPaths, &hashes)
 	return hashes, err
@@ -28,7 +30,7 @@ func (c *command) Baseline() error {
 	if err != nil {
 		return err
 	}
-	return starts.Complete(c.host, was, c.want.AlsoRunOn, c.savePaths)
+	return starts.AddMissingHashes(c.host, was, c.want.AlsoRunOn, c.savePaths)
 }
 
 // comparePaths hashes the files whose change reruns the script, and sets j.paths and j.pathsChanged. A path that was dropped from the
@@ -41,6 +43,7 @@ func (c *command) comparePaths(j *job) error {
 	if j.paths, err = starts.Hash(c.host, slices.AppendSeq(slices.Clone(c.want.AlsoRunOn), maps.Keys(was))); err != nil {
 		return err
 	}
+	// New content makes this a new attempt, so that an earlier failure does not keep the script from running.
 	if j.pathsChanged = !maps.Equal(was, j.paths); j.pathsChanged {
 		j.attempt = starts.Sum(fmt.Appendf(nil, "%q %q", j.attempt, j.paths))
 	}
