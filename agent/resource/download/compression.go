@@ -129,7 +129,7 @@ func (b *limitedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// installDecompressed puts the content of a verified, compressed file in its place.
+// installDecompressed decompresses the verified download part and installs the result as base. Both are names in dir.
 func (d *download) installDecompressed(ctx context.Context, dir *os.Root, base, part string, own host.Owner) (err error) {
 	f, err := dir.Open(part)
 	if err != nil {

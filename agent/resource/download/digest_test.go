@@ -9,6 +9,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// A download may be identified by SHA-512 instead of SHA-256. Wrong content is rejected, a second URL with the right content is used,
+// and a later edit of the file is detected.
 func TestSHA512(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s, digest := newSite(t, map[string][]byte{"/good": []byte("tool"), "/bad": []byte("other")}), sha512.Sum512([]byte("tool"))

@@ -68,6 +68,9 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 
 // download is the resource for one file or archive that is fetched from a URL and verified by its digest. What it has installed is
 // stored in an installRecord, against which Check detects drift.
+//
+// Its methods address the target as the name base in the open parent directory dir: "app" in /opt for /opt/app. part is the temporary
+// file in dir that receives the download.
 type download struct {
 	host     *host.Host
 	accounts *accounts.Reader
@@ -85,7 +88,7 @@ type download struct {
 	// clientErr is the error from creating client.
 	clientErr error
 
-	// mu guards seen, because proofs and the runner may call Check concurrently.
+	// mu guards cache, because proofs and the runner may call Check concurrently.
 	mu    sync.Mutex
 	cache recordCache
 }
@@ -137,7 +140,8 @@ func (d *download) Check(context.Context) (converge.Diff, error) {
 	defer d.mu.Unlock()
 	text, err := d.compare()
 	if text == "" && err == nil {
-		return systemdunit.Unread(d.host, d.want.Path), nil
+		// The content is right, but systemd may still have to reload it if it is a unit file.
+		return systemdunit.PendingReload(d.host, d.want.Path), nil
 	}
 	return converge.Diff{Text: textdiff.Bound(text)}, err
 }
@@ -222,7 +226,7 @@ func (d *download) Interrupts(ctx context.Context) (string, error) {
 	return starts.Restart(units, d.want.Path+" changes"), err
 }
 
-// Reloads implements converge.Reloading.
+// Reloads describes, for previews, the service reload that the change would cause, or returns "".
 func (d *download) Reloads(ctx context.Context) (string, error) {
 	return d.pool.Reloads(ctx, d.want.Path, "")
 }
@@ -235,7 +239,8 @@ func (d *download) Apply(ctx context.Context) error {
 	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.fetchAndInstall(ctx) })
 }
 
-// FetchFailed implements converge.Fetching. It is false for a full disk, because removing the old version may free the needed space.
+// FetchFailed reports whether err means that the new version could not be fetched, in which case the agent removes no old software. It
+// is false for a full disk, because removing the old version may free the needed space.
 func (d *download) FetchFailed(_ context.Context, err error) bool {
 	return (errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Denied)) && !errors.Is(err, syscall.ENOSPC)
 }
@@ -303,7 +308,7 @@ func (d *download) install(ctx context.Context, dir *os.Root, base, part string,
 		if entries, err = d.unpack(ctx, dir, base, part, own); err != nil {
 			return nil, err
 		}
-		return entries, starts.Unpacked(d.host, d.want.Path, d.digest().Hex())
+		return entries, starts.RecordUnpacked(d.host, d.want.Path, d.digest().Hex())
 	case d.want.Decompress:
 		err = d.installDecompressed(ctx, dir, base, part, own)
 	default:

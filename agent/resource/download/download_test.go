@@ -90,6 +90,7 @@ func mustConverge(t *testing.T, d *download) {
 	}
 }
 
+// A single file is fetched from the first URL that has the right content. A wrong mode is repaired without fetching again.
 func TestFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	content := bytes.Repeat([]byte("binary"), 50_000)
@@ -212,6 +213,7 @@ var validMembers = []member{
 	{name: "app-1/lib/current", link: "../bin/run", kind: tar.TypeSymlink}, {name: "app-1/lib/hard", link: "app-1/lib/a", kind: tar.TypeLink},
 }
 
+// Each archive format is unpacked without setuid bits, and repaired after a file is edited or deleted.
 func TestTree(t *testing.T) {
 	plain := tarOf(t, validMembers...)
 	var gz bytes.Buffer
@@ -354,7 +356,7 @@ func FuzzExtract(f *testing.F) {
 		_ = d.read(t.Context(), beside, "b", "archive", tr) // Rejecting the archive is fine too.
 		for _, above := range []string{outer, filepath.Dir(dir)} {
 			if entries, err := os.ReadDir(above); err != nil || len(entries) > 2 {
-				t.Fatalf("%v, %v", entries, err)
+				t.Fatalf("outside the target: %v, %v; want no new entries", entries, err)
 			}
 		}
 		err = filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {

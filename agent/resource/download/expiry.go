@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/keyfile"
 )
 
-// expiries returns the expiry dates of downloaded keys and certificates. It recognizes them by their paths, to avoid reading large
-// programs.
+// expiries returns the expiry dates of the downloads that are repository signing keys or certificates, so that operators can be warned
+// in time. It recognizes them by their paths, to avoid reading large programs.
 func expiries(p *prove.Round) []prove.Expiry {
 	const remedy = "give the download the URL and hash of a renewed one"
 	var all []prove.Expiry

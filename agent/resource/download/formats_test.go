@@ -63,6 +63,8 @@ func TestModesOfAnEarlierAgentAreCorrectedInPlace(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d, s := served(t, &h, zipOf(t, "lib/", "lib/a"), &agentv1.Download{Extract: true})
 	mustConverge(t, d)
+	// Recreate what agents up to 0.2.0 left behind, on disk and in the install record: world-writable entries. lib/added is not from
+	// the archive, so its mode must stay.
 	n := d.cache.record
 	n.Modes = false
 	hosttest.Write(t, h, "opt/app/lib/added", "theirs")
@@ -75,7 +77,7 @@ func TestModesOfAnEarlierAgentAreCorrectedInPlace(t *testing.T) {
 			n.Entries[i+1].Mode |= perm
 		}
 	}
-	s.Close()
+	s.Close() // The correction must not need the archive.
 	mustConverge(t, d)
 	wantModes(t, h, map[string]fs.FileMode{"opt/app/lib": 0o755, "opt/app/lib/a": 0o644, "opt/app/lib/added": 0o666})
 }
@@ -101,6 +103,7 @@ func TestDecompress(t *testing.T) {
 			if got, err := h.ReadFile("/opt/app"); err != nil || string(got) != content || !hasExpectedHash(&h, d.want) {
 				t.Errorf("got %d bytes and %v, want %d that are proven", len(got), err, len(content))
 			}
+			// Without Decompress, the same download replaces the file with its compressed form.
 			d, _ = served(t, &h, packed, &agentv1.Download{})
 			mustConverge(t, d)
 		})
@@ -144,6 +147,7 @@ func TestLinksAreNeverFollowed(t *testing.T) {
 	links := tarOf(t, member{name: "lib", link: "../outside", kind: tar.TypeSymlink},
 		member{name: "python", link: filepath.Join(h.Root, "opt/outside/a"), kind: tar.TypeSymlink})
 	files := tarOf(t, member{name: "lib/a", content: "ours"}, member{name: "python", content: "ours"})
+	// Install links that point outside the target, replace them with files and then with links again, and finally remove the download.
 	for _, archive := range [][]byte{links, files, links} {
 		d, _ := served(t, &h, archive, &agentv1.Download{Extract: true})
 		mustConverge(t, d)

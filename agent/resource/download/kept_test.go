@@ -96,6 +96,7 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 			t.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
 		}
 	}
+	// The replaced file is restored, the agent's own file and directory are gone (""), and the directory with added data stays.
 	for name, want := range map[string]string{"usr/local/bin/tool": "theirs", "usr/local/bin/new": "", "opt/app": "", "opt/used/data": "of people"} {
 		now, err := os.ReadFile(filepath.Join(h.Root, name))
 		if string(now) != want || (want == "") != errors.Is(err, os.ErrNotExist) {
@@ -113,6 +114,8 @@ func archiveInPool(t *testing.T, h *host.Host, pool *agentv1.PoolComponent, memb
 	return New(&desired.State{Pool: pool}, h)[0].(*download)
 }
 
+// Of the five files written into the unpacked directory, only bin/run is drift. The manifest manages three separately, and etc/stray is
+// not in the archive.
 func TestListedFilesInAnArchiveAreNotDrift(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	pool := &agentv1.PoolComponent{Files: []*agentv1.File{

@@ -119,14 +119,14 @@ func (m *merge) install(e *entry) error {
 	intact := now.sameContent(*e) && now.Mode == e.Mode && now.UID == e.UID && now.GID == e.GID
 	inUse := has(m.open, e.Name)
 	switch {
-	case !exists:
-	case intact && (m.repair || inUse):
+	case !exists: // Nothing is in the way.
+	case intact && (m.repair || inUse): // Keep the identical file and its inode.
 		e.Time = now.Time
 		return nil
-	case !now.directory() && m.disposable(now), now.sameContent(*e) && !inUse:
-	case m.nested.cover(e.Name):
+	case !now.directory() && m.disposable(now), now.sameContent(*e) && !inUse: // Overwriting loses nothing.
+	case m.nested.cover(e.Name): // Another entry of the manifest manages this path.
 		return nil
-	default:
+	default: // Somebody else wrote this, so preserve it.
 		if err := m.aside.take(m.tree, e.Name); err != nil {
 			return err
 		}

@@ -52,6 +52,7 @@ func wantTree(t *testing.T, h host.Host, want ...string) {
 	}
 }
 
+// wantAside checks the files that the agent moved to /opt/app.added-* instead of overwriting them.
 func wantAside(t *testing.T, h host.Host, want ...string) {
 	t.Helper()
 	if got := contents(t, h, "opt/app.added-*"); !slices.Equal(got, want) {
@@ -113,6 +114,8 @@ func TestNewVersionMovesOnlyWhatIsInItsWay(t *testing.T) {
 		hosttest.Write(t, h, "/opt/app/"+name, "written")
 	}
 	defer rememberInodes(t, h, ".", "data", "data/db", "seed")()
+	// Version 2 needs the paths taken and was-dir, so what was written there is moved aside. It does not need data/db or seed, which
+	// stay.
 	mustConverge(t, release(t, &h, "bin/run=2", "data/schema=2", "taken=2", "was-dir=2", "was-file/a=2"))
 	wantTree(t, h, "bin/run=2", "data/db=written", "data/schema=2", "seed=written", "taken=2", "was-dir=2", "was-file/a=2")
 	wantAside(t, h, "taken=written", "was-dir/mine=written")
@@ -133,6 +136,8 @@ func TestInterruptedExchangeIsFinished(t *testing.T) {
 	}
 }
 
+// Older agents swapped whole directories, and could leave the old one behind with data in it. Apply refuses until an operator has
+// removed that directory.
 func TestTreeLeftByAnEarlierAgentIsReported(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	d := release(t, &h, "a=1")
@@ -152,6 +157,7 @@ func TestFileThatAServiceWritesIsNotRepaired(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	mustConverge(t, release(t, &h, "db=seed"))
 	hosttest.Write(t, h, "/opt/app/db", "rows")
+	// Fake a process of app.service that has db open. The agent must remember this writer after the process is gone.
 	hosttest.Write(t, h, "/proc/7/cgroup", "0::/system.slice/app.service\n")
 	if err := errors.Join(h.MkdirAll("/proc/7/fd", 0o755), os.Symlink("/opt/app/db", filepath.Join(h.Root, "proc/7/fd/3"))); err != nil {
 		t.Fatal(err)

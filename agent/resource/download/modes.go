@@ -16,9 +16,9 @@ const (
 
 var tarURL = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\.(tar(\.\w+)?|tgz|txz|tzst)($|[?#])`) })
 
-// hasGuessedModes reports whether an agent of 0.2.0 or earlier unpacked the download from a zip without Unix modes, and so gave its
-// files wrong permissions. The record does not name the format, and the archive may be gone from its URLs. The case is recognized by
-// all files having mode 0666, 0444 or 0.
+// hasGuessedModes reports whether the unpacked files have wrong permissions because of a bug in agents up to 0.2.0, which mishandled
+// zips that store no Unix modes. n is the record of what was installed. It does not name the archive's format, and the archive may be
+// gone from its URLs, so the case is recognized by its symptom: all files have mode 0666, 0444 or 0, and not all 0444.
 func (d *download) hasGuessedModes(n *installRecord) bool {
 	if !d.installed(n) || !n.Tree || n.Modes || slices.ContainsFunc(d.want.Urls, tarURL().MatchString) {
 		return false

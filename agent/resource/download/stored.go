@@ -11,15 +11,18 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// storedCandidates returns the digests of the files stored on the servers, as part of the pool's package lock, that may be this
-// download. The servers name files by SHA-256, so a download with only a SHA-512 may be any file that does not match another download.
+// storedCandidates returns the SHA-256 digests under which the servers may have a copy of d. They store copies for a pool with a
+// package lock, the record of the exact software that the pool installs.
+//
+// If the manifest gives d's SHA-256, only that digest can match. If it gives only a SHA-512, every stored file that does not belong to
+// another download is a candidate, and fetchTo tries each.
 func storedCandidates(d *agentv1.Download, pool *agentv1.PoolComponent) [][]byte {
 	return slices.DeleteFunc(slices.Clone(pool.GetPackageLock().GetDownloads()), func(digest []byte) bool {
-		claims := func(d *agentv1.Download) bool { return bytes.Equal(d.Sha256, digest) }
+		hasDigest := func(d *agentv1.Download) bool { return bytes.Equal(d.Sha256, digest) }
 		if len(d.Sha256) > 0 {
-			return !claims(d)
+			return !hasDigest(d)
 		}
-		return slices.ContainsFunc(pool.Downloads, claims)
+		return slices.ContainsFunc(pool.Downloads, hasDigest)
 	})
 }
 

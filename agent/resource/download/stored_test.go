@@ -8,15 +8,17 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// When a pool's software is locked, the servers store its downloads by SHA-256, and the agent must not contact the original site. That
+// includes /opt/c, for which the manifest gives only a SHA-512, so that the agent has to try the stored files in turn.
 func TestLockedDownloadsComeFromTheServers(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	store, site := &hosttest.Store{}, newSite(t, nil)
 	h.Stored = store
 	lock := &agentv1.PackageLock{Id: "1", Downloads: [][]byte{store.Add([]byte("a")), store.Add([]byte("b")), store.Add([]byte("c"))}}
-	long := sha512.Sum512([]byte("c"))
+	sha512OfC := sha512.Sum512([]byte("c"))
 	pool := &agentv1.PoolComponent{PackageLock: lock, Downloads: []*agentv1.Download{
 		{Path: "/opt/a", Urls: []string{site.URL}, Sha256: sum([]byte("a"))},
-		{Path: "/opt/c", Urls: []string{site.URL}, Sha512: long[:]},
+		{Path: "/opt/c", Urls: []string{site.URL}, Sha512: sha512OfC[:]},
 	}}
 	for _, want := range pool.Downloads {
 		d := newDownload(t, &h, want)
@@ -24,6 +26,6 @@ func TestLockedDownloadsComeFromTheServers(t *testing.T) {
 		mustConverge(t, d)
 	}
 	if site.requests > 0 {
-		t.Errorf("the site got %d requests", site.requests)
+		t.Errorf("the site got %d requests, want none", site.requests)
 	}
 }

@@ -40,7 +40,8 @@ func unlistedDownloads(h *host.Host, pool *agentv1.PoolComponent, services *star
 	return list
 }
 
-// unlisted removes an unlisted download and restores the original file.
+// unlisted is the resource for a download that was removed from the manifest. It deletes the download and restores any file that it had
+// replaced. An unpacked directory is left in place if others have added or changed files in it.
 type unlisted struct {
 	host   *host.Host
 	record installRecord
@@ -53,7 +54,8 @@ func (g *unlisted) Name() string { return "download/" + g.record.Path }
 // After implements converge.Ordered: unlisted services stop before their programs are removed.
 func (g *unlisted) After() []string { return []string{"service/left"} }
 
-// Retires implements converge.Retiring.
+// Retires returns true because this resource removes software. The agent skips it after a failed fetch, which may have been for the
+// replacement.
 func (g *unlisted) Retires() bool { return true }
 
 // Check implements converge.Resource.
@@ -61,7 +63,7 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if !conffile.Exists(g.host, recordPath(g.record.Path)) {
 		return converge.Diff{}, nil
 	}
-	text, what := g.record.Path+" is not listed any more", conffile.Returns(g.host, g.record.Path)
+	text, what := g.record.Path+" is not listed any more", conffile.DescribeGiveBack(g.host, g.record.Path)
 	if g.record.Tree {
 		other, err := g.addedFile()
 		if err != nil {

@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/internal/linux"
 )
 
-// unpack extracts a verified archive into a new directory and installs that. It returns the archive's entries.
+// unpack extracts the verified archive part into a temporary directory, and installs that as base with the owner own. part and base are
+// names in dir, the target's parent directory. It returns the archive's entries.
 func (d *download) unpack(ctx context.Context, dir *os.Root, base, part string, own host.Owner) (entries []entry, err error) {
 	fresh := tempName(base, "new")
 	if err := dir.Mkdir(fresh, 0o700); err != nil {
@@ -37,7 +38,8 @@ func tempName(base, extension string) string {
 	return "." + base + "." + rand.Text()[:8] + "." + extension
 }
 
-// replaceTree puts a new tree in the target's place.
+// replaceTree installs the unpacked directory fresh as base. If an earlier version is installed, it merges into that directory to
+// preserve files that others have added. Otherwise it renames.
 func (d *download) replaceTree(dir *os.Root, fresh, base string, entries []entry) error {
 	n, err := d.currentRecord()
 	if err == nil && n == nil {

@@ -17,6 +17,7 @@ const (
 	methodBzip2 = 12
 )
 
+// zip unpacks the zip archive f into the destination directory t.
 func (t *tree) zip(ctx context.Context, f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
