@@ -12,16 +12,20 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Each case lists one socket on port 53 in /proc/net, with its address in the kernel's hexadecimal form. The machine's address is
-// 10.0.0.7.
+// Each case lists one socket on port 53 in /proc/net, and proves twice that the port is open at the machine's address, 10.0.0.7.
+// Addresses are in the kernel's hexadecimal form: 0700000A is 10.0.0.7, 0100007F is 127.0.0.1, and 3E00007F is the agent's own DNS
+// stub, which is ignored.
+//
+// The prover dials only if the list is inconclusive, and caches only a success on [::]. A closed port fails the proof only if a TCP
+// socket is bound to the wrong address.
 func TestProve(t *testing.T) {
 	const anyIPv6 = "00000000000000000000000000000000"
 	for name, tt := range map[string]struct {
-		table, bound string
+		table, bound string // the file in /proc/net, and the socket's address
 		dialError    error
-		found        string
-		open, fails  bool
-		dials        int // in two rounds
+		found        string // expected in the proof's text
+		open, fails  bool   // whether the port is reported open, and whether the proof fails
+		dials        int    // connections expected for both proofs together
 	}{
 		"all addresses":   {table: "tcp", bound: "00000000", open: true},
 		"its own address": {table: "tcp", bound: "0700000A", open: true},
