@@ -15,7 +15,7 @@ import (
 // changed. If the command fails, the service is not restarted or reloaded. Unlike files, these are validated after they are installed,
 // because the validate commands and the manifest's files may need them.
 type installedValidator struct {
-	gate *gate
+	gate *gate // runs the validate commands
 	// guarded maps each unit with a validate command to the paths of its downloads and certificates.
 	guarded map[string][]string
 	// found has the hashes of the paths that the last Check found changed, and accepted the hashes that have passed validation.
@@ -50,8 +50,8 @@ func (d *installedValidator) Name() string { return "file/validate" }
 // After implements converge.Ordered.
 func (d *installedValidator) After() []string { return append(d.gate.after(), "file") }
 
-// Check implements converge.Resource. It skips units that have never been started or reloaded with any file, since no working service
-// is at risk.
+// Check finds the paths whose content is new: their service was not started or reloaded with it, and it has not passed validation. It
+// skips units that have never been started or reloaded with any file, since no working service is at risk.
 func (d *installedValidator) Check(context.Context) (converge.Diff, error) {
 	started, err := starts.New(d.gate.host).Units()
 	if err != nil {
@@ -68,8 +68,8 @@ func (d *installedValidator) Check(context.Context) (converge.Diff, error) {
 			return converge.Diff{}, err
 		}
 		for path, sum := range now {
-			read := len(started[unit])+len(loaded) > 0
-			if read && !slices.Contains([]string{started[unit][path], loaded[path], d.accepted[path]}, sum) {
+			hasUsedFiles := len(started[unit])+len(loaded) > 0
+			if hasUsedFiles && !slices.Contains([]string{started[unit][path], loaded[path], d.accepted[path]}, sum) {
 				d.found[path] = sum
 			}
 		}

@@ -52,8 +52,9 @@ func (g *gate) splitEarly() {
 	early.validators = slices.DeleteFunc(slices.Clone(g.validators), func(v validator) bool { return late(v.subject) })
 }
 
-// needsPackages reports whether a setting of the package manager relies on something that the machine may only get later. To write it
-// first would keep the packages from ever being installed.
+// needsPackages reports whether a configuration file of the package manager depends on something that packages or commands may provide
+// later: its owner, its validate program, the file to edit, a hook program or a signing key. Writing such a file first could break the
+// package manager, so that the packages would never be installed.
 func (f *file) needsPackages() bool {
 	exists := func(path string) bool { return conffile.Exists(f.host, path) }
 	if _, err := f.accounts.Owner(f.spec.Path, f.spec.Owner, f.spec.Group); err != nil {
@@ -94,6 +95,7 @@ func comesEarly(key string, pool *agentv1.PoolComponent) bool {
 		slices.ContainsFunc(pool.GetDownloads(), func(d *agentv1.Download) bool { return d.Path == key && pkgconf.Download(d, pool) })
 }
 
+// before returns the kinds of resource that must wait for the gate's files because they read the package manager's configuration.
 func (g *gate) before() []string {
 	if g.early {
 		return pkgconf.Readers()

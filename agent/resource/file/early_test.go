@@ -11,8 +11,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Files that configure apt or dnf must be written before packages are installed, unless they depend on something that only a package or
+// command provides. In this test, "later" names things that do not exist yet.
 func TestSettingsOfThePackageManagerComeFirstUnlessTheyNeedPackages(t *testing.T) {
 	h, _ := hostWithValidator(t)
+	// Manage /etc/apt/old first, so that the next manifest has to remove it.
 	if _, err := convergeOnce(t, h, state(wholeFile("/etc/apt/old", ""))); err != nil {
 		t.Fatal(err)
 	}
@@ -33,6 +36,8 @@ func TestSettingsOfThePackageManagerComeFirstUnlessTheyNeedPackages(t *testing.T
 	if err != nil {
 		t.Fatal(err)
 	}
+	// Only the key, the pin, the source signed by that key and the removal precede the packages. The other files of apt and dnf lack
+	// their owner, validate program, file to edit, hook program or signing key.
 	want := []string{"download//etc/apt/key", "file//etc/apt/pin", "file//etc/apt/signed", "file//etc/apt/old", "package/all"}
 	for i, name := range want {
 		if ordered[i].Name() != name {

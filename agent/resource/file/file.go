@@ -135,7 +135,7 @@ type file struct {
 	rendered bool
 	parts    []parts.Part
 	// editing is the result of last merging parts into the file's current content.
-	editing *editing
+	editing *plannedEdit
 	// matched means that the file has been as desired. rewritten means that a file with ifMissing is known to differ from its package's
 	// version.
 	matched, rewritten bool
@@ -156,7 +156,8 @@ func (f *file) After() []string {
 	return slices.Concat(kinds, f.prerequisites, f.gate.after())
 }
 
-// Retires implements converge.Retiring: a link such as /opt/app keeps leading to the old version until the new one is there.
+// Retires reports whether the file is a link into a download, such as /opt/app to /opt/app-2. The agent does not change such a link
+// after a failed fetch, so it keeps leading to the old version.
 func (f *file) Retires() bool {
 	target := f.spec.GetLink()
 	if target == "" {
@@ -178,7 +179,7 @@ func (f *file) Check(ctx context.Context) (converge.Diff, error) {
 		return diff, err
 	}
 	f.matched = true
-	return systemdunit.Unread(f.host, f.want.Path), nil
+	return systemdunit.PendingReload(f.host, f.want.Path), nil
 }
 
 func (f *file) compare(ctx context.Context) (converge.Diff, error) {
@@ -216,7 +217,7 @@ func (f *file) compare(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: text}, err
 }
 
-// Opponent implements converge.Opposed.
+// Opponent names the program that probably keeps undoing the agent's repairs of the file, or returns "".
 func (f *file) Opponent(ctx context.Context) string {
 	if w, ok := starts.Writers(f.host, f.want.Path)["."]; ok {
 		return w.String()
@@ -227,7 +228,8 @@ func (f *file) Opponent(ctx context.Context) string {
 	return ""
 }
 
-// Apply implements converge.Resource.
+// Apply writes the file. Unless it only repairs drift, it first saves the current version, so that a service that fails with the new
+// one can be rolled back.
 func (f *file) Apply(ctx context.Context) error {
 	if !f.matched {
 		if err := f.pool.Keep(ctx, f.want.Path); err != nil {
@@ -288,7 +290,7 @@ func (f *file) writeWhole(ctx context.Context) error {
 	switch {
 	case f.spec.GetDirectory():
 		if !conffile.Exists(f.host, f.want.Path) {
-			if err := conffile.Ours(f.host, f.want.Path); err != nil {
+			if err := conffile.MarkCreated(f.host, f.want.Path); err != nil {
 				return err
 			}
 		}
@@ -297,7 +299,7 @@ func (f *file) writeWhole(ctx context.Context) error {
 		if err := conffile.Keep(f.host, f.want.Path); err != nil {
 			return err
 		}
-		if err := starts.Linked(f.host, f.want.Path); err != nil {
+		if err := starts.RecordLink(f.host, f.want.Path); err != nil {
 			return err
 		}
 		return conffile.ApplyLink(f.host, f.want.Path, f.spec.GetLink(), f.want.Owner)
@@ -315,7 +317,7 @@ func (f *file) backUpIfSmall() error {
 		return nil // Apply reports the error
 	}
 	for dir := path.Dir(f.want.Path); dir != "/"; dir = path.Dir(dir) {
-		if _, err := conffile.Before(f.host, dir); errors.Is(err, fs.ErrNotExist) {
+		if _, err := conffile.StatOriginal(f.host, dir); errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
 	}

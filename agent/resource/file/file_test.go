@@ -123,6 +123,8 @@ func BenchmarkCheck20Files(b *testing.B) {
 	}
 }
 
+// Agents of 0.2.0 rendered quote with Go's escapes. A file with that spelling or the current one is left alone, so that an upgrade
+// restarts no service. The third file has a different value, and is rewritten.
 func TestAnUpgradeKeepsTheSpellingOfQuotes(t *testing.T) {
 	for written, stays := range map[string]bool{`"\x1b\a"`: true, `"\u001b\u0007"`: true, `"\x1b"`: false} {
 		h, _, _ := hosttest.New(t)

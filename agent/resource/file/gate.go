@@ -28,7 +28,8 @@ type validator struct {
 	subject, command string
 	render           bool
 	guards           []string
-	// removals means that it also guards every removal: a path that has left the manifest is on no list.
+	// removals means that the command also runs when any file is removed, because a path that has left the manifest does not appear in
+	// guards.
 	removals bool
 }
 
@@ -52,6 +53,7 @@ type gate struct {
 	// early means that its files come before packages.
 	early bool
 
+	// open means that files may change, because validation has passed or does not apply.
 	open bool
 	// failure is the error of the last validation, which ran at the time tried.
 	failure error
@@ -180,8 +182,9 @@ func (g *gate) due(ctx context.Context, changes []change) (due []validator, err 
 	return due, nil
 }
 
-// Vet implements converge.Vetted. A repair of drift skips validation: it restores content that was already in effect, which invalid
-// changes to other files must not prevent.
+// Vet returns an error if the file must not change: either its service has already failed with this change and was rolled back, or a
+// validator rejects it. A repair of drift skips the validators. It restores content that was already in effect, which invalid changes
+// to other files must not prevent.
 func (f *file) Vet(ctx context.Context) error {
 	if err := f.pool.Refusal(f.want.Path); err != nil || f.matched {
 		return err
@@ -189,7 +192,7 @@ func (f *file) Vet(ctx context.Context) error {
 	return f.gate.pass(ctx)
 }
 
-// Vet implements converge.Vetted.
+// Vet does the same as [file.Vet] for a file that was removed from the manifest.
 func (g *unlisted) Vet(ctx context.Context) error {
 	if err := g.pool.Refusal(g.path); err != nil {
 		return err

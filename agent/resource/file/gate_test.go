@@ -35,6 +35,8 @@ func hostWithValidator(t *testing.T) (*host.Host, *[]string) {
 	return &h, &seen
 }
 
+// stateWithValidate returns a desired state in which the first file and a service have the same validate command, which must accept new
+// files before they are installed.
 func stateWithValidate(files ...*agentv1.File) *desired.State {
 	s := state(files...)
 	files[0].Validate = "check"

@@ -13,8 +13,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// leftAlone reports whether a file with ifMissing must not be written, because it exists and differs from the version that its package
-// shipped. This is derived from the file itself, so there is no record that a crash could lose.
+// leftAlone implements the manifest's option ifMissing, which gives a file its initial content and then leaves it to the program that
+// uses it. It reports whether the file must not be written, because it exists and is not just the unmodified default of a package. This
+// is derived from the file itself, so there is no record that a crash could lose.
 func (f *file) leftAlone(ctx context.Context) (bool, error) {
 	if !f.spec.IfMissing || !conffile.Exists(f.host, f.want.Path) {
 		return false, nil

@@ -6,15 +6,18 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 )
 
-// Interrupts implements converge.Interrupting. Running services are restarted unless they were started with the new content. A file
-// also waits if another file of its services does, so that a stopped service never starts with half of a change.
+// Interrupts describes the service restart that writing the file would cause, or returns "". The agent defers such a write until the
+// servers permit the restart. A running service needs no restart if it was started with the new content.
+//
+// A file is also deferred if another file of its services is. For example, if a stopped service uses a.conf and b.conf, and b.conf
+// would restart some other service, a.conf waits too, so that the stopped service never starts with half of the change.
 func (f *file) Interrupts(ctx context.Context) (string, error) {
 	return f.interrupts(ctx, map[string]bool{})
 }
 
 func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, error) {
 	seen[f.want.Path] = true
-	sum, err := f.sum()
+	sum, err := f.desiredHash()
 	if err != nil || sum == "" {
 		return "", err
 	}
@@ -22,11 +25,11 @@ func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, er
 	if err != nil || len(units) > 0 {
 		return starts.Restart(units, f.want.Path+" changes"), err
 	}
-	with, err := f.pool.RelatedFiles(f.want.Path, sum)
+	related, err := f.pool.RelatedFiles(f.want.Path, sum)
 	if err != nil {
 		return "", err
 	}
-	for _, path := range with {
+	for _, path := range related {
 		other := f.files[path]
 		// A file that cannot be rendered reports that in its own check.
 		if other == nil || seen[path] || !other.want.Absent && other.render(ctx) != nil {
@@ -39,8 +42,8 @@ func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, er
 	return "", nil
 }
 
-// sum returns the hash of the path's future content, or "" if no service is restarted or reloaded when it changes.
-func (f *file) sum() (string, error) {
+// desiredHash returns the hash of the path's future content, or "" if no service is restarted or reloaded when it changes.
+func (f *file) desiredHash() (string, error) {
 	switch target := f.spec.GetLink(); {
 	case !f.pool.Watches(f.want.Path):
 		return "", nil
@@ -57,7 +60,7 @@ func (f *file) sum() (string, error) {
 // recordPendingWrite records on disk that the file is about to change, so that a crash cannot lose the restart or reload of its
 // services.
 func (f *file) recordPendingWrite() error {
-	sum, err := f.sum()
+	sum, err := f.desiredHash()
 	if err != nil || sum == "" {
 		return err
 	}
@@ -68,16 +71,16 @@ func (f *file) recordPendingWrite() error {
 	return f.pool.Begin(f.want.Path, sum)
 }
 
-// Reloads implements converge.Reloading.
+// Reloads describes, for previews, the service reload that writing the file would cause, or returns "".
 func (f *file) Reloads(ctx context.Context) (string, error) {
-	sum, err := f.sum()
+	sum, err := f.desiredHash()
 	if err != nil || sum == "" {
 		return "", err
 	}
 	return f.pool.Reloads(ctx, f.want.Path, "")
 }
 
-// Reloads implements converge.Reloading.
+// Reloads does the same as [file.Reloads] for a file that was removed from the manifest.
 func (g *unlisted) Reloads(ctx context.Context) (string, error) {
 	return g.pool.ReloadsWithout(ctx, g.path)
 }

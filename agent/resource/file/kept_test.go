@@ -64,6 +64,7 @@ func TestNewParentsBelongToTheSoleOwnerOfTheirFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	// srv/shared stays root's because it also contains a file of root, and var/log because it existed before.
 	for name, want := range map[string]uint32{"var/log": 0, "var/log/asterisk": 1234, "var/log/asterisk/a": 1234, "srv/shared": 0, "srv/shared/a": 1234} {
 		st, err := conffile.Stat(&h, "/"+name)
 		if err != nil || st.Uid != want {

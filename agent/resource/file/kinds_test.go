@@ -28,6 +28,7 @@ func (s secrets) Secret(_ context.Context, name string) ([]byte, error) {
 	return nil, errs.New(errs.Unavailable, "cannot read secret %s: not connected", name)
 }
 
+// Directories, links and absent paths are applied with parents first, get their modes, and show later changes as drift.
 func TestKinds(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	writeAccounts(t, h.Root)

@@ -14,7 +14,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// resolve looks up the owner and mode. Those that the manifest omits come from the original file.
+// resolve sets the owner and mode in f.want. Values that the manifest omits come from the original, the file that was at the path
+// before the agent first wrote it.
 func (f *file) resolve() error {
 	own, err := f.accounts.Owner(f.spec.Path, f.spec.Owner, f.spec.Group)
 	if err != nil {
@@ -25,7 +26,7 @@ func (f *file) resolve() error {
 	if allGiven || f.spec.GetLink() != "" {
 		return nil
 	}
-	was, err := conffile.Before(f.host, f.want.Path)
+	was, err := conffile.StatOriginal(f.host, f.want.Path)
 	kind := uint32(syscall.S_IFREG)
 	if f.spec.GetDirectory() {
 		kind = syscall.S_IFDIR
@@ -48,8 +49,8 @@ func (f *file) resolve() error {
 	return nil
 }
 
-// makeParents creates each missing parent directory whose entries in the manifest all have one owner, and gives it to that owner.
-// The others are created for root.
+// makeParents creates missing parent directories for the file's owner, but only those under which all of the manifest's files have that
+// owner. For example, /srv/app goes to the user app if all files listed in it belong to app. Other parents are created later, for root.
 func (f *file) makeParents() error {
 	if cmp.Or(f.spec.Owner, "root") == "root" {
 		return nil
@@ -71,7 +72,8 @@ func (f *file) makeParents() error {
 	return nil
 }
 
-// Adopt runs once and marks the originals of s's files as unknown, since earlier agents kept no backups. On a new machine s is nil.
+// Adopt migrates, once, from an agent that did not back up the files that it overwrote. It marks the originals of the files in s, the
+// last desired state, as unknown, so that the agent's own content is not mistaken for an original. On a new machine s is nil.
 func Adopt(s *desired.State, h *host.Host) error {
 	if conffile.Exists(h, conffile.KeptDir) {
 		return nil
@@ -83,7 +85,7 @@ func Adopt(s *desired.State, h *host.Host) error {
 		if f.GetAbsent() || f.GetDirectory() {
 			continue
 		}
-		if err := conffile.Taken(h, f.Path); err != nil {
+		if err := conffile.MarkOriginalUnknown(h, f.Path); err != nil {
 			return err
 		}
 	}

@@ -42,20 +42,20 @@ func saveEdits(h *host.Host, path string, e *edits) error {
 	return conffile.SaveJSON(h, conffile.EditsPath, all)
 }
 
-// editing is a planned edit: the resulting file, with the recorded edits before and after.
-type editing struct {
+// plannedEdit is a planned edit: the resulting file, with the recorded edits before and after.
+type plannedEdit struct {
 	// file has the mode and owner that the agent found. It is Absent if there is nothing to edit.
 	file               conffile.File
 	oldEdits, newEdits edits
 }
 
 // edit plans the content of path: the file at source with the wanted parts in place of the earlier ones. It writes nothing.
-func edit(h *host.Host, path, source string, wanted []parts.Part) (*editing, error) {
+func edit(h *host.Host, path, source string, wanted []parts.Part) (*plannedEdit, error) {
 	all, err := readEdits(h)
 	if err != nil {
 		return nil, err
 	}
-	e := &editing{file: conffile.File{Path: path}, oldEdits: all[path]}
+	e := &plannedEdit{file: conffile.File{Path: path}, oldEdits: all[path]}
 	now, err := conffile.Save(h, source)
 	switch adds := slices.ContainsFunc(wanted, func(p parts.Part) bool { return p.Line+p.Block != "" }); {
 	case err != nil:
@@ -153,7 +153,7 @@ func (f *file) partsFile() (*conffile.File, error) {
 func (f *file) compareParts() (string, error) {
 	want, err := f.partsFile()
 	if err != nil {
-		return err.Error(), nil // as for a whole file
+		return err.Error(), nil // An owner that does not exist yet is a difference, not an error.
 	}
 	text, err := conffile.Check(f.host, want)
 	if text == "" && f.managed.has(want.Path) {

@@ -20,6 +20,8 @@ func wholeFile(path, content string) *agentv1.File {
 	return &agentv1.File{Path: path, Source: &agentv1.File_Content{Content: []byte(content)}}
 }
 
+// withLine returns a manifest entry that manages one line of conf: it replaces the line that begins with "port ", or removes it if line
+// is empty.
 func withLine(line string) *agentv1.File {
 	part := &agentv1.Part{Line: line, Match: "^port "}
 	return &agentv1.File{Path: conf, Source: &agentv1.File_Parts{Parts: &agentv1.Parts{Parts: []*agentv1.Part{part}}}}
@@ -57,10 +59,12 @@ func TestOnlyOurPartsLeaveAFile(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, conf, "port 1\n")
 	wantConverged(t, &h, "port 2\n", withLine("port 2"))
+	// Somebody else adds a line. It survives a change of the managed line, and returns after the file was managed as a whole.
 	hosttest.Write(t, h, conf, "theirs\nport 2\n")
 	wantConverged(t, &h, "theirs\nport 3\n", withLine("port 3"))
 	wantConverged(t, &h, "ours\n", wholeFile(conf, "ours\n"))
 	wantConverged(t, &h, "theirs\nport 4\n", withLine("port 4"))
+	// With no entry left in the manifest, the original port is restored.
 	wantConverged(t, &h, "theirs\nport 1\n")
 }
 
@@ -69,6 +73,7 @@ func TestPartsNeedTheirFile(t *testing.T) {
 	if _, err := convergeOnce(t, &h, state(withLine("port 2"))); err == nil || !strings.Contains(err.Error(), "does not exist") {
 		t.Errorf("got %v, want that the file does not exist", err)
 	}
+	// Removing a line from a missing file is not an error.
 	wantConverged(t, &h, "", withLine(""))
 }
 
@@ -88,6 +93,7 @@ func TestWhatAProgramWroteSurvivesIfMissing(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, conf, "shipped")
 	hosttest.Write(t, h, "/var/lib/dpkg/status", fmt.Sprintf("Conffiles:\n %s %x\n", conf, md5.Sum([]byte("shipped"))))
+	// IfMissing only provides initial content. It replaces a package's unmodified default, but nothing that was written later.
 	seed := wholeFile(conf, "seed")
 	seed.IfMissing = true
 	wantConverged(t, &h, "seed", seed)

@@ -23,7 +23,7 @@ func observe(p *prove.Round) prove.Verdict {
 	const expected = "files as desired"
 	root, err := p.Host.Open()
 	if err != nil {
-		return prove.Blind(expected, err)
+		return prove.CannotObserve(expected, err)
 	}
 	defer root.Close()
 	var wrong []string

@@ -14,7 +14,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// refusal returns the error for a failed validate command. It quotes the command's output, with secrets masked.
+// refusal returns the error for a failed validate command, such as `nginx -t`, which the manifest gives to test new files before they
+// are installed. subject is the file or service that has the command. The error quotes the command's output, with secrets masked.
 func refusal(subject string, r host.Result, hide mask.Set) error {
 	output := strings.ToValidUTF8(hide.Replace(string(r.Stdout)+"\n"+string(r.Stderr)), "?")
 	var lines []string
@@ -49,7 +50,7 @@ func (g *gate) secretMasks(ctx context.Context) (mask.Set, error) {
 		words := strings.FieldsFunc(string(value), func(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) })
 		masks.Add(ref.Name, strings.Join(words, "\n"))
 		masks.Add(ref.Name, string(value))
-		masks[strings.TrimSpace(string(value))] = "[secret " + ref.Name + "]" // However short it is.
+		masks[strings.TrimSpace(string(value))] = "[secret " + ref.Name + "]" // Set directly, so that even a very short secret is masked.
 	}
 	return masks, nil
 }

@@ -26,7 +26,7 @@ type managedPaths struct {
 // recordParents records the missing parent directories of a path, before they are created.
 func (n *managedPaths) recordParents(to string) error {
 	for dir := path.Dir(to); dir != "/" && !conffile.Exists(n.host, dir); dir = path.Dir(dir) {
-		if err := conffile.Ours(n.host, dir); err != nil {
+		if err := conffile.MarkCreated(n.host, dir); err != nil {
 			return err
 		}
 		if err := n.set(dir, true); err != nil {
@@ -101,7 +101,8 @@ func unlistedFiles(h *host.Host, n *managedPaths, pool *agentv1.PoolComponent, s
 	return list
 }
 
-// unlisted restores the original of a file that is no longer in the manifest.
+// unlisted is the resource for a path that was removed from the manifest. It restores the original file, or deletes the path if the
+// agent created it. If the manifest managed only parts of the file (single lines and blocks), it undoes those edits.
 type unlisted struct {
 	host    *host.Host
 	path    string
@@ -117,7 +118,7 @@ func (g *unlisted) Name() string { return "file/" + g.path }
 // After implements converge.Ordered. Removed services stop first, and a directory comes after its entries.
 func (g *unlisted) After() []string { return slices.Concat(g.after, g.gate.after()) }
 
-// Retires implements converge.Retiring.
+// Retires returns true because the file may belong to old software, which the agent does not remove after a failed fetch.
 func (g *unlisted) Retires() bool { return true }
 
 // Check implements converge.Resource.
@@ -133,15 +134,15 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if slices.ContainsFunc(paths, func(other string) bool { return below(other, g.path) }) {
 		return converge.Diff{}, nil
 	}
-	if what := conffile.Returns(g.host, g.path); what != "" {
+	if what := conffile.DescribeGiveBack(g.host, g.path); what != "" {
 		return converge.Diff{Text: g.path + ": is not listed any more: " + what}, nil
 	}
-	return systemdunit.Unread(g.host, g.path), nil
+	return systemdunit.PendingReload(g.host, g.path), nil
 }
 
 // Interrupts implements converge.Interrupting: services that were started with the file are restarted without it.
 func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
-	if !conffile.Exists(g.host, g.path) && !conffile.Kept(g.host, g.path) {
+	if !conffile.Exists(g.host, g.path) && !conffile.HasBackup(g.host, g.path) {
 		return "", nil // only the record changes
 	}
 	units, err := g.pool.StartedWith(ctx, g.path)

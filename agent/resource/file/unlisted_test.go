@@ -58,6 +58,8 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 	settle(known, &agentv1.File{Path: "/etc/theirs", Source: content}, &agentv1.File{Path: "/etc/removed", Source: &agentv1.File_Absent{Absent: true}},
 		&agentv1.File{Path: "/etc/new/way/f", Source: content}, &agentv1.File{Path: "/srv/a", Source: directory}, &agentv1.File{Path: "/srv/b", Source: directory})
 	hosttest.Write(t, h, "srv/b/data", "of people")
+	// Remove everything from the manifest. Below, "" means that the path is gone. /etc/known stays, because an older agent wrote it and
+	// saved no original.
 	settle()
 	for name, want := range map[string]string{"etc/theirs": "theirs", "etc/removed": "theirs", "etc/known": "ours", "etc/new": "", "srv/a": "", "srv/b/data": "of people"} {
 		now, err := os.ReadFile(on(name))

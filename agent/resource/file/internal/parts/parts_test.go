@@ -16,6 +16,8 @@ func mustEdit(t *testing.T, content string, earlier []Change, wanted ...Part) (s
 	return edited, changes
 }
 
+// A part is a line or block that the agent manages within a file. Applying the parts to content must give want, applying them again
+// must change nothing, and removing them must restore content.
 func TestPartsComeOnceAndLeaveNoTrace(t *testing.T) {
 	for name, c := range map[string]struct {
 		content, want string

@@ -104,6 +104,7 @@ func (t *text) span(m marks) (from, to int, err error) {
 	return from, last + 1, nil
 }
 
+// describe records the text and position of line i before it is removed, so that undo can put it back.
 func (t *text) describe(i int) *removedLine {
 	took := &removedLine{Text: t.lines[i].text, Index: i, Count: t.count(t.lines[i].text)}
 	if i > 0 {
@@ -115,19 +116,19 @@ func (t *text) describe(i int) *removedLine {
 // undo reverts a change, unless somebody has done so or has edited the line since.
 func (t *text) undo(c Change) error {
 	switch i := t.find(c.Put); {
-	case c.Marks != nil:
+	case c.Marks != nil: // A block was added.
 		from, to, err := t.span(*c.Marks)
 		t.replace(from, to)
 		return err
-	case c.Put == "":
+	case c.Put == "": // A line was removed.
 		if c.Took != nil && t.count(c.Took.Text) < c.Took.Count {
 			at := t.formerPlace(c.Took)
 			t.replace(at, at, c.Took.Text)
 		}
-	case i < 0:
-	case c.Took != nil:
+	case i < 0: // The line that was written is gone.
+	case c.Took != nil: // A line was replaced.
 		t.lines[i].text = c.Took.Text
-	default:
+	default: // A line was added.
 		t.replace(i, i+1)
 	}
 	return nil
