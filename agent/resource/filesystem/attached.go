@@ -15,8 +15,9 @@ const (
 	googleName = "google-disk-"
 )
 
-// attachedNumbers maps the kernel's names of disks, such as sdb, to their positions in the manifest's hardware.disks. It covers the
-// disks for which the cloud reveals how they were attached.
+// attachedNumbers maps the kernel's names of disks, such as sdb, to their positions in the manifest's hardware.disks, counted from 1.
+// It covers the disks for which the cloud (Hetzner, Compute Engine, Azure or EC2) reveals how they were attached. A disk that must not
+// get a position, such as Azure's temporary disk, maps to unnumbered. identify reads an NVMe controller's data.
 func attachedNumbers(root *os.Root, names []string, identify func(*os.File) ([]byte, error)) map[string]int {
 	links, _ := fs.ReadDir(root.FS(), byID) // the directory may not exist
 	numbers := volumeNumbers(root, links)

@@ -7,13 +7,15 @@ import (
 	"strings"
 )
 
-// How Azure presents disks, as the udev rules of azure-vm-utils tell them apart. Not every image has those rules, so sysfs is read.
+// These constants identify Azure's disks in the same way as the udev rules of azure-vm-utils. The agent reads sysfs itself, because not
+// every image has those rules.
 const (
-	// azureAssetTag tells Azure from other Hyper-V hosts. cloud-init goes by it too.
+	// azureAssetTag distinguishes Azure from other Hyper-V hosts. cloud-init uses it too.
 	azureAssetTag = "7783-7084-3265-9085-8269-3286-77"
 	// NVMe model names of managed and of local disks.
 	azureManaged, azureLocal = "MSFT NVMe Accelerator v1.0", "Microsoft NVMe Direct Disk"
-	// The VMBus IDs of SCSI controllers: that of root and resource disk, and the resource disk's in generation 1.
+	// Prefixes of the VMBus IDs of SCSI controllers. azureSystem has the root disk and the temporary ("resource") disk, except in
+	// generation 1 VMs, where the temporary disk is on azureResource.
 	azureSystem, azureResource = "f8b3781a-", "00000000-0001-"
 )
 
@@ -23,7 +25,8 @@ var azureData = regexp.MustCompile(`^f8b3781[bcd]-`)
 // scsiPath captures the controller and the LUN in a disk's path below /sys/devices.
 var scsiPath = regexp.MustCompile(`/([-0-9a-f]{36})/host\d+/target[\d:]+/\d+:\d+:\d+:(\d+)/block/`)
 
-// azureDisk returns a disk's position in hardware.disks, which is its LUN plus one, or 0. A temporary disk comes with the VM's size.
+// azureDisk returns the position of an Azure data disk in the manifest's hardware.disks, which is its LUN plus one. The position is 0
+// for any other disk. temporary reports a local scratch disk, which Azure includes with some VM sizes.
 func azureDisk(root *os.Root, name string) (position int, temporary bool) {
 	if tag, _ := root.ReadFile("sys/class/dmi/id/chassis_asset_tag"); strings.TrimSpace(string(tag)) != azureAssetTag {
 		return 0, false

@@ -46,8 +46,8 @@ func validate(s *desired.State, v *desired.Validator) {
 		isDevice := strings.HasPrefix(f.Device, "/dev/") && desired.IsPath(f.Device) && desired.IsWord(f.Device)
 		v.Require(f.Device == "" || isDevice, "device %q of file system %s", f.Device, f.Path)
 		v.Each("type of a file system", desired.OneOf("ext4", "xfs", "vfat"), f.Type)
-		v.Optional("label of a file system", desired.Made("_-"), f.Label)
-		v.Each("mount option", desired.Made("_.=:-"), f.Options...)
+		v.Optional("label of a file system", desired.AlphanumericOr("_-"), f.Label)
+		v.Each("mount option", desired.AlphanumericOr("_.=:-"), f.Options...)
 	}
 }
 

@@ -37,8 +37,8 @@ func TestMadeAndMounted(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := newMachine(t)
-			m.disk("vdb", "", 8)
-			m.disk("vdc", "", 8)
+			m.addDisk("vdb", "", 8)
+			m.addDisk("vdc", "", 8)
 			m.link("dev/disk/by-id/x", "../../vdc")
 			r := m.resource(c.want)
 			if d := check(t, r); !strings.Contains(d, "+ext4 with label") || !strings.Contains(d, "is not mounted") {
@@ -60,7 +60,7 @@ func TestMadeAndMounted(t *testing.T) {
 			if err != nil || !regexp.MustCompile(`(?s)What=/dev/disk/by-uuid/[-0-9a-f]{36}\nWhere=/data\nType=ext4\nOptions=defaults,nofail\n.*WantedBy=local-fs.target`).Match(unit) {
 				t.Errorf("unit = %s, %v; want a mount of /data by UUID", unit, err)
 			}
-			m.mounted(c.device)
+			m.setMounted(c.device)
 			if d := check(t, m.resource(c.want)); d != "" {
 				t.Errorf("after: %q, want no difference", d)
 			}
@@ -74,7 +74,7 @@ func TestMadeAndMounted(t *testing.T) {
 				t.Errorf("again: ran %q, %v; want no commands", m.commands.Lines(), err)
 			}
 			// Changed options are applied by a remount.
-			m.mounted(c.device)
+			m.setMounted(c.device)
 			c.want.Options = []string{"noatime"}
 			r = m.resource(c.want)
 			if d := check(t, r); !strings.Contains(d, "+Options=noatime") {
@@ -100,24 +100,25 @@ func TestNothingIsOverwritten(t *testing.T) {
 		{"another type", "ext4 with label", &agentv1.Filesystem{Disk: 1, Type: "xfs"}, map[int64]string{0: string(ext4(someUUID, "data"))}, nil},
 		{"a partition table", "partition table", &agentv1.Filesystem{Disk: 1}, gpt, nil},
 		{"a partition table, one wanted", "partition table", &agentv1.Filesystem{Disk: 1, Partition: true}, gpt, nil},
-		{"an empty partition of somebody", "an empty partition", &agentv1.Filesystem{Disk: 1, Partition: true}, gpt, func(m *machine) { m.partition("vdb", "vdb1", 4) }},
+		{"an empty partition of somebody", "an empty partition", &agentv1.Filesystem{Disk: 1, Partition: true}, gpt,
+			func(m *machine) { m.addPartition("vdb", "vdb1", 4) }},
 		{"two partitions", "partition table", &agentv1.Filesystem{Disk: 1, Partition: true}, gpt, func(m *machine) {
-			m.partition("vdb", "vdb1", 4)
-			m.partition("vdb", "vdb2", 4)
+			m.addPartition("vdb", "vdb1", 4)
+			m.addPartition("vdb", "vdb2", 4)
 		}},
 		{"LVM", "LVM volume", &agentv1.Filesystem{Disk: 1}, map[int64]string{0x218: "LVM2 001"}, nil},
 		{"unknown data", "data", &agentv1.Filesystem{Disk: 1}, map[int64]string{77777: "x"}, nil},
 		{"data at the end", "data", &agentv1.Filesystem{Disk: 1}, map[int64]string{8<<20 - 1: "x"}, nil},
 		{"the system's disk", "is on a system disk", &agentv1.Filesystem{Device: "/dev/vda"}, nil, nil},
 		{"a partition of the system's disk", "is on a system disk", &agentv1.Filesystem{Device: "/dev/vda1"}, nil, nil},
-		{"something is mounted there", "is mounted there", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.mounted("vda1") }},
+		{"something is mounted there", "is mounted there", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.setMounted("vda1") }},
 		{"fstab has it", "/etc/fstab already mounts", &agentv1.Filesystem{Disk: 1}, nil, func(m *machine) { m.write("etc/fstab", "LABEL=x /data ext4 defaults 0 2\n") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			m := newMachine(t)
-			m.disk("vdb", "", 8)
+			m.addDisk("vdb", "", 8)
 			for at, b := range c.on {
-				if err := m.patch("dev/vdb", at, []byte(b)); err != nil {
+				if err := m.writeAt("dev/vdb", at, []byte(b)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -140,16 +141,16 @@ func TestNothingIsOverwritten(t *testing.T) {
 
 func TestInterruptedFormattingIsFinished(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "s1", 8)
+	m.addDisk("vdb", "s1", 8)
 	mkfs := "mkfs.ext4"
 	half := true
 	m.commands.On(mkfs, func(call hosttest.Call) (host.Result, error) {
 		f := strings.Fields(call.Line)
 		if half {
 			half = false
-			return host.Result{Exit: 137}, m.patch("dev/vdb", 99999, []byte("half"))
+			return host.Result{Exit: 137}, m.writeAt("dev/vdb", 99999, []byte("half"))
 		}
-		return host.Result{}, m.patch("dev/vdb", 0, ext4(f[6], f[4]))
+		return host.Result{}, m.writeAt("dev/vdb", 0, ext4(f[6], f[4]))
 	})
 	if err := m.resource(&agentv1.Filesystem{Disk: 1}).Apply(t.Context()); err == nil {
 		t.Fatal("Apply succeeded although mkfs was killed")
@@ -170,26 +171,27 @@ func TestInterruptedFormattingIsFinished(t *testing.T) {
 // Safeguard: An existing file system of the wanted type and label is mounted as it is.
 func TestADiskThatOutlivedItsMachineKeepsItsData(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
-	if err := m.patch("dev/vdb", 0, ext4(someUUID, "data")); err != nil {
+	m.addDisk("vdb", "", 8)
+	if err := m.writeAt("dev/vdb", 0, ext4(someUUID, "data")); err != nil {
 		t.Fatal(err)
 	}
 	r := m.resource(&agentv1.Filesystem{Disk: 1})
 	if err := r.Apply(t.Context()); err != nil || len(m.commands.Lines()) > 0 {
 		t.Errorf("ran %q, %v; want no commands", m.commands.Lines(), err)
 	}
-	m.mounted("vdb")
+	m.setMounted("vdb")
 	if d := check(t, r); d != "" {
 		t.Errorf("after: %q, want no difference", d)
 	}
 }
 
-// TestKeptDiskHasAnotherName: the next machine's kernel names the disks in another order.
+// A replacement machine inherits the disk of /data, but its kernel lists that disk second. The agent must recognize it by its label,
+// and format only the other disk.
 func TestKeptDiskHasAnotherName(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
-	m.disk("vdc", "", 8)
-	if err := m.patch("dev/vdc", 0, ext4(someUUID, "data")); err != nil {
+	m.addDisk("vdb", "", 8)
+	m.addDisk("vdc", "", 8)
+	if err := m.writeAt("dev/vdc", 0, ext4(someUUID, "data")); err != nil {
 		t.Fatal(err)
 	}
 	for _, path := range []string{"data", "logs"} {
@@ -211,12 +213,13 @@ func TestKeptDiskHasAnotherName(t *testing.T) {
 	}
 }
 
-// TestDisksAsTheServerNamedThem: the kernel names NVMe disks in the order in which they answer.
+// Disks are numbered by the names under which the server attached them, because the kernel's order is arbitrary. On EC2, the letters f,
+// g and ba mean disks 1, 2 and 12.
 func TestDisksAsTheServerNamedThem(t *testing.T) {
 	m := newMachine(t)
 	attached := map[string]string{"nvme1n1": "/dev/sdg", "nvme2n1": "sdf", "nvme3n1": "/dev/xvdba", "nvme4n1": ""}
 	for name := range attached {
-		m.disk(name, "vol0"+name, 8)
+		m.addDisk(name, "vol0"+name, 8)
 		m.write("sys/devices/"+name+"/device/model", volumeModel+"\n")
 	}
 	m.write("sys/devices/nvme4n1/device/model", ephemeralModel+"\n")
@@ -235,7 +238,7 @@ func TestDisksAsTheServerNamedThem(t *testing.T) {
 
 	m = newMachine(t)
 	for name, link := range map[string]string{"sdb": "google-disk-2", "sdc": "google-disk-1"} {
-		m.disk(name, "", 8)
+		m.addDisk(name, "", 8)
 		m.link("dev/disk/by-id/"+link, "../../"+name)
 	}
 	for number, want := range map[uint32]string{1: "sdc", 2: "sdb"} {
@@ -245,26 +248,28 @@ func TestDisksAsTheServerNamedThem(t *testing.T) {
 	}
 }
 
-// TestAnotherNameAfterABoot: two disks have file systems of one label, and exchange their names.
+// Two disks have file systems with the same label, and swap their kernel names at a reboot. The recorded UUID identifies the right one.
 func TestAnotherNameAfterABoot(t *testing.T) {
 	m := newMachine(t)
-	m.disk("nvme1n1", "b", 8)
-	m.disk("nvme2n1", "a", 8)
+	m.addDisk("nvme1n1", "b", 8)
+	m.addDisk("nvme2n1", "a", 8)
 	const other = "11111111-89ab-4cde-8f01-23456789abcd"
 	for name, uuid := range map[string]string{"nvme1n1": other, "nvme2n1": someUUID} {
-		if err := m.patch("dev/"+name, 0, ext4(uuid, "data")); err != nil {
+		if err := m.writeAt("dev/"+name, 0, ext4(uuid, "data")); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// As an earlier release noted it, when the disk was called nvme1n1.
 	m.write(recordPath, `{"/data": {"disk": "nvme1n1 a 16384", "uuid": "`+someUUID+`", "made": true}}`)
-	m.mounted("nvme2n1")
+	m.setMounted("nvme2n1")
 	p, err := m.resource(&agentv1.Filesystem{Disk: 1}).(*filesystem).plan()
 	if err != nil || p.device != "nvme2n1" || p.uuid != someUUID || !p.mounted || p.make {
 		t.Errorf("plan = %+v, %v; want the mounted nvme2n1 left as it is", p, err)
 	}
 }
 
+// The disk of /added is missing. That is tolerated only on a machine that is sending other paths in the final pass of a copy to its
+// replacement, because it may have been started just to send old data.
 func TestFinalPassNeedsOnlyTheDisksThatItSends(t *testing.T) {
 	m := newMachine(t)
 	pool := &agentv1.PoolComponent{Filesystems: []*agentv1.Filesystem{{Path: "/added", Disk: 2}}}
@@ -284,9 +289,9 @@ func TestFinalPassNeedsOnlyTheDisksThatItSends(t *testing.T) {
 // With qemu, kept disks are on virtio, and the others on NVMe with cloud-init's seed, which does not show as read-only there.
 func TestSeedIsNoDataDisk(t *testing.T) {
 	m := newMachine(t)
-	m.disk("nvme1n1", "data0", 8)
-	m.disk("vdb", "data1", 8)
-	m.disk("nvme2n1", "seed", 1)
+	m.addDisk("nvme1n1", "data0", 8)
+	m.addDisk("vdb", "data1", 8)
+	m.addDisk("nvme2n1", "seed", 1)
 	m.write("sys/devices/nvme2n1/size", "752\n")
 	for i, want := range []string{"on /dev/nvme1n1", "on /dev/vdb", "disk 3 is not there"} {
 		if d := check(t, m.resource(&agentv1.Filesystem{Disk: uint32(i + 1)})); !strings.Contains(d, want) {

@@ -20,21 +20,22 @@ import (
 )
 
 const (
-	// slack is the unused space from which a partition is grown. It is more than a partition table and alignment leave, and less than
-	// any enlargement.
+	// sector is the unit, in bytes, in which sysfs reports the size of a block device.
 	sector = 512
-	// slack is more than a partition table and alignment leave unused, and less than a disk grows by.
+	// slack is the unused space, in bytes, from which a partition is grown. It is more than a partition table and alignment leave
+	// unused, and less than any enlargement of a disk.
 	slack = 512 << 20
 	// rescanEvery is the interval at which a disk is asked for its size, for nodeTimeout at most.
 	rescanEvery = time.Second
 )
 
-// grownDisk makes the space usable that the provider has added to a disk. Services do not wait for it.
+// grownDisk is the resource for a disk that the provider has enlarged. It makes the kernel notice the new size, and grows the partition
+// and the mounted file system. Services do not wait for it.
 type grownDisk struct {
 	host        *host.Host
 	all         []*agentv1.Filesystem
 	records     *records
-	number, gib uint32
+	number, gib uint32 // the disk's position in the manifest's hardware.disks, and its new size
 }
 
 func grownDisks(s *desired.State, h *host.Host, made *records) (list []*grownDisk) {

@@ -16,13 +16,13 @@ import (
 // grownTo returns a machine whose disk vdb has a mounted file system, and a state in which that disk has grown.
 func grownTo(t *testing.T, gib uint32, want *agentv1.Filesystem) (*machine, *desired.State) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
+	m.addDisk("vdb", "", 8)
 	m.write("data/file", "")
 	if want.Partition {
-		m.partition("vdb", "vdb1", 4)
-		m.mounted("vdb1")
+		m.addPartition("vdb", "vdb1", 4)
+		m.setMounted("vdb1")
 	} else {
-		m.mounted("vdb")
+		m.setMounted("vdb")
 	}
 	for _, tool := range []string{"resize2fs", "xfs_growfs", "sfdisk", "partx"} {
 		m.commands.On(tool, func(hosttest.Call) (host.Result, error) { return host.Result{}, nil })
@@ -33,10 +33,11 @@ func grownTo(t *testing.T, gib uint32, want *agentv1.Filesystem) (*machine, *des
 	}
 }
 
+// setDiskSize sets the size that sysfs reports for vdb, which is in sectors of 512 bytes.
 func (m *machine) setDiskSize(gib int64) { m.write("sys/devices/vdb/size", fmt.Sprintln(gib<<21)) }
 
 func TestFileSystemGrowsWithItsDisk(t *testing.T) {
-	for ran, want := range map[string]*agentv1.Filesystem{
+	for wantCommands, want := range map[string]*agentv1.Filesystem{
 		"resize2fs /dev/vdb": {Disk: 1},
 		"xfs_growfs /data":   {Device: "/dev/vdb", Type: "xfs"},
 		"sfdisk --quiet --no-reread --no-tell-kernel -N 1 /dev/vdb; partx --update --nr 1 /dev/vdb; resize2fs /dev/vdb1": {Disk: 1, Partition: true},
@@ -47,8 +48,8 @@ func TestFileSystemGrowsWithItsDisk(t *testing.T) {
 		if d := check(t, r); d != "/data has not grown to 2 GiB" {
 			t.Errorf("before: %q", d)
 		}
-		if err := r.Apply(t.Context()); err != nil || strings.Join(m.commands.Lines(), "; ") != ran {
-			t.Errorf("ran %q, %v; want %s", m.commands.Lines(), err, ran)
+		if err := r.Apply(t.Context()); err != nil || strings.Join(m.commands.Lines(), "; ") != wantCommands {
+			t.Errorf("ran %q, %v; want %s", m.commands.Lines(), err, wantCommands)
 		}
 		if d := check(t, r); d != "" {
 			t.Errorf("after: %q, want no difference", d)
@@ -71,15 +72,16 @@ func TestDiskThatStaysSmallIsRescannedAndReported(t *testing.T) {
 	})
 }
 
-// The file system is that of the temporary directory, which has more than 1 GiB and less than 1 PiB.
+// The proof passes only if both the disk and its file system have the wanted size. The file system is that of the test's temporary
+// directory, which has more than 1 GiB and less than 1 PiB.
 func TestProofOfSizes(t *testing.T) {
 	for _, c := range []struct {
-		wanted, shown uint32
+		wanted, shown uint32 // the disk's desired size and the size that the kernel reports, in GiB
 		want          agentv1.ProofState
 	}{
-		{1, 1, agentv1.ProofState_PROOF_STATE_PROVEN},
-		{2, 1, agentv1.ProofState_PROOF_STATE_FAILED},
-		{1 << 20, 1 << 20, agentv1.ProofState_PROOF_STATE_FAILED},
+		{wanted: 1, shown: 1, want: agentv1.ProofState_PROOF_STATE_PROVEN},
+		{wanted: 2, shown: 1, want: agentv1.ProofState_PROOF_STATE_FAILED},             // The disk is too small.
+		{wanted: 1 << 20, shown: 1 << 20, want: agentv1.ProofState_PROOF_STATE_FAILED}, // The file system is too small.
 	} {
 		m, s := grownTo(t, c.wanted, &agentv1.Filesystem{Disk: 1})
 		m.setDiskSize(int64(c.shown))

@@ -8,7 +8,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 )
 
-// Interrupts implements converge.Interrupting. Restoring a lost mount or mounting on an empty directory interrupts nothing.
+// Interrupts describes how mounting would disturb running services, so that the agent first gets the servers' permission. That applies
+// to a remount with new options, and to a new mount that hides existing files. It returns "" for restoring a lost mount or mounting on
+// an empty directory.
 func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 	p, err := f.plan()
 	if err != nil || p.missing != "" {
@@ -20,12 +22,12 @@ func (f *filesystem) Interrupts(ctx context.Context) (string, error) {
 		}
 	}
 	if p.mounted {
-		return f.pool.Under(ctx, "mount "+f.want.Path+" again", "its options change")
+		return f.pool.DescribeInterruption(ctx, "mount "+f.want.Path+" again", "its options change")
 	}
 	if covers, err := f.wouldHideFiles(); err != nil || !covers {
 		return "", err
 	}
-	return f.pool.Under(ctx, "mount over what is in "+f.want.Path, "the file system is new")
+	return f.pool.DescribeInterruption(ctx, "mount over what is in "+f.want.Path, "the file system is new")
 }
 
 // wouldHideFiles reports whether mounting would hide existing files.
@@ -38,7 +40,8 @@ func (f *filesystem) wouldHideFiles() (bool, error) {
 	return len(dirs) > 0, err
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts describes the unmounting of the file systems that were removed from the manifest, or returns "" if none of them is
+// mounted.
 func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
 	units, err := l.find()
 	if err != nil {
@@ -57,5 +60,5 @@ func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
 	if len(mounted) == 0 {
 		return "", nil
 	}
-	return l.pool.Under(ctx, "unmount "+strings.Join(mounted, ", "), "no longer listed")
+	return l.pool.DescribeInterruption(ctx, "unmount "+strings.Join(mounted, ", "), "no longer listed")
 }

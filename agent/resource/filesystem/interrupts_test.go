@@ -10,6 +10,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// interrupts returns r's description of how its change would disturb running services, or "" if it would not.
 func interrupts(t *testing.T, r converge.Resource) string {
 	t.Helper()
 	what, err := r.(converge.Interrupting).Interrupts(t.Context())
@@ -21,7 +22,7 @@ func interrupts(t *testing.T, r converge.Resource) string {
 
 func TestWhatAMountInterrupts(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
+	m.addDisk("vdb", "", 8)
 	want := &agentv1.Filesystem{Disk: 1}
 	r := m.resource(want)
 	if got := interrupts(t, r); got != "" {
@@ -37,7 +38,7 @@ func TestWhatAMountInterrupts(t *testing.T) {
 	if got := interrupts(t, r); got != "" {
 		t.Errorf("restoring a lost mount interrupts %q, want nothing", got)
 	}
-	m.mounted("vdb")
+	m.setMounted("vdb")
 	want.Options = []string{"noatime"}
 	if got := interrupts(t, m.resource(want)); !strings.HasPrefix(got, "mount /data again under ") {
 		t.Errorf("new options interrupt %q, want a remount", got)
@@ -47,12 +48,12 @@ func TestWhatAMountInterrupts(t *testing.T) {
 // Changing only a mount unit's ordering at boot needs no remount, and so no turn (permission to interrupt services).
 func TestMountOfAnEarlierReleaseIsOrderedWithoutATurn(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
+	m.addDisk("vdb", "", 8)
 	r := m.resource(&agentv1.Filesystem{Disk: 1})
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m.mounted("vdb")
+	m.setMounted("vdb")
 	const name = "etc/systemd/system/data.mount"
 	unit, err := conffile.ReadOptional(r.(*filesystem).host, "/"+name, maxTable)
 	if err != nil {
@@ -64,15 +65,17 @@ func TestMountOfAnEarlierReleaseIsOrderedWithoutATurn(t *testing.T) {
 	}
 }
 
+// /mnt becomes a mount that waits for the network, so /mnt/data cannot be ordered before local-fs.target. That too changes only the
+// ordering.
 func TestMountBelowALateOneIsReorderedWithoutATurn(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
+	m.addDisk("vdb", "", 8)
 	m.units.Set("mnt-data.mount", host.Unit{Load: "loaded", Active: "inactive", File: "disabled"})
 	r := m.resource(&agentv1.Filesystem{Path: "/mnt/data", Disk: 1})
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	m.mountedAt("vdb", "/mnt/data")
+	m.setMountedAt("vdb", "/mnt/data")
 	m.write("etc/fstab", "/dev/sdz1 /mnt auto nofail,_netdev 0 2\n")
 	diff, turn := check(t, r), interrupts(t, r)
 	if !strings.Contains(diff, "-Before=local-fs.target") || !strings.Contains(diff, "+DefaultDependencies=no") || turn != "" {

@@ -19,7 +19,8 @@ import (
 
 const rootMount = "22 1 254:1 / / rw,relatime shared:1 - ext4 /dev/vda1 rw\n"
 
-// machine has a sysfs and device files on a temporary directory. Its disk vda has the system.
+// machine is a fake machine for the tests of this package, with a sysfs and device files in a temporary directory. Its root file system
+// is on the disk vda. Its fake mkfs.ext4 and sfdisk write only the signatures that the agent looks for.
 type machine struct {
 	*testing.T
 	host     host.Host
@@ -31,18 +32,18 @@ type machine struct {
 func newMachine(t *testing.T) *machine {
 	h, c, u := hosttest.New(t)
 	m := &machine{T: t, host: h, commands: c, units: u}
-	m.disk("vda", "", 4)
-	m.partition("vda", "vda1", 2)
+	m.addDisk("vda", "", 4)
+	m.addPartition("vda", "vda1", 2)
 	m.write("proc/1/mountinfo", rootMount)
 	u.Set("data.mount", host.Unit{Load: "loaded", Active: "inactive", File: "disabled"})
 	c.On("mkfs.ext4", func(call hosttest.Call) (host.Result, error) {
-		f := strings.Fields(call.Line)
-		return host.Result{}, m.patch(f[7][1:], 0, ext4(f[6], f[4]))
+		f := strings.Fields(call.Line) // mkfs.ext4 -q -F -L LABEL -U UUID DEVICE
+		return host.Result{}, m.writeAt(f[7][1:], 0, ext4(f[6], f[4]))
 	})
 	c.On("sfdisk", func(call hosttest.Call) (host.Result, error) {
 		name := filepath.Base(call.Line)
-		m.partition(name, name+"1", 4)
-		return host.Result{}, m.patch("dev/"+name, 512, []byte("EFI PART"))
+		m.addPartition(name, name+"1", 4)
+		return host.Result{}, m.writeAt("dev/"+name, 512, []byte("EFI PART"))
 	})
 	return m
 }
@@ -60,7 +61,7 @@ func (m *machine) link(name, target string) {
 	}
 }
 
-func (m *machine) patch(name string, at int64, b []byte) error {
+func (m *machine) writeAt(name string, at int64, b []byte) error {
 	f, err := os.OpenFile(filepath.Join(m.host.Root, name), os.O_WRONLY, 0)
 	if err != nil {
 		return err
@@ -69,7 +70,7 @@ func (m *machine) patch(name string, at int64, b []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// device makes a device file of a size in MiB, and what /sys says of it below a directory of /sys/devices.
+// device creates a device file of mib MiB, and its sysfs entries in /sys/devices/dir.
 func (m *machine) device(name, dir string, mib int64) {
 	m.Helper()
 	m.write("dev/"+name, "")
@@ -84,7 +85,7 @@ func (m *machine) device(name, dir string, mib int64) {
 	m.link("sys/dev/block/"+number, "../../devices/"+dir)
 }
 
-func (m *machine) disk(name, serial string, mib int64) {
+func (m *machine) addDisk(name, serial string, mib int64) {
 	m.Helper()
 	m.device(name, name, mib)
 	m.link("sys/block/"+name, "../devices/"+name)
@@ -93,16 +94,16 @@ func (m *machine) disk(name, serial string, mib int64) {
 	}
 }
 
-func (m *machine) partition(disk, name string, mib int64) {
+func (m *machine) addPartition(disk, name string, mib int64) {
 	m.Helper()
 	m.device(name, disk+"/"+name, mib)
 	m.write("sys/devices/"+disk+"/"+name+"/partition", "1\n")
 }
 
-// mounted makes the kernel say that a device is mounted at /data.
-func (m *machine) mounted(name string) { m.mountedAt(name, "/data") }
+// setMounted makes the kernel say that a device is mounted at /data.
+func (m *machine) setMounted(name string) { m.setMountedAt(name, "/data") }
 
-func (m *machine) mountedAt(name, path string) {
+func (m *machine) setMountedAt(name, path string) {
 	m.Helper()
 	b, err := os.ReadFile(filepath.Join(m.host.Root, "sys/class/block", name, "dev"))
 	if err != nil {

@@ -12,39 +12,39 @@ import (
 // change at boot, and disks move between machines. Positions therefore go first to the disks that already contain the wanted file
 // systems, then to the disks whose attachment reveals their number, and last to the remaining disks in order.
 func diskByNumber(root *os.Root, list []disk, wanted []*agentv1.Filesystem, made map[string]record, number uint32) string {
-	last := len(list)
+	highestNumber := len(list)
 	for _, d := range list {
-		last = max(last, d.number)
+		highestNumber = max(highestNumber, d.number)
 	}
 	// A machine that recovers old data may have fewer disks than the manifest lists by now.
 	for _, want := range wanted {
-		last = max(last, int(want.GetDisk()))
+		highestNumber = max(highestNumber, int(want.GetDisk()))
 	}
-	if number == 0 || int(number) > last {
+	if number == 0 || int(number) > highestNumber {
 		return ""
 	}
-	names := make([]string, last+1)
+	names := make([]string, highestNumber+1)
 	taken := make(map[string]bool)
-	place := func(n int, name string) {
-		if n > 0 && n <= last && names[n] == "" && name != "" && !taken[name] {
+	assign := func(n int, name string) {
+		if n > 0 && n <= highestNumber && names[n] == "" && name != "" && !taken[name] {
 			names[n], taken[name] = name, true
 		}
 	}
 	for _, want := range wanted {
 		if want.GetDisk() > 0 {
-			place(int(want.GetDisk()), diskContaining(root, list, want, made[want.GetPath()]))
+			assign(int(want.GetDisk()), diskContaining(root, list, want, made[want.GetPath()]))
 		}
 	}
 	for _, d := range list {
-		place(d.number, d.name)
+		assign(d.number, d.name)
 	}
 	n := 1
 	for _, d := range list {
-		for n <= last && names[n] != "" {
+		for n <= highestNumber && names[n] != "" {
 			n++
 		}
 		if d.number != unnumbered {
-			place(n, d.name)
+			assign(n, d.name)
 		}
 	}
 	return names[number]

@@ -138,7 +138,7 @@ func (f *filesystem) inspect(root *os.Root, name, identity string, rec record) (
 		p.uuid = rec.UUID
 	}
 	if f.want.Partition {
-		on, err := probeDevice(root, name)
+		content, err := probeDevice(root, name)
 		if err != nil {
 			return nil, err
 		}
@@ -147,27 +147,27 @@ func (f *filesystem) inspect(root *os.Root, name, identity string, rec record) (
 			return nil, err
 		}
 		switch {
-		case len(parts) == 0 && (on.Type == "" || interrupted && on.Type == "partition table"):
+		case len(parts) == 0 && (content.Type == "" || interrupted && content.Type == "partition table"):
 			p.make, p.partition = true, true
 			return p, nil
-		case on.Type != "partition table" || len(parts) != 1:
-			return nil, f.notBlankError(name, on)
+		case content.Type != "partition table" || len(parts) != 1:
+			return nil, f.notBlankError(name, content)
 		}
 		p.device = parts[0]
 	}
-	on, err := probeDevice(root, p.device)
+	content, err := probeDevice(root, p.device)
 	if err != nil {
 		return nil, err
 	}
 	switch {
-	case on.Type == f.kind && on.UUID != "" && (on.UUID == rec.UUID || on.Label == f.label):
-		p.uuid = on.UUID
+	case content.Type == f.kind && content.UUID != "" && (content.UUID == rec.UUID || content.Label == f.label): // The wanted file system exists.
+		p.uuid = content.UUID
 		return p, nil
-	case on.Type == "" && (!f.want.Partition || interrupted), on.Type == "data" && interrupted:
+	case content.Type == "" && (!f.want.Partition || interrupted), content.Type == "data" && interrupted: // Blank, or half formatted by the agent.
 		p.make = true
 		return p, nil
 	}
-	return nil, f.notBlankError(p.device, on)
+	return nil, f.notBlankError(p.device, content)
 }
 
 func (f *filesystem) notBlankError(name string, on deviceContent) error {

@@ -102,14 +102,15 @@ func TestSortDisks(t *testing.T) {
 	}
 }
 
+// The data disks exclude virtual devices, read-only disks and the disks that the root file system is on.
 func TestDisks(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
-	m.disk("vdc", "", 8)
-	m.disk("vdd", "", 8)
-	m.disk("loop0", "", 8)
-	m.disk("sr0", "", 8)
-	m.disk("dm-0", "", 8)
+	m.addDisk("vdb", "", 8)
+	m.addDisk("vdc", "", 8)
+	m.addDisk("vdd", "", 8)
+	m.addDisk("loop0", "", 8)
+	m.addDisk("sr0", "", 8)
+	m.addDisk("dm-0", "", 8)
 	m.write("sys/devices/vdc/ro", "1\n")
 	m.link("sys/devices/dm-0/slaves/vdd", "../../vdd")
 	// The root file system is on an LVM volume that is backed by vdd.

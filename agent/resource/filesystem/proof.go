@@ -42,7 +42,7 @@ func observeSizes(p *prove.Round) prove.Verdict {
 		}
 		var usage unix.Statfs_t
 		if err := unix.Statfs(path.Join(p.Host.Root, l.want.Path), &usage); err != nil {
-			return prove.Blind(expected, err)
+			return prove.CannotObserve(expected, err)
 		}
 		// statfs(2) leaves out the journal and the inode tables, which take less than an eighth.
 		size := int64(usage.Blocks) * int64(usage.Bsize)
@@ -79,7 +79,7 @@ func observe(p *prove.Round) prove.Verdict {
 	}
 	table, err := p.Host.ReadFile("/etc/fstab")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // A missing file is reported below as a missing entry.
-		return prove.Blind(expected, err)
+		return prove.CannotObserve(expected, err)
 	}
 	ids := uuids(p)
 	var wrong []string
@@ -91,6 +91,7 @@ func observe(p *prove.Round) prove.Verdict {
 			wrong = append(wrong, f.Path+" is not mounted")
 		case is[0] != kind:
 			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", f.Path, is[0], kind))
+		// During the final pass of a copy to a replacement machine, the file system is read-only on purpose.
 		case readOnly[f.Path] && !slices.Contains(f.Options, "ro") && p.State.Machine.GetCopy().GetFinal() == 0:
 			return prove.Failed(expected, f.Path+" is read-only", "look for disk errors with dmesg and fsck, then mount it again")
 		case id == "":

@@ -25,7 +25,9 @@ func requirementFor(path string) string {
 	return "After=" + host.UnitForPath(path, "mount") + "\nAssertPathIsMountPoint=" + strings.ReplaceAll(path, "%", "%%") + "\n"
 }
 
-// requirements keeps systemd from starting services without the pool's file systems.
+// requirements is the resource that keeps systemd from starting services without the pool's file systems. It gives each dependent
+// service a drop-in that asserts the mount points. Otherwise a database whose disk is missing at boot would start on the empty
+// directory below the mount.
 type requirements struct {
 	host  *host.Host
 	state *desired.State
@@ -50,7 +52,8 @@ func (requirements) Name() string { return "mount/required" }
 // After implements converge.Ordered.
 func (requirements) After() []string { return []string{"package", "filesystem"} }
 
-// Regardless implements converge.Protecting. The drop-ins matter most when a disk is missing.
+// Regardless lists the dependencies whose failure does not block this resource: all of them, because the drop-ins matter most when a
+// disk is missing.
 func (r requirements) Regardless() []string { return r.After() }
 
 // installed returns the present drop-ins by unit.
@@ -145,7 +148,7 @@ func (lateRequirements) After() []string {
 	return []string{"filesystem", "backup", "service", "daemon"}
 }
 
-// Regardless implements converge.Protecting.
+// Regardless lets this resource run even if a service has failed.
 func (lateRequirements) Regardless() []string { return []string{"service", "daemon"} }
 
 // refused returns the unlisted daemons to start. None may start during a copy of the disks.

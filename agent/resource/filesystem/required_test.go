@@ -38,7 +38,7 @@ func ordinaryService(parts ...string) host.Detail {
 
 func TestWhichServicesRequireFilesystems(t *testing.T) {
 	m := newMachine(t)
-	m.mounted("vda1")
+	m.setMounted("vda1")
 	for _, unit := range []string{"db@main.service", "ssh.service", "unlisted.service", "unrelated.service"} {
 		m.units.SetDetail(unit, ordinaryService())
 	}
@@ -49,6 +49,8 @@ func TestWhichServicesRequireFilesystems(t *testing.T) {
 	m.link("proc/7/fd/3", "/data/table")
 	m.write("proc/8/cgroup", "0::/system.slice/unrelated.service\n")
 	m.link("proc/8/fd/3", "/database")
+	// db is in the manifest, db@main belongs to it, and unlisted uses /data. ssh is exempt to keep the machine reachable, and iscsid
+	// because it starts early in the boot, where a disk may need it.
 	m.expectRequiring(poolWithData("db.service", "ssh.service", "iscsid.service"), "db.service", "db@main.service", "unlisted.service")
 }
 
@@ -58,7 +60,7 @@ func TestFilesystemIsRequiredFromItsFirstMountUntilItIsUnlisted(t *testing.T) {
 	pool := poolWithData("db.service")
 	// No unit requires the file system before its first mount.
 	m.expectRequiring(pool)
-	m.mounted("vda1")
+	m.setMounted("vda1")
 	m.expectRequiring(pool, "db.service")
 	// The requirement stays while the file system is unmounted.
 	m.write("proc/1/mountinfo", rootMount)

@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 )
 
-// mount starts the unit, with the labels that SELinux needs.
+// mount starts the file system's mount unit. Under SELinux it first labels the mount point, and afterwards a newly made file system.
 func (f *filesystem) mount(ctx context.Context) error {
 	if !f.host.HasSELinux() {
 		return f.host.Units.Start(ctx, f.unit)
@@ -30,7 +30,7 @@ func (f *filesystem) mount(ctx context.Context) error {
 		return err
 	}
 	if err := f.labelNew(ctx); err != nil {
-		// If it stayed mounted, the next run would find nothing to do.
+		// Unmount, because the next run would consider a mounted file system done and not retry the labeling.
 		return errors.Join(err, f.host.Units.Stop(ctx, f.unit))
 	}
 	return nil

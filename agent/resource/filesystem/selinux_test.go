@@ -15,13 +15,13 @@ func TestSELinuxLabels(t *testing.T) {
 		currentType, option string
 		partition, relabel  bool
 	}{
-		{"unlabeled_t", "rw", false, true},
-		{"unlabeled_t", "rw", true, true},
-		{"unlabeled_t", "ro", false, false},
-		{"postgresql_db_t", "rw", false, false},
+		{currentType: "unlabeled_t", option: "rw", relabel: true},
+		{currentType: "unlabeled_t", option: "rw", partition: true, relabel: true},
+		{currentType: "unlabeled_t", option: "ro", relabel: false},
+		{currentType: "postgresql_db_t", option: "rw", relabel: false},
 	} {
 		m := newMachine(t)
-		m.disk("vdb", "", 8)
+		m.addDisk("vdb", "", 8)
 		hosttest.EnableSELinux(t, m.host, m.commands)
 		m.commands.Answer("stat", "system_u:object_r:"+c.currentType+":s0\n")
 		err := m.resource(&agentv1.Filesystem{Disk: 1, Partition: c.partition, Options: []string{c.option}}).Apply(t.Context())
@@ -37,7 +37,7 @@ func TestSELinuxLabels(t *testing.T) {
 
 func TestUnlabeledFilesystemDoesNotStayMounted(t *testing.T) {
 	m := newMachine(t)
-	m.disk("vdb", "", 8)
+	m.addDisk("vdb", "", 8)
 	hosttest.EnableSELinux(t, m.host, m.commands)
 	m.commands.Answer("stat", "system_u:object_r:unlabeled_t:s0\n")
 	m.commands.Fail("restorecon -i /data/lost+found", 1, "Permission denied")

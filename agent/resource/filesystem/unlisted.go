@@ -34,7 +34,7 @@ func (l *unlisted) After() []string { return []string{"service"} }
 
 // find returns the unlisted mount units, nested ones first.
 func (l *unlisted) find() ([]string, error) {
-	units, err := systemdunit.Left(l.host, unitHead, l.wanted, "mount")
+	units, err := systemdunit.Leftovers(l.host, unitHead, l.wanted, "mount")
 	slices.SortFunc(units, func(a, b string) int { return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(a, b)) })
 	return units, err
 }

@@ -11,17 +11,18 @@ import (
 // respond. An adopted machine with a different layout of targets keeps the kernel's order.
 func TestDisksAtVMware(t *testing.T) {
 	for _, c := range []struct {
+		// targets has the SCSI targets of sdb, sdc and so on.
 		targets []int
 		// want has the last letters of the names of disk 1, 2 and so on.
 		want string
 	}{
-		{[]int{2, 1, 3, 4, 5, 6, 9, 8}, "cbdefgih"},
-		{[]int{3, 1}, "bc"},
+		{targets: []int{2, 1, 3, 4, 5, 6, 9, 8}, want: "cbdefgih"}, // Consecutive, since the controller itself has target 7.
+		{targets: []int{3, 1}, want: "bc"},                         // Target 2 is missing, so the kernel's order applies.
 	} {
 		m := newMachine(t)
 		for n, target := range c.targets {
 			name, address := fmt.Sprintf("sd%c", 'b'+n), fmt.Sprintf("2:0:%d:0", target)
-			m.disk(name, "", 8)
+			m.addDisk(name, "", 8)
 			m.write("sys/devices/"+address+"/vendor", "VMware  \n")
 			m.link("sys/devices/"+name+"/device", "../"+address)
 		}

@@ -11,11 +11,11 @@ import (
 func TestHetznerVolumes(t *testing.T) {
 	m := newMachine(t)
 	for name, id := range map[string]string{"sdb": "1000", "sdc": "17", "sdd": "999"} {
-		m.disk(name, "", 8)
+		m.addDisk(name, "", 8)
 		m.link("dev/disk/by-id/"+hetznerName+id, "../../"+name)
 	}
 	m.link("dev/disk/by-id/"+hetznerName+"17-part1", "../../sdc1")
-	m.write("etc/provisionr/volumes", "2 17\n")
+	m.write("etc/provisionr/volumes", "2 17\n") // Disk 2 is volume 17.
 	for number, want := range map[uint32]string{1: "sdd", 2: "sdc", 3: "sdb", 4: ""} {
 		if got, err := m.resource(&agentv1.Filesystem{Disk: number}).(*filesystem).disk(parseMounts(rootMount)); err != nil || got != want {
 			t.Errorf("disk %d is %q, %v; want %q", number, got, err, want)
