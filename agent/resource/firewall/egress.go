@@ -96,7 +96,8 @@ func readLocalInputs(h *host.Host) (localInputs, error) {
 	return e, nil
 }
 
-// output writes the outbound policy: first the rules needed to manage the machine, then the pool's egress rules.
+// output writes the outbound policy: first the rules needed to manage the machine, then the pool's egress rules. During a test restore
+// of a backup (see drill.go), the egress rules apply only to restic while the machine is cut off, and are omitted once it is isolated.
 func (w *writer) output(e localInputs) error {
 	w.counter("out-refused")
 	if w.cutOff(e) {

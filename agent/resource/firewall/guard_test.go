@@ -8,6 +8,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Admits reports whether the rules are meant to let a source reach a TCP port. The agent uses it when it confirms that a change has not
+// locked anybody out. Each case gives the rules, the port, the source and the result. 10.0.0.7 is web-1 of the pool web, and
+// 10.9.0.0/16 is the VPN.
 func TestAdmits(t *testing.T) {
 	ports := []*agentv1.PortRange{{First: 22, Last: 22}}
 	all := []string{"0.0.0.0/0", "::/0"}
@@ -28,6 +31,7 @@ func TestAdmits(t *testing.T) {
 		"machine":        {[]*agentv1.FirewallRule{{Protocol: "tcp", Ports: ports, Machines: []string{"web-1"}}}, 22, "10.0.0.7", true},
 		"vpn":            {[]*agentv1.FirewallRule{{Protocol: "tcp", Ports: ports, Vpn: true}}, 22, "10.9.0.7", true},
 		"only dropped":   {[]*agentv1.FirewallRule{{Protocol: "tcp", Ports: ports, Cidrs: all, Drop: true}}, 22, "10.0.0.1", false},
+		// Drop rules are ignored, because dropping an allowed source may be the very mistake that the confirmation should catch.
 		"allowed and dropped": {[]*agentv1.FirewallRule{
 			{Protocol: "tcp", Ports: ports, Cidrs: all}, {Protocol: "tcp", Ports: ports, Cidrs: all, Drop: true},
 		}, 22, "10.0.0.1", true},

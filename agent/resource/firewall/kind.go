@@ -7,7 +7,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 )
 
-// Kind registers the package with the agent.
+// Kind registers the firewall with the agent. Losses and Lockouts describe the listening ports and the SSH access that applying it
+// would close, and Leave removes it when the agent is uninstalled.
 var Kind = resource.Kind{
 	Name: "firewall", Field: "firewall", BeforeServices: true,
 	New: New, Losses: losses, Lockouts: lockouts, Leave: resource.Unlist(New), Validate: validate, Proofs: proofs,

@@ -30,6 +30,7 @@ func TestLossesNameClosedPorts(t *testing.T) {
 	}
 	rules := []*agentv1.FirewallRule{rule(80, 81, false, "0.0.0.0/0", "::/0"), rule(81, 81, true, "10.1.0.0/16"), rule(82, 82, false, "10.0.0.0/8")}
 	s := &desired.State{Pool: &agentv1.PoolComponent{Firewall: &agentv1.Firewall{Enabled: true, Rules: rules}}}
+	// No process owns the fake sockets, so they are attributed to the kernel. Port 80/tcp stays open to everyone and is not listed.
 	want := []string{
 		"port 80/udp (kernel) is closed", "port 81/tcp (kernel) is closed to 10.1.0.0/16", "port 82/tcp (kernel) is closed to all but 10.0.0.0/8",
 	}

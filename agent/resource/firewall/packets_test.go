@@ -54,6 +54,7 @@ func TestPackets(t *testing.T) {
 					t.Errorf("%s %d accepts %v, want %v", protocol, port, accepted, want)
 				}
 			}
+			// c.In lists the senders that every firewall admits, and c.Kept those that only a cloud's firewall blocks.
 			check(policy.TCP, 80, slices.Concat(c.In, c.Kept))
 			for _, n := range firewalltest.Needed {
 				check(n.Protocol, n.Port, n.In)

@@ -7,6 +7,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Rules for whole protocols must not override the built-in rules. The expected order is: the SSH ports including sshd's extra one, the
+// drop of port 7447 (which peers probe to verify the firewall), IPv6 neighbor discovery, the manifest's drop rule although it is listed
+// last, and its allow rules. example[0] is the rule that allows SSH.
 func TestRenderKeepsTheOrderOfProtocolsAndPorts(t *testing.T) {
 	rules, err := render(state(nil, example[0],
 		&agentv1.FirewallRule{Name: "vrrp", Protocol: "112", Pools: []string{"zk"}},

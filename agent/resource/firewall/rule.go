@@ -36,6 +36,7 @@ func confirmRule(s *desired.State) *agentv1.FirewallRule {
 		networks = append(networks, m.GetCidr())
 	}
 	r.Cidrs = append(r.Cidrs, networks...)
+	// Allow the pool's members individually too, unless the pool is large and its networks cover all of them.
 	if m.GetPool() != "" && roster.Listed(s.Members[m.GetPool()], networks...) {
 		r.Pools = []string{m.GetPool()}
 	}
