@@ -21,8 +21,8 @@ const initialGroups = "root:x:0:\nhdfs:x:900:\n"
 
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
-		name, diff, ran string
-		want            *agentv1.Group
+		name, wantDiff, wantCommands string
+		want                         *agentv1.Group
 	}{
 		{"already exists", "", "", &agentv1.Group{Name: "hdfs"}},
 		{"already exists with the GID", "", "", &agentv1.Group{Name: "hdfs", Gid: 900}},
@@ -45,8 +45,8 @@ func TestConverge(t *testing.T) {
 				return host.Result{}, os.WriteFile(groupFile, []byte("root:x:0:\n"), 0o644)
 			})
 			r := group.New(&desired.State{Pool: &agentv1.PoolComponent{Groups: []*agentv1.Group{c.want}}}, &h)[0]
-			if d, err := r.Check(t.Context()); err != nil || d.Text != c.diff {
-				t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, c.diff)
+			if d, err := r.Check(t.Context()); err != nil || d.Text != c.wantDiff {
+				t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, c.wantDiff)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
@@ -54,8 +54,8 @@ func TestConverge(t *testing.T) {
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
-			if got := strings.Join(commands.Lines(), "; "); got != c.ran {
-				t.Errorf("ran %q, want %q", got, c.ran)
+			if got := strings.Join(commands.Lines(), "; "); got != c.wantCommands {
+				t.Errorf("ran %q, want %q", got, c.wantCommands)
 			}
 		})
 	}
@@ -68,6 +68,7 @@ func TestRefused(t *testing.T) {
 	if err := errors.Join(os.MkdirAll(filepath.Dir(groupFile), 0o755), os.WriteFile(groupFile, []byte(initialGroups), 0o644)); err != nil {
 		t.Fatal(err)
 	}
+	// Changing the GID of an existing group is refused too, because files refer to it.
 	for _, want := range []*agentv1.Group{{Name: "hdfs", Gid: 901}, {Name: "root", Absent: true}} {
 		r := group.New(&desired.State{Pool: &agentv1.PoolComponent{Groups: []*agentv1.Group{want}}}, &h)[0]
 		if err := r.Apply(t.Context()); err == nil || errs.HintOf(err) == "" {

@@ -70,7 +70,7 @@ func (l *unlisted) removableGroups() ([]string, error) {
 	for _, name := range slices.Sorted(maps.Keys(made)) {
 		g, exists := db.Group(name)
 		createdByAgent := exists && g.GID == made[name]
-		if createdByAgent && !l.listed[name] && db.Uses(g) == "" {
+		if createdByAgent && !l.listed[name] && db.AnyMember(g) == "" {
 			names = append(names, name)
 		}
 	}
