@@ -23,6 +23,8 @@ ff02::1 ip6-allnodes
 ff02::2 ip6-allrouters
 ` + marker + "\n"
 
+// render rewrites /etc/hosts (now) for the machine zk-1 at 10.0.0.7. The agent owns everything above the marker line. Other entries are
+// preserved below it, except for distributions' defaults and mappings of the machine's own names to another address.
 func TestRender(t *testing.T) {
 	for _, c := range []struct{ name, now, want string }{
 		{"empty", "", managedSection},

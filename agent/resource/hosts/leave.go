@@ -52,14 +52,15 @@ func (r originalName) Apply(ctx context.Context) error {
 	return err
 }
 
-// leave restores the original host name and /etc/hosts. It deletes the backups last, so that it can be retried after an interruption.
+// leave restores the original host name and /etc/hosts when the agent is uninstalled, keeping the edits that people have made since. It
+// returns a remark for the operator, or "". It deletes the backups last, so that it can be retried after an interruption.
 func leave(_ context.Context, _ *desired.State, h *host.Host) (string, error) {
 	now, err := conffile.ReadOptional(h, hostsPath, maxHosts)
 	if err != nil {
 		return "", err
 	}
 	original := []byte(loopback + "::1 localhost ip6-localhost ip6-loopback\n")
-	if conffile.Kept(h, hostsPath) && !conffile.IsLink(h, conffile.KeptPath(hostsPath)) {
+	if conffile.HasBackup(h, hostsPath) && !conffile.IsLink(h, conffile.KeptPath(hostsPath)) {
 		if original, err = conffile.Read(h, conffile.KeptPath(hostsPath), maxHosts); err != nil {
 			return "", err
 		}
@@ -70,7 +71,7 @@ func leave(_ context.Context, _ *desired.State, h *host.Host) (string, error) {
 	}
 	switch {
 	case !strings.Contains(string(now), marker): // The file is not managed, or is already restored.
-	case conffile.Kept(h, hostsPath) && conffile.IsLink(h, conffile.KeptPath(hostsPath)):
+	case conffile.HasBackup(h, hostsPath) && conffile.IsLink(h, conffile.KeptPath(hostsPath)):
 		err = conffile.GiveBack(h, hostsPath)
 	default:
 		err = conffile.Rewrite(h, hostsPath, withEdits(string(original), string(now)))
@@ -107,7 +108,8 @@ func restoreName(h *host.Host, original, current string) (note string, err error
 	return fmt.Sprintf("the former host name was not recorded, so it stays %s: %s", given, remedy), nil
 }
 
-// withEdits returns the original /etc/hosts with the changes that people have made below the marker since.
+// withEdits returns the original /etc/hosts with the changes that people have made since. now is the managed file, in which they may
+// edit the lines below the agent's marker line. Lines that they added there are appended, and lines that they deleted are left out.
 func withEdits(original, now string) []byte {
 	address, fqdn, name := parseManagedEntry(now)
 	initiallyPreserved, present := preservedLines(original, address, fqdn, name), preservedLines(now, address, fqdn, name)

@@ -13,6 +13,7 @@ import (
 
 const originalHosts = "127.0.0.1\tlocalhost\n127.0.1.1\tshop.example.com shop\n# Ours\n10.9.9.8 old\n10.9.9.9 db\n"
 
+// applyAll applies the host name and /etc/hosts of the machine zk-1. With keepHostname, the machine is to have its original host name.
 func applyAll(t *testing.T, h *host.Host, keepHostname bool) {
 	t.Helper()
 	s := &desired.State{
@@ -46,6 +47,8 @@ func contentOf(h *host.Host, names ...string) (all string) {
 // Safeguard: Leaving keeps the edits that others made to /etc/hosts after the adoption.
 func TestLeaveKeepsLaterEdits(t *testing.T) {
 	h := newRenamedHost(t)
+	// Somebody deletes the entry "old" and adds "new". leave, which runs when the agent is uninstalled, must restore the original names
+	// and file with those two edits, and be idempotent.
 	hosttest.Write(t, *h, hostsPath, managedSection+"10.9.9.9 db\n10.9.9.7 new\n")
 	want := strings.Replace(originalHosts, "10.9.9.8 old\n", "", 1) + "10.9.9.7 new\nstatic\nrunning"
 	for range 2 {
@@ -67,11 +70,16 @@ func TestKeepHostnameAfterRenaming(t *testing.T) {
 	}
 }
 
+// If nobody edits the managed /etc/hosts, restoring it yields exactly the original.
 func FuzzUneditedHostsComeBack(f *testing.F) {
 	f.Add(originalHosts, true)
 	f.Add("10.0.0.7 www \r\n 10.1.1.1 a", false)
 	f.Fuzz(func(t *testing.T, original string, keepHostname bool) {
-		now := render(original, "10.0.0.7", "zk-1.example.internal", map[bool]string{false: "zk-1"}[keepHostname])
+		name := "zk-1"
+		if keepHostname {
+			name = ""
+		}
+		now := render(original, "10.0.0.7", "zk-1.example.internal", name)
 		if got := string(withEdits(original, string(now))); got != original {
 			t.Errorf("%q became %q", original, got)
 		}
