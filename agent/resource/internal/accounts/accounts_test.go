@@ -23,6 +23,7 @@ ada:x:1000:
 broken:x::
 `
 
+// Malformed lines and the second entry for ada are skipped.
 func TestParse(t *testing.T) {
 	db := parse(passwd, group)
 	if len(db.users) != 2 || len(db.groups) != 3 {
@@ -85,6 +86,7 @@ func TestReaderSeesChanges(t *testing.T) {
 	}
 }
 
+// A numeric owner resolves without an account, except for 2^32-1, which chown(2) reads as "no change".
 func TestNumbersNeedNoAccount(t *testing.T) {
 	db := parse("", "")
 	for name, want := range map[string]bool{"999": true, "4294967294": true, "4294967295": false, "-1": false, "+1": false, "": false} {

@@ -41,16 +41,16 @@ func (r *Reader) NoteGroup(name string, ours bool) error {
 	return conffile.SaveJSON(r.host, madePath, made)
 }
 
-// Uses returns an account that belongs to the group, or "".
-func (db *DB) Uses(g Group) string {
+// AnyMember returns an account that belongs to the group, or "".
+func (db *DB) AnyMember(g Group) string {
 	if len(g.Members) > 0 {
 		return g.Members[0]
 	}
-	return db.FirstOf(g.GID, "")
+	return db.UserWithPrimaryGroup(g.GID, "")
 }
 
-// FirstOf returns an account other than except whose primary group is gid, or "".
-func (db *DB) FirstOf(gid int, except string) string {
+// UserWithPrimaryGroup returns an account other than except whose primary group is gid, or "".
+func (db *DB) UserWithPrimaryGroup(gid int, except string) string {
 	for name, u := range db.users {
 		if u.GID == gid && name != except {
 			return name

@@ -94,9 +94,9 @@ func link(dir *os.Root, base string, to *os.Root, name string) error {
 	return withDirFDs(dir, to, func(from, there int) error { return unix.Linkat(from, base, there, name, 0) })
 }
 
-// Before returns the status of a path's original: the backup, or the file itself if the agent never changed it. If there was no
+// StatOriginal returns the status of a path's original: the backup, or the file itself if the agent never changed it. If there was no
 // original, the error is fs.ErrNotExist.
-func Before(h *host.Host, name string) (syscall.Stat_t, error) {
+func StatOriginal(h *host.Host, name string) (syscall.Stat_t, error) {
 	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -116,8 +116,8 @@ func isPlaceholder(h *host.Host, kept string, st *syscall.Stat_t) bool {
 	return err == nil && (was.Link == noOriginal || was.Link == unknownOriginal)
 }
 
-// Kept reports whether a path's original has been backed up.
-func Kept(h *host.Host, name string) bool {
+// HasBackup reports whether a path's original has been backed up.
+func HasBackup(h *host.Host, name string) bool {
 	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	return err == nil && !isPlaceholder(h, kept, &st)
@@ -125,7 +125,7 @@ func Kept(h *host.Host, name string) bool {
 
 // Original returns where a path's original is: in its backup, or else at the path.
 func Original(h *host.Host, name string) string {
-	if Kept(h, name) {
+	if HasBackup(h, name) {
 		return KeptPath(name)
 	}
 	return name
@@ -143,11 +143,13 @@ func Replaced(h *host.Host, dir string) ([]string, error) {
 	return names, err
 }
 
-// Ours records that a path has no original, so GiveBack will remove it.
-func Ours(h *host.Host, name string) error { return writePlaceholder(h, name, noOriginal) }
+// MarkCreated records that a path has no original, so GiveBack will remove it.
+func MarkCreated(h *host.Host, name string) error { return writePlaceholder(h, name, noOriginal) }
 
-// Taken records that a path's original is unknown, so GiveBack will leave it.
-func Taken(h *host.Host, name string) error { return writePlaceholder(h, name, unknownOriginal) }
+// MarkOriginalUnknown records that a path's original is unknown, so GiveBack will leave it.
+func MarkOriginalUnknown(h *host.Host, name string) error {
+	return writePlaceholder(h, name, unknownOriginal)
+}
 
 func writePlaceholder(h *host.Host, name, placeholder string) error {
 	if Exists(h, KeptPath(name)) {
@@ -181,8 +183,8 @@ func GiveBack(h *host.Host, name string) error {
 	return nil
 }
 
-// Returns describes what GiveBack would do at a path, or returns "" for nothing.
-func Returns(h *host.Host, name string) string {
+// DescribeGiveBack describes what GiveBack would do at a path, or returns "" for nothing.
+func DescribeGiveBack(h *host.Host, name string) string {
 	kept := KeptPath(name)
 	st, err := Stat(h, kept)
 	switch {

@@ -29,11 +29,11 @@ func TestTheFirstOriginalIsKeptAndComesBack(t *testing.T) {
 	if b, err := os.ReadFile(onDisk("var/lib/provisionr-agent/before/etc/f~")); err != nil || string(b) != "theirs" {
 		t.Errorf("backup = %q, %v, want theirs", b, err)
 	}
-	if st, err := conffile.Before(&h, "/etc/f"); err != nil || st.Mode&0o777 != 0o640 {
-		t.Errorf("Before = mode %o, %v, want 640", st.Mode, err)
+	if st, err := conffile.StatOriginal(&h, "/etc/f"); err != nil || st.Mode&0o777 != 0o640 {
+		t.Errorf("StatOriginal = mode %o, %v, want 640", st.Mode, err)
 	}
-	if _, err := conffile.Before(&h, "/etc/new"); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("Before of a new file = %v, want ErrNotExist", err)
+	if _, err := conffile.StatOriginal(&h, "/etc/new"); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("StatOriginal of a new file = %v, want ErrNotExist", err)
 	}
 	// Removing the managed files restores the originals.
 	for _, path := range []string{"/etc/f", "/etc/l", "/etc/new"} {

@@ -19,8 +19,9 @@ const (
 	MaxRecord = 16 << 20
 )
 
-// Snapshot is the state of a managed file, together with the agent's records about it. The agent needs those records to restore the
-// original when the file is removed from the manifest.
+// Snapshot is the state of a managed file, saved before a change so that the change can be rolled back if a service fails with it. It
+// includes the agent's records about the file, which must be rolled back too: the agent needs them to restore the original when the
+// file is removed from the manifest.
 type Snapshot struct {
 	File converge.SavedFile `json:"file"`
 	// Original is the file's backup in KeptDir.

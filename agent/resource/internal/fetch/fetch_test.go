@@ -136,10 +136,10 @@ func TestTLSRoutesAndRedirects(t *testing.T) {
 	defer proxy.Close()
 	via := strings.Replace(proxy.URL, "//", "//u:p@", 1)
 	for name, c := range map[string]struct {
-		machine *agentv1.MachineComponent
-		url     string
-		opened  int
-		fails   string
+		machine     *agentv1.MachineComponent
+		url         string
+		wantTunnels int
+		wantError   string
 	}{
 		"direct":           {&agentv1.MachineComponent{}, "https://example.com/x", 0, ""},
 		"redirected":       {&agentv1.MachineComponent{}, "https://example.com/moved", 0, ""},
@@ -169,14 +169,14 @@ func TestTLSRoutesAndRedirects(t *testing.T) {
 			}
 			counter.opened = 0
 			got, err := client.Bytes(t.Context(), []string{c.url}, sum[:], 100)
-			if c.fails != "" {
-				if err == nil || !strings.Contains(err.Error(), c.fails) {
-					t.Errorf("error %v, want one with %q", err, c.fails)
+			if c.wantError != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantError) {
+					t.Errorf("error %v, want one with %q", err, c.wantError)
 				}
 				return
 			}
-			if err != nil || string(got) != string(content) || counter.opened != c.opened {
-				t.Errorf("%q, %d tunnels, %v, want %q and %d tunnels", got, counter.opened, err, content, c.opened)
+			if err != nil || string(got) != string(content) || counter.opened != c.wantTunnels {
+				t.Errorf("%q, %d tunnels, %v, want %q and %d tunnels", got, counter.opened, err, content, c.wantTunnels)
 			}
 		})
 	}

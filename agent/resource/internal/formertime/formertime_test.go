@@ -6,6 +6,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// Sources converts the previous time daemon's servers to chrony's syntax. For ntpsec it drops comments and the local reference clock
+// 127.127.1.0. For timesyncd, the drop-in's empty NTP= discards "old", and the fallback is not used.
 func TestSourcesAreThoseOfTheInstalledDaemon(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, "/etc/ntpsec/ntp.conf", "server -4 a nts\npool b # nts\nserver 127.127.1.0\n#server c\n")

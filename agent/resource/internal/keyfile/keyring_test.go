@@ -21,7 +21,8 @@ func TestWhichKeysAreDue(t *testing.T) {
 	for name, c := range map[string]struct {
 		keyring string
 		signer  expirytest.Key
-		// due is the result if the signer is known, and dueUnknown if it is not.
+		// due says whether a warning is expected if the key that signs the repository is known, and dueUnknown if it is not. In that
+		// case, the key that expires last decides.
 		due, dueUnknown bool
 	}{
 		"31 days left":                  {lasting.Binary(), lasting, false, false},
@@ -33,13 +34,15 @@ func TestWhichKeysAreDue(t *testing.T) {
 		"a successor in a second block": {ending.Armoured() + key(-1, 900).Armoured(), ending, false, false},
 		"a revoked successor":           {ending.Binary() + key(-1, 900).Revoked().Binary(), ending, true, true},
 		"an expired predecessor":        {key(-900, -5).Binary() + lasting.Binary(), lasting, false, false},
-		"a predecessor without expiry":  {key(-900, never).Binary() + ending.Binary(), ending, true, false},
-		"the subkey expires":            {endingSubkey.Binary(), endingSubkey, true, true},
-		"the subkey's primary expires":  {endingPrimary.Binary(), endingPrimary, true, true},
-		"a subkey with a successor":     {rotated.Binary(), rotated, false, false},
-		"the primary signs again":       {retired.Binary(), retired, false, true},
-		"a key from elsewhere signs":    {ending.Binary(), lasting, false, true},
-		"no key":                        {"hello", ending, false, false},
+		// An older key is no successor, but without knowing the signer it might be the one in use.
+		"a predecessor without expiry": {key(-900, never).Binary() + ending.Binary(), ending, true, false},
+		"the subkey expires":           {endingSubkey.Binary(), endingSubkey, true, true},
+		"the subkey's primary expires": {endingPrimary.Binary(), endingPrimary, true, true},
+		"a subkey with a successor":    {rotated.Binary(), rotated, false, false},
+		// The subkey has expired. Only the signature shows that the primary key, which never expires, is in use.
+		"the primary signs again":    {retired.Binary(), retired, false, true},
+		"a key from elsewhere signs": {ending.Binary(), lasting, false, true},
+		"no key":                     {"hello", ending, false, false},
 	} {
 		now := time.Now()
 		ring := ParseKeyring([]byte(c.keyring), now)

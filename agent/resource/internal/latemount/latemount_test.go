@@ -8,6 +8,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Above reports whether a path is strictly below a file system that is mounted late in the boot, because it waits for the network or
+// for cloud-init. The root file system never counts, and a late mount such as /srv is not below itself.
 func TestAbove(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, "etc/fstab", `LABEL=root / ext4 _netdev 0 1

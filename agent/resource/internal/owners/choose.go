@@ -23,7 +23,8 @@ func (k idKind) of(ids accounts.IDs) accounts.Numbers {
 	return ids.Groups
 }
 
-// disk is a file system on which a machine has recorded its UIDs and GIDs.
+// disk is a file system inherited from the machine that this one replaces, which recorded its UIDs and GIDs on it. The files store
+// their owners by number, so this machine's accounts need the same IDs.
 type disk struct {
 	mount    string
 	recorded accounts.IDs

@@ -65,7 +65,8 @@ type ownerChange struct {
 
 func ownerOf(st *syscall.Stat_t) host.Owner { return host.Owner{UID: int(st.Uid), GID: int(st.Gid)} }
 
-// affectedFiles returns the files of the operating system whose owner or group changes.
+// affectedFiles plans the chown calls that must follow when accounts get the new IDs in c. It covers only the operating system's files,
+// because the accounts are renumbered to match the files on the pool's data disks.
 func (m *machine) affectedFiles(ctx context.Context, c changes) (files []ownerChange, err error) {
 	err = m.walk(ctx, "/", func(path string, st *syscall.Stat_t) {
 		f := ownerChange{Path: path, From: ownerOf(st), To: c.apply(ownerOf(st)), Mode: uint32(st.Mode)}

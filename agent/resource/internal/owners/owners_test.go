@@ -28,6 +28,9 @@ func must(t *testing.T, results ...error) {
 	}
 }
 
+// The machine's accounts db and web have the UIDs 101 and 102. They are renumbered to match the manifest and an inherited disk, whose
+// record matters only for UIDs that own files on it. An account that is in the way gets the highest free system UID: 999, or 998 if 999
+// owns files.
 func TestChoiceOfNumbers(t *testing.T) {
 	type numbers = accounts.Numbers
 	present := numbers{"db": 101, "web": 102}
@@ -98,6 +101,7 @@ func TestInterruptedRenumberingIsFinished(t *testing.T) {
 	}
 }
 
+// The disk reserves UID 1000 for app, so another new account must skip it.
 func TestNewAccountsRespectTheDisk(t *testing.T) {
 	h, _, m := withSwappedDisk(t)
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
@@ -112,7 +116,7 @@ func TestNewAccountsRespectTheDisk(t *testing.T) {
 // Safeguard: The accounts of a machine that has served are never renumbered.
 func TestMachineInUseKeepsItsNumbers(t *testing.T) {
 	h, _, m := withSwappedDisk(t)
-	must(t, m.Baseline())
+	must(t, m.Baseline()) // Without the first-boot marker, the machine is considered to be in use.
 	err := m.Apply(t.Context())
 	if got, _ := h.ReadFile(passwdPath); !errs.Is(err, errs.Conflict) || string(got) != passwd {
 		t.Errorf("want a Conflict and unchanged accounts, got %v and\n%s", err, got)

@@ -1,5 +1,5 @@
 package packager
 
-// LockFilesDir contains the downloaded packages of the pool's package lock (its pinned package versions) until they are installed. Each
-// is named <SHA-256 in hex>.deb.
+// LockFilesDir is where the agent downloads .deb files before it installs them, if the pool has a package lock. A package lock pins the
+// pool's exact package versions; it is unrelated to dpkg's lock files. Each file is named <SHA-256 in hex>.deb.
 const LockFilesDir = "/var/cache/provisionr-packages"

@@ -7,6 +7,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// A template on a machine of the pool web lists the pool db. db-2 is being removed and must be left out. Only a machine that is leaving
+// itself sees leaving members, and having the same index in another pool does not make web-2 one.
 func TestMembersOfAnotherPool(t *testing.T) {
 	c := New(&desired.State{
 		Machine: &agentv1.MachineComponent{Pool: "web", Index: 2},

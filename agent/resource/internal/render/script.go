@@ -25,7 +25,7 @@ func ValidateScript(v *desired.Validator, kind string, e Script) {
 	v.Each(kind, desired.Name("-"), e.GetName())
 	v.Once(kind, e.GetName())
 	v.Optional("user of "+kind+" "+e.GetName(), desired.IsAccount, e.GetUser())
-	v.Each("variable of "+kind+" "+e.GetName(), desired.Made("_"), slices.Collect(maps.Keys(e.GetEnvironment()))...)
+	v.Each("variable of "+kind+" "+e.GetName(), desired.AlphanumericOr("_"), slices.Collect(maps.Keys(e.GetEnvironment()))...)
 }
 
 // Text renders text as a template if the script has render set, and otherwise returns it unchanged.

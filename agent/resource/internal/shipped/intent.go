@@ -9,9 +9,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// intent identifies the paths that differ from their packages on purpose and must not be repaired: paths that dpkg excludes or diverts,
+// intendedChanges identifies the paths that differ from their packages on purpose and must not be repaired: paths that dpkg excludes or diverts,
 // and paths that the manifest manages.
-type intent struct {
+type intendedChanges struct {
 	host       *host.Host
 	excluded   func(name string) bool
 	diversions []Diversion
@@ -19,10 +19,10 @@ type intent struct {
 	managedPaths []string
 }
 
-func (w *Watch) readIntent() (*intent, error) {
+func (w *Watch) readIntendedChanges() (*intendedChanges, error) {
 	excluded, excludedErr := exclusions(w.host)
 	diversions, err := Diversions(w.host)
-	in := &intent{host: w.host, excluded: excluded, diversions: diversions}
+	in := &intendedChanges{host: w.host, excluded: excluded, diversions: diversions}
 	for _, f := range w.pool.GetFiles() {
 		if !f.GetDirectory() {
 			in.managedPaths = append(in.managedPaths, w.host.Resolve(f.Path))
@@ -37,14 +37,14 @@ func (w *Watch) readIntent() (*intent, error) {
 	return in, errors.Join(excludedErr, err)
 }
 
-func (in *intent) diverted(name string) bool {
+func (in *intendedChanges) diverted(name string) bool {
 	return slices.ContainsFunc(in.diversions, func(d Diversion) bool { return d.From == name })
 }
 
 // managed reports whether the manifest manages a path, or has dropped it but the agent has not restored the original yet.
-func (in *intent) managed(name string) bool {
+func (in *intendedChanges) managed(name string) bool {
 	covered := func(name string) bool {
 		return slices.ContainsFunc(in.managedPaths, func(place string) bool { return strings.HasPrefix(name+"/", place+"/") })
 	}
-	return covered(name) || covered(in.host.Resolve(name)) || conffile.Kept(in.host, name)
+	return covered(name) || covered(in.host.Resolve(name)) || conffile.HasBackup(in.host, name)
 }

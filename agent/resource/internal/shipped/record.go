@@ -45,7 +45,7 @@ func (r record) updated(db Database, listed []string) (record, error) {
 }
 
 // installation returns the state of a package's code files. It reuses earlier, which may be nil, unless dpkg has unpacked the package
-// again.
+// again. A file that already differs when it is first seen gets a reason in Stays, which exempts it from repair.
 func (db Database) installation(name string, earlier *installation) (*installation, error) {
 	in := &installation{Version: db.Packages[name].Version, Unpacked: db.Unpacked(name).UnixNano()}
 	before := make(map[string]file)

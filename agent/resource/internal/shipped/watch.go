@@ -81,7 +81,7 @@ func (w *Watch) Compare() (damage []Damage, err error) {
 		w.record = nil
 		return nil, err
 	}
-	unrepaired, readIntent := make(map[string]string), sync.OnceValues(w.readIntent)
+	unrepaired, readIntent := make(map[string]string), sync.OnceValues(w.readIntendedChanges)
 	for _, name := range slices.Sorted(maps.Keys(w.record)) {
 		for _, f := range w.record[name].Files {
 			if !f.Differs || f.Stays == byCommand {
@@ -180,7 +180,7 @@ func (w *Watch) recheckSample() (bool, error) {
 // dpkg would overwrite or recreate. It hashes all files of those packages.
 func (w *Watch) Spared(damage []Damage) (paths []string, err error) {
 	db, dbErr := Read(w.host)
-	intent, err := w.readIntent()
+	intent, err := w.readIntendedChanges()
 	if err := errors.Join(dbErr, err); err != nil {
 		return nil, err
 	}

@@ -41,6 +41,7 @@ func watchLibraries(t testing.TB, n int) *Watch {
 	return w
 }
 
+// One comparison samples about maxChecks files, so with one file more, a removed library must be found within two comparisons.
 func TestLargePackageIsFullyCheckedInTwoRounds(t *testing.T) {
 	w := watchLibraries(t, maxChecks+1)
 	for i := range 2 {

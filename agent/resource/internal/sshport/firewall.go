@@ -22,9 +22,15 @@ type Admitted struct {
 	SSHPorts []uint16 `json:"sshPorts,omitempty"`
 }
 
-// Extra returns the SSH ports, besides [Wanted], that the firewall opens to the sources in sshFrom: the old port while sshd moves to a
-// new one, and the ports in the machine's own sshd configuration. Of the latter it omits port 22, which closes when the pool sets
-// another port, and any port with a dedicated firewall rule, which keeps that rule's sources.
+// Extra returns the ports that the firewall's built-in SSH rule must open in addition to the manifest's SSH port, [Wanted], so that
+// operators are not locked out. These are:
+//
+//   - the old port, while sshd moves to a new one;
+//
+//   - the ports in the machine's own sshd configuration, such as "Port 2222" in sshd_config.
+//
+// Two ports of the second kind are omitted. Port 22 must close when the manifest sets another port. A port that has its own firewall
+// rule stays limited to that rule's sources, and is not opened to the manifest's sshFrom.
 func Extra(s *desired.State, h *host.Host) (ports []uint16) {
 	if Moving(s, h) {
 		ports = append(ports, Current(h))

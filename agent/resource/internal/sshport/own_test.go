@@ -9,6 +9,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/provetest"
 )
 
+// Extra returns the ports, besides the manifest's SSH port, that the firewall opens because the machine's own sshd configuration uses
+// them. It ignores port 22, loopback addresses and the agent's own files. The command line and a socket unit override Port.
 func TestExtraPortsFollowTheMachine(t *testing.T) {
 	const socket = "/etc/systemd/system/ssh.socket"
 	for name, c := range map[string]struct {
@@ -16,9 +18,10 @@ func TestExtraPortsFollowTheMachine(t *testing.T) {
 		config, path, content string
 		want                  []uint16
 	}{
-		"the default":         {config: "#Port 2222\nPort 22"},
-		"two ports":           {config: "Port 2222 # ours\nport=2223", want: []uint16{2222, 2223}},
-		"addresses":           {config: "Port 2200\nListenAddress [::]:2222\nListenAddress 127.0.0.1", want: []uint16{2222}},
+		"the default": {config: "#Port 2222\nPort 22"},
+		"two ports":   {config: "Port 2222 # ours\nport=2223", want: []uint16{2222, 2223}},
+		"addresses":   {config: "Port 2200\nListenAddress [::]:2222\nListenAddress 127.0.0.1", want: []uint16{2222}},
+		// The test's desired state has its own firewall rule for port 2888.
 		"a port with a rule":  {config: "Port 2888"},
 		"no port":             {config: "Port 70000\nPort\nInclude / ["},
 		"includes in a loop":  {"Include site", "/etc/ssh/site", "Port 2222\nInclude site", []uint16{2222}},

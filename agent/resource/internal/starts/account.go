@@ -10,8 +10,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// AccountStamps is a directory with one stamp file per unit. A stamp is rewritten when the unit must restart to pick up a change of an
-// account.
+// AccountStamps is a directory with one stamp file per systemd unit. A running process keeps the groups that it started with, so a unit
+// may have to restart when an account changes. Writing random content to its stamp makes the agent restart it, as a changed
+// configuration file would.
 const AccountStamps = conffile.StateDir + "/account-of/"
 
 // AccountChanged marks units as needing a restart, which happens once the machine is permitted to interrupt its services.

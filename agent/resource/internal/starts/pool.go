@@ -14,7 +14,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Pool determines which of a pool's services a change would interrupt.
+// Pool determines which of a pool's services a change would interrupt, so that the agent can get the servers' permission first.
+//
+// Each service lists files in restartOn and reloadOn, and a [Record] has the hashes that it was last started with. For example, new
+// content for zoo.cfg interrupts zookeeper.service if that is running and restarts on the file. Undoing a manual edit does not, because
+// the service was started with the restored content.
 type Pool struct {
 	host     *host.Host
 	services []*agentv1.Service
@@ -54,8 +58,8 @@ func summarizeUnits(units []string) string {
 	return strings.Join(units, ", ")
 }
 
-// Under describes a change that affects all running services, as "WHAT under nginx.service: WHY". It returns "" if none is running.
-func (p *Pool) Under(ctx context.Context, what, why string) (string, error) {
+// DescribeInterruption describes a change that affects all running services, as "WHAT under nginx.service: WHY". It returns "" if none is running.
+func (p *Pool) DescribeInterruption(ctx context.Context, what, why string) (string, error) {
 	running, err := p.Running(ctx)
 	if err != nil || running == "" {
 		return "", err

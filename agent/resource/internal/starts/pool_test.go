@@ -120,6 +120,7 @@ func TestWhoRunsCodeFromADownload(t *testing.T) {
 	h, u, p := newRunningUnit(t)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", MainPID: 42})
 	hosttest.Write(t, *h, "/proc/42/maps", "5581-5582 r-xp 00000000 fe:00 12 /opt/zk/bin/zk\n7f00-7f01 r--p 00000000 fe:00 12 /opt/data/x\n")
+	// The process executes /opt/zk/bin/zk. /opt/z is only a prefix of its name, and /opt/data/x is mapped without execute permission.
 	for path, want := range map[string]int{"/opt/zk/bin/zk": 1, "/opt/zk": 1, "/opt/z": 0, "/opt/data": 0} {
 		if units, err := p.Using(t.Context(), path); len(units) != want || err != nil {
 			t.Errorf("Using(%s) = %q, %v, want %d units", path, units, err, want)

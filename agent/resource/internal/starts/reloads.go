@@ -14,7 +14,8 @@ const rewritten = "rewritten"
 
 func loadedPath(unit string) string { return conffile.StateDir + "/reloads/" + unit }
 
-// Loaded returns the hashes of the reloadOn files that a unit was last started or reloaded with.
+// Loaded returns the hashes, by path, of the files that a systemd unit was last started or reloaded with. It covers the files in the
+// service's reloadOn in the manifest. The agent reloads the unit when one of them has a different hash.
 func Loaded(h *host.Host, unit string) (files map[string]string, err error) {
 	err = conffile.LoadJSON(h, loadedPath(unit), maxStarts, &files)
 	return files, err

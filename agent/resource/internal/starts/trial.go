@@ -26,8 +26,12 @@ const (
 	trialDuration = 2 * time.Minute
 )
 
-// Trial is the rollback record for the latest change to the files of a working unit. If the unit fails soon after it gets the new
-// files, the change is rejected and the previous files are restored. The zero value means that there is no trial.
+// Trial is the rollback record for the latest change to the files of a working systemd unit. The zero value means that there is no
+// trial.
+//
+// For example, before nginx.conf is rewritten, [Pool.Keep] saves it in Accepted. If nginx fails within trialDuration of getting the new
+// file, package service rejects the change and restores the saved file. [Pool.Refusal] then blocks the change until the desired state
+// changes or an operator requests a retry.
 type Trial struct {
 	// Accepted contains the last working version of each changed file, by path. Started and Loaded are the unit's recorded file hashes
 	// from before the change, and Run identifies the unit's run at that time.
@@ -148,7 +152,7 @@ func drifted(f converge.SavedFile, recordedHash string) bool {
 	return recordedHash != Sum(f.Content)
 }
 
-// addToTrial adds a snapshot to a unit's open trial. If the unit works with its current files, it starts the trial fresh instead.
+// addToTrial adds a snapshot to a unit's trial. It begins a new trial, fresh, if the previous one is over.
 func (p *Pool) addToTrial(ctx context.Context, unit string, snapshot conffile.Snapshot, fresh Trial) error {
 	if u, err := p.host.Units.Unit(ctx, unit); err != nil || u.Load == "not-found" && !u.Runs() {
 		return err
@@ -161,12 +165,12 @@ func (p *Pool) addToTrial(ctx context.Context, unit string, snapshot conffile.Sn
 	switch {
 	case err != nil, p.StillRejected(t):
 		return err
-	case t.Open() && (t.Given.IsZero() || !status.Sound()):
+	case t.Open() && (t.Given.IsZero() || !status.Sound()): // The last change is unproven, so keep the older snapshots.
 		t.Given = time.Time{}
-	case status.Sound(), t.Rejection != nil:
+	case status.Sound(), t.Rejection != nil: // The current files work, or were restored by a rollback.
 		fresh.Accepted, fresh.Run, fresh.Suspects = map[string]conffile.Snapshot{}, status.Run, t.Suspects
 		t = fresh
-	default:
+	default: // There is no working version to go back to.
 		return nil
 	}
 	if _, kept := t.Accepted[snapshot.File.Path]; !kept {

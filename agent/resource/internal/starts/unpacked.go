@@ -11,19 +11,20 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// Unpacked records the digest of the archive that a directory was unpacked from. A service with the directory in restartOn restarts
+// RecordUnpacked records the digest of the archive that a directory was unpacked from. A service with the directory in restartOn restarts
 // when the digest changes.
-func Unpacked(h *host.Host, dir, digest string) error {
+func RecordUnpacked(h *host.Host, dir, digest string) error {
 	return conffile.Apply(h, &conffile.File{Path: unpackedPath(dir), Content: []byte(digest + "\n"), Mode: 0o600})
 }
 
 func unpackedPath(dir string) string { return conffile.StateDir + "/unpacked/" + Sum([]byte(dir)) }
 
-// Linked records that the agent writes a symbolic link. Only after that is a link to a directory hashed by its target's name. Releases
+// RecordLink records that the agent writes a symbolic link. Only after that is a link to a directory hashed by its target's name. Releases
 // before 0.4.0 recorded such a link as absent, and an upgrade must not make it appear changed.
-func Linked(h *host.Host, link string) error { return Unpacked(h, link, "link") }
+func RecordLink(h *host.Host, link string) error { return RecordUnpacked(h, link, "link") }
 
-// LinkSum returns the hash that a path has once it is a link to target.
+// LinkSum predicts the result of [Hash] for the path link once it is a symbolic link to target. The agent compares that with the hash
+// that a service was started with, to decide whether writing the link restarts the service. See readWatched for what is hashed.
 func LinkSum(h *host.Host, link, target string) (string, error) {
 	hashedPath := filepath.Join(filepath.Dir(link), target)
 	if currentTarget, _ := os.Readlink(filepath.Join(h.Root, link)); currentTarget == target {

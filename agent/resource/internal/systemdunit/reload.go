@@ -39,8 +39,8 @@ func Change(ctx context.Context, h *host.Host, path string, change func() error)
 	return errors.Join(failure, conffile.Remove(h, reloadDue))
 }
 
-// Unread returns a non-empty Diff if systemd may not have been reloaded after a [Change] of path.
-func Unread(h *host.Host, path string) converge.Diff {
+// PendingReload returns a non-empty Diff if systemd may not have been reloaded after a [Change] of path.
+func PendingReload(h *host.Host, path string) converge.Diff {
 	if isReadBySystemd(path) && conffile.Exists(h, reloadDue) {
 		return converge.Diff{Text: path + ": systemd has yet to be reloaded"}
 	}

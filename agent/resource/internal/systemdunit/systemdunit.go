@@ -27,8 +27,8 @@ const (
 // vendorDirs are where packages have their units (systemd.unit(5)).
 var vendorDirs = []string{"/usr/lib/systemd/system/", "/lib/systemd/system/"}
 
-// Begins reports whether path is a regular file that starts with head.
-func Begins(h *host.Host, path, head string) (bool, error) {
+// FileStartsWith reports whether path is a regular file that starts with head.
+func FileStartsWith(h *host.Host, path, head string) (bool, error) {
 	st, err := conffile.Stat(h, path)
 	if errors.Is(err, fs.ErrNotExist) || err == nil && st.Mode&syscall.S_IFMT != syscall.S_IFREG {
 		return false, nil
@@ -40,9 +40,9 @@ func Begins(h *host.Host, path, head string) (bool, error) {
 	return bytes.HasPrefix(b, []byte(head)), err
 }
 
-// Left returns leftover units: units in Dir that are not wanted, have one of the given types, such as "mount", and whose files start
+// Leftovers returns leftover units: units in Dir that are not wanted, have one of the given types, such as "mount", and whose files start
 // with head.
-func Left(h *host.Host, head string, wanted map[string]bool, types ...string) ([]string, error) {
+func Leftovers(h *host.Host, head string, wanted map[string]bool, types ...string) ([]string, error) {
 	names, err := conffile.Regular(h, Dir, "*.*")
 	if err != nil {
 		return nil, err
@@ -52,7 +52,7 @@ func Left(h *host.Host, head string, wanted map[string]bool, types ...string) ([
 		if wanted[name] || !slices.Contains(types, strings.TrimPrefix(path.Ext(name), ".")) {
 			continue
 		}
-		ours, err := Begins(h, Dir+name, head)
+		ours, err := FileStartsWith(h, Dir+name, head)
 		if err != nil {
 			return nil, err
 		}
@@ -74,7 +74,7 @@ func Stops(ctx context.Context, h *host.Host, name string) (bool, error) {
 
 // definedOnlyByAgent reports whether only the agent defines the unit. It is false for a template, which cannot run.
 func definedOnlyByAgent(h *host.Host, name string) bool {
-	definedElsewhere := conffile.Kept(h, Dir+name)
+	definedElsewhere := conffile.HasBackup(h, Dir+name)
 	for _, dir := range vendorDirs {
 		definedElsewhere = definedElsewhere || conffile.Exists(h, dir+name)
 	}
