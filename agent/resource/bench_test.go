@@ -122,6 +122,8 @@ func BenchmarkCheck(b *testing.B) {
 			}
 		}
 	}
+	// "first" builds new resources for every check, as after a restart of the agent. "again" reuses them, with whatever they have
+	// cached.
 	b.Run("first", func(b *testing.B) {
 		for b.Loop() {
 			check(b, allResources(s, h))
