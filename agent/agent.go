@@ -128,7 +128,7 @@ func (a *Agent) wire(boot string) (err error) {
 	c := a.config
 	a.link, err = link.New(link.Config{
 		Identity: a.identity, Store: a.cache, Outbox: a.outbox, Runner: maskedJournal{c.Parts.Commands, c.Host},
-		Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest, Stored: a.reporter.stored, SSHAccess: a.offerSSHAccess,
+		Desired: a.setDesired, Verify: a.verify, Ask: a.handleRequest, Stored: a.reporter.compareStoredProofs, SSHAccess: a.offerSSHAccess,
 		Dialer: c.Parts.Dialer, Connected: a.connected, AgentVersion: c.Version, Program: c.Program, BootID: boot, Logger: c.Logger,
 	})
 	if err != nil {
@@ -147,7 +147,7 @@ func (a *Agent) wire(boot string) (err error) {
 			return c.Parts.Confirm(ctx, address, machineID, func() { a.confirmListener.markOpen(address) })
 		}
 	}
-	runner := converge.Config{Done: a.handleRun, Now: a.reporter.applying, Exempt: a.neededAtBoot, Interval: c.Parts.CheckEvery, Logger: c.Logger}
+	runner := converge.Config{Done: a.handleRun, Now: a.reporter.reportIfSlow, Exempt: a.neededAtBoot, Interval: c.Parts.CheckEvery, Logger: c.Logger}
 	if c.Parts.Timers != nil {
 		if runner.Confirm, err = a.confirmer(); err != nil {
 			return err

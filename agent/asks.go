@@ -37,7 +37,11 @@ const (
 	rebootTarget = "reboot.target"
 )
 
-// handleRequest answers a server's request. The returned function, if any, must be called after sending the answer.
+// handleRequest answers a request (an Ask) that a server sends over the agent's session, for example to probe a peer's ports, preview a
+// desired state or run a task. A failure is returned in the answer's Error field.
+//
+// A reboot or an upgrade would end the session before the answer is sent. For those requests, handleRequest returns the action as a
+// function, which the caller must call after sending the answer. Otherwise the function is nil.
 func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.Answer, func()) {
 	answer := &agentv1.Answer{}
 	var afterAnswer func(context.Context) error

@@ -20,6 +20,7 @@ func TestAuditEndsOnlyWithAllLossesAccepted(t *testing.T) {
 	a := &Agent{config: Config{Host: &h, Parts: Parts{Losses: func(context.Context, *desired.State, *host.Host) []string { return lost }}}}
 	enforcing := &desired.State{Pool: &agentv1.PoolComponent{}}
 	a.state.Store(withOwnAuditMode(enforcing, &h))
+	// Accept none, one and then both of the losses (the access that users would lose). Only the last request may end audit mode.
 	for n := range len(lost) + 1 {
 		_, err := a.endAudit(t.Context(), &agentv1.Enforce{AcceptedLosses: lost[:n]})
 		if refused := n < len(lost); (err != nil) != refused || withOwnAuditMode(enforcing, &h).Pool.Audit != refused {
@@ -28,6 +29,10 @@ func TestAuditEndsOnlyWithAllLossesAccepted(t *testing.T) {
 	}
 }
 
+// An existing machine that joins a pool has a file at AuditPath, whose content is the case's mode. If the mode is undecided, the agent
+// enforces the pool's settings unless that would lock a user out. In that case the machine stays in its own audit mode (OwnAudit), in
+// which differences are only reported. It needs no audit mode of its own if the whole pool audits. An empty file means that the
+// operator chose audit mode.
 func TestAdoptionEnforcesUnlessItLocksPeopleOut(t *testing.T) {
 	for name, c := range map[string]struct {
 		mode, lockout         string

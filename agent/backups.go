@@ -32,8 +32,8 @@ func (a *Agent) backupJob() *backup.Job {
 	return nil
 }
 
-// monitorBackups periodically calls [backup.Job.Tend] and reports changes in the backup's status to the servers, until ctx ends. On a
-// simulated machine it returns at once.
+// monitorBackups runs until ctx ends. It periodically calls [backup.Job.Tend], which cleans up after a killed backup and tests new
+// repository settings, and reports changes in the backup's status to the servers. On a simulated machine it returns at once.
 func (a *Agent) monitorBackups(ctx context.Context) error {
 	for tick := time.Tick(backupPollInterval); a.config.Host.Root == "/"; {
 		select {

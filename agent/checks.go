@@ -16,8 +16,9 @@ import (
 // healthCheckInterval is the interval of health checks while all pass. They must be polled, because a hung service raises no event.
 const healthCheckInterval = 30 * time.Second
 
-// passedCheckTTL is how long awaitedChecksStillFail may skip the checks that have passed. The next round follows after about the same
-// time at most, so those checks still run within healthCheckInterval.
+// passedCheckTTL is how long after a full round of health checks awaitedChecksStillFail may skip the checks that passed. It is a
+// fraction of healthCheckInterval, so that the skipped checks still run within that interval, including the pause before the next
+// round.
 const passedCheckTTL = healthCheckInterval / 3
 
 // awaitedChecksStillFail reruns only the pool-wide health checks that last failed on this machine, and reports whether they all fail
@@ -50,12 +51,18 @@ func (p *proofScheduler) awaitedChecksStillFail(ctx context.Context) bool {
 	return err == nil && !slices.ContainsFunc(examined.Outcomes, (*agentv1.CheckOutcome).GetHolds)
 }
 
-// runHealthChecks runs the pool's health checks and publishes the results as proofs. It reports whether all of them pass on this
-// machine, including the pool-wide checks.
+// runHealthChecks runs one round: it executes every health check in the pool's manifest, such as an HTTP request to a service. Each
+// result is published to the servers as a proof, a record of what was expected and what was found. It reports whether all checks pass
+// on this machine, including the pool-wide checks.
+//
+// Results count for a desired state only if the machine has settled, which means that it has finished applying that state. Until then,
+// the hash returned by stateToProve is empty.
 func (p *proofScheduler) runHealthChecks(ctx context.Context) bool {
 	p.checking.Lock()
 	defer p.checking.Unlock()
 	s, at := p.stateToProve()
+	// Remember the settings that are in effect, for addedByPendingChange. They are not in effect while the machine still waits for the
+	// pool's locked package versions.
 	if run := p.last(); at.hash != "" && (run == nil || !run.AwaitsLock()) {
 		p.inEffect = s.Pool
 	}
@@ -64,8 +71,8 @@ func (p *proofScheduler) runHealthChecks(ctx context.Context) bool {
 	}
 	p.lastChecked = time.Now()
 	if at.hash == "" {
-		// The machine has not converged yet, so this round cannot prove the desired state. Hurry it as soon as the machine has
-		// converged and another round is requested, because that round has to wait for this one.
+		// The machine has not settled, so these results cannot prove the desired state. Rounds do not overlap, so once the machine has
+		// settled and a new round is waiting, retry failing checks more often to finish this round sooner.
 		ctx = health.WithHurry(ctx, func() bool { return p.requested.Load() && p.settled().hash != "" })
 	}
 	examined, err := p.examine(ctx, s, &agentv1.Examine{Checks: s.Pool.GetChecks()})

@@ -15,7 +15,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// instantProver returns one successful proof without delay.
+// instantProver returns one successful proof (a result of verifying the machine) without delay.
 type instantProver struct{}
 
 func (instantProver) Own(context.Context, *desired.State) []*agentv1.Proof {
@@ -53,6 +53,7 @@ func TestSlowChecks(t *testing.T) {
 		time.Sleep(11 * time.Second)
 		cancel()
 		synctest.Wait()
+		// The proof is published at 0s and, after the change, at 15s. Each time, the hash "h" follows when the 10-second check ends.
 		if want := []string{`0s: 1 proofs of ""`, `10s: 2 proofs of "h"`, `15s: 2 proofs of ""`, `25s: 2 proofs of "h"`}; !slices.Equal(published, want) {
 			t.Errorf("published %q, want %q", published, want)
 		}
@@ -112,28 +113,33 @@ func TestPollingAPoolWideCheckSkipsPassingChecks(t *testing.T) {
 	})
 }
 
+// A check with "on: all" must pass on every machine, so its failure fails the proof. With "one" or "any", the servers evaluate the
+// whole pool, so the machine's proof succeeds either way and only records yes or no. The command's arguments are never quoted.
 func TestProofOfCheck(t *testing.T) {
 	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
 	s := &desired.State{Machine: &agentv1.MachineComponent{Name: "zk-1"}}
 	for _, c := range []struct {
-		on    string
-		holds bool
-		state agentv1.ProofState
-		found string
+		on     string
+		passes bool
+		state  agentv1.ProofState
+		found  string
 	}{
-		{"all", true, proven, `zkcheck succeeds, with "leader"`},
-		{"all", false, failed, "exit 1"},
-		{"one", true, proven, `yes: zkcheck succeeds, with "leader"`},
-		{"one", false, proven, "no: exit 1"},
-		{"any", false, proven, "no: exit 1"},
+		{on: "all", passes: true, state: proven, found: `zkcheck succeeds, with "leader"`},
+		{on: "all", passes: false, state: failed, found: "exit 1"},
+		{on: "one", passes: true, state: proven, found: `yes: zkcheck succeeds, with "leader"`},
+		{on: "one", passes: false, state: proven, found: "no: exit 1"},
+		{on: "any", passes: false, state: proven, found: "no: exit 1"},
 	} {
-		got := proofOf(s, &agentv1.Check{Name: "quorum", Command: []string{"zkcheck", "--password", "x"}, Expect: "leader", On: c.on}, &agentv1.CheckOutcome{Holds: c.holds, Found: "exit 1"})
+		got := proofOf(s, &agentv1.Check{Name: "quorum", Command: []string{"zkcheck", "--password", "x"}, Expect: "leader", On: c.on},
+			&agentv1.CheckOutcome{Holds: c.passes, Found: "exit 1"})
 		if got.State != c.state || got.Found != c.found || got.Assumption != "check.quorum" || (got.Remedy == "") != (got.State == proven) {
-			t.Errorf("on %s, passes=%v: proof = %v, want %s with %q", c.on, c.holds, got, c.state, c.found)
+			t.Errorf("on %s, passes=%v: proof = %v, want %s with %q", c.on, c.passes, got, c.state, c.found)
 		}
 	}
 }
 
+// Desired state "2" adds the check "new" to state "1", and both checks fail. The new check is only reported as unprovable until state
+// "2" is fully applied, because its service may not be installed yet.
 func TestNewCheckFailsOnlyOnceItsChangeIsInEffect(t *testing.T) {
 	const failed, unprovable = agentv1.ProofState_PROOF_STATE_FAILED, agentv1.ProofState_PROOF_STATE_UNPROVABLE
 	for name, c := range map[string]struct {
@@ -141,9 +147,9 @@ func TestNewCheckFailsOnlyOnceItsChangeIsInEffect(t *testing.T) {
 		wait      error
 		want      agentv1.ProofState
 	}{
-		"half applied":        {"1", nil, unprovable},
-		"the lock is pending": {"2", converge.LockPending{}, unprovable},
-		"applied":             {"2", nil, failed},
+		"half applied":                        {settledIn: "1", want: unprovable},
+		"package versions are not locked yet": {settledIn: "2", wait: converge.LockPending{}, want: unprovable},
+		"applied":                             {settledIn: "2", want: failed},
 	} {
 		at, run := settleSnapshot{hash: "1"}, &converge.Run{}
 		p := newProofScheduler(instantProver{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return at })
@@ -163,8 +169,9 @@ func TestNewCheckFailsOnlyOnceItsChangeIsInEffect(t *testing.T) {
 	}
 }
 
-// While a service restarts in the machine's turn (its permission to interrupt services), unit events trigger health checks but no
-// proofs.
+// During a planned restart, unit events trigger health checks but no full round of proofs, which would slow the service's start. In the
+// cases, wait means that the machine still lacks its turn (the permission to restart), and shaky that the unit has only just gone down
+// or come up.
 func TestRestartInATurnRepeatsOnlyTheChecks(t *testing.T) {
 	for name, c := range map[string]struct {
 		wait, shaky bool

@@ -82,7 +82,7 @@ type Parts struct {
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// InstallObstacle returns why a new machine could not install packages. Optional.
 	InstallObstacle func(context.Context, *desired.State, *host.Host, []*agentv1.Package) (string, error)
-	// Published proves the ports in the pool's endpoints. Optional.
+	// Published checks the ports that the pool publishes as endpoints, and returns the results as proofs. Optional.
 	Published func(context.Context, *desired.State) []*agentv1.Proof
 	// Commands runs operators' commands. If nil, all are refused.
 	Commands link.Runner
@@ -93,7 +93,8 @@ type Parts struct {
 	Copy func(context.Context, transfer.Job) error
 	// Dialer reaches the servers. Nil means TCP.
 	Dialer link.Dialer
-	// Shelf lets simulated agents share their membership: see [cache.Cache.Share]. Optional.
+	// Shelf lets the simulated agents of one process share a single copy of their pools' member lists: see [cache.Cache.Share].
+	// Optional.
 	Shelf *roster.Shelf
 	// Settled is called after each run that changed something, so that memory can be released. Optional.
 	Settled func()

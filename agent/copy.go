@@ -40,7 +40,7 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 	}
 	if c.order != nil {
 		c.stop()
-		a.reporter.copied(nil)
+		a.reporter.reportCopyProgress(nil)
 	}
 	if c.order = order; order == nil {
 		c.checksums = nil
@@ -53,7 +53,7 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 	converged := make(chan struct{})
 	job := transfer.Job{
 		Order: order, Address: address, Certificate: a.identity.Certificate, Converged: converged, Checksums: c.checksums,
-		Report: a.reporter.copied, Warn: a.warnOfSlowCopy, Logger: a.config.Logger,
+		Report: a.reporter.reportCopyProgress, Warn: a.warnOfSlowCopy, Logger: a.config.Logger,
 	}
 	c.converged = sync.OnceFunc(func() { close(converged) })
 	c.stop = a.startService(context.Background(), "copy of kept disks", func(ctx context.Context) error {
@@ -70,7 +70,7 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 func (a *Agent) warnOfSlowCopy(message string) {
 	if _, repeated := a.diskCopy.warned.LoadOrStore(message, true); !repeated {
 		a.config.Logger.Warn("the copy of kept disks is slow", "reason", message)
-		a.reporter.event(&agentv1.ResourceChange{Resource: "copy", At: timestamppb.Now(), Diff: clip(message)})
+		a.reporter.reportChange(&agentv1.ResourceChange{Resource: "copy", At: timestamppb.Now(), Diff: clip(message)})
 	}
 }
 

@@ -14,7 +14,7 @@ func (a *Agent) setDesired(s *desired.State) {
 	a.desiredMu.Lock()
 	defer a.desiredMu.Unlock()
 	if s.Machine.MachineId != a.identity.MachineID() {
-		a.reporter.failed(errs.New(errs.Invalid, "cannot use desired state: it is for machine %s", s.Machine.MachineId))
+		a.reporter.reportFailure(errs.New(errs.Invalid, "cannot use desired state: it is for machine %s", s.Machine.MachineId))
 		return
 	}
 	// An operator's hold suspends all changes. Start it before the new plan can run, but end it only after the old plan has been
@@ -58,7 +58,7 @@ func (a *Agent) setDesired(s *desired.State) {
 	a.startReclaimWatch(s.Machine)
 	if err := a.setPlan(s); err != nil {
 		a.config.Logger.Error("cannot run the desired state", "error", err)
-		a.reporter.failed(err)
+		a.reporter.reportFailure(err)
 	}
 }
 

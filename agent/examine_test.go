@@ -11,6 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Examine is a server's request to run health checks. The agent refuses it until it has a desired state, and then returns one outcome
+// for each check.
 func TestExamineRunsHealthChecksOnceThereIsADesiredState(t *testing.T) {
 	s := agenttest.New(t, nil)
 	h := newMachine(t, s)
@@ -28,6 +30,7 @@ func TestExamineRunsHealthChecksOnceThereIsADesiredState(t *testing.T) {
 	}
 	sendDesired(t, in, poolWithMotd("one"))
 	awaitReport(t, in, "converged", func(all *agentv1.Report) bool { return all.Converged })
+	// Last is a further command, whose success is returned in the answer's field of the same name.
 	a := ask("now", &agentv1.Examine{Checks: []*agentv1.Check{{Name: "good", Command: []string{"echo", "fine"}}, {Name: "bad", Command: []string{"false"}}}, Last: []string{"true"}})
 	if got := a.GetExamination(); a.Error != "" || !got.GetLast() || len(got.Outcomes) != 2 || !got.Outcomes[0].Holds || got.Outcomes[0].Found != "fine" || got.Outcomes[1].Holds {
 		t.Errorf("answer = %v, want Last set, the first check passed and the second failed", a)

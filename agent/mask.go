@@ -61,7 +61,7 @@ type maskedJournal struct {
 	host *host.Host
 }
 
-// Stream implements link.Runner.
+// Stream runs c and returns its exit status. If c is journalctl, secrets are masked in its standard output.
 func (r maskedJournal) Stream(ctx context.Context, c host.Command, stdout, stderr io.Writer) (int, error) {
 	if c.Path != "journalctl" {
 		return r.Runner.Stream(ctx, c, stdout, stderr)

@@ -13,6 +13,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// The machine has a secret named "key" with the value "hush-hush". It is masked in the fields that may quote a program's output, and a
+// prefix of it is removed from the end of truncated text. Subject is not masked, because servers act on it. The original report must
+// not be modified.
 func TestReportsAreMasked(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, host.SecretsDir+"/s-key.1", "hush-hush")

@@ -19,7 +19,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// RelayNames answers DNS queries on the sockets that systemd has passed to this process, until ctx ends. See [fakeStub.Relay].
+// RelayNames runs the DNS relay on the sockets that systemd has passed to this process, until ctx ends. The relay is a separate process
+// that passes the machine's DNS queries to the resolver inside the agent (the stub). While the agent is down, the relay answers from
+// the agent's cached desired state or forwards the query. See [stub.Relay].
 func RelayNames(ctx context.Context, h *host.Host, logger *slog.Logger) error {
 	sockets, err := passedSockets()
 	if err != nil {

@@ -7,6 +7,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// A kind of resource, such as files or packages, may name the field of the pool's desired state that configures it. That field must
+// exist, and the kind must have a function that validates it.
 func TestKindsValidateTheirField(t *testing.T) {
 	fields := new(agentv1.PoolComponent).ProtoReflect().Descriptor().Fields()
 	for _, k := range agent.Kinds() {

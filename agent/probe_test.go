@@ -11,11 +11,12 @@ func TestProbeTellsOpenFromRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	port := uint32(silent.Addr().(*net.TCPAddr).Port)
-	if r := probeTCPPort(t.Context(), "127.0.0.1", port, true); r.Address == "" || r.Error != "" || r.Refused {
+	const connectOnly = true // The listener sends no greeting, so do not wait for one.
+	if r := probeTCPPort(t.Context(), "127.0.0.1", port, connectOnly); r.Address == "" || r.Error != "" || r.Refused {
 		t.Errorf("got %v, want a connection", r)
 	}
 	silent.Close()
-	if r := probeTCPPort(t.Context(), "127.0.0.1", port, true); r.Address != "" || !r.Refused {
+	if r := probeTCPPort(t.Context(), "127.0.0.1", port, connectOnly); r.Address != "" || !r.Refused {
 		t.Errorf("got %v, want it refused", r)
 	}
 }

@@ -49,20 +49,22 @@ type proofScheduler struct {
 	last func() *converge.Run
 	// applied is the desired state of the newest finished run.
 	applied atomic.Pointer[desired.State]
-	// done receives each complete set. The hash is that of the desired state, if all the proofs were made under the same one.
+	// done receives the combined proofs of the three loops. If all is set, unchanged proofs must be reported too. hash identifies the
+	// desired state that they prove, and is empty unless all loops observed the machine settled in the same state.
 	done func(set []*agentv1.Proof, all bool, hash []byte)
-	// examine is Parts.Examine.
+	// examine runs health checks. It may be nil.
 	examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
-	// published is Parts.Published.
+	// published checks the ports that the pool publishes as endpoints. It may be nil.
 	published func(context.Context, *desired.State) []*agentv1.Proof
-	// wake, recheck and wakePorts are signalled when something may have changed.
+	// wake, recheck and wakePorts start a round of proofs, of health checks and of port checks respectively.
 	wake, recheck, wakePorts chan struct{}
 	// proving, checking and provingPorts serialize the rounds of each kind.
 	proving, checking, provingPorts sync.Mutex
 	// requested makes the next round run every health check. lastChecked is when all of them last ran; checking guards it.
 	requested   atomic.Bool
 	lastChecked time.Time
-	// inEffect is the last configuration in which the machine had settled at a round of checks, or nil. checking guards it.
+	// inEffect is the pool's configuration at the latest round of health checks for which the machine had settled, or nil. The mutex
+	// checking guards it.
 	inEffect *agentv1.PoolComponent
 	// proving guards probeCache.
 	probeCache probeCache
@@ -127,8 +129,8 @@ func (p *proofScheduler) prove(ctx context.Context, all bool) bool {
 	applied, runAtStart := p.applied.Load(), p.last()
 	halfApplied := applied != nil && !bytes.Equal(applied.Hash, s.Hash) && !all
 	if halfApplied && p.proven.proofs == nil {
-		// The agent got a new state just after it started, as after its upgrade. The servers keep its earlier results until the round that
-		// follows the run.
+		// The agent received a new desired state just after it started, as happens after an upgrade, and has not applied it yet. Report
+		// nothing: the servers keep the previous results, and handleRun requests a round once the state is applied.
 		return true
 	}
 	p.probeCache.begin(s.Hash, at, all)

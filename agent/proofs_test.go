@@ -12,7 +12,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// recoveringProver fails its proof until recoversAt. Each round takes a second.
+// recoveringProver fails its proof (the result of verifying an assumption about a machine) until recoversAt. The scheduler calls it
+// once in each round of proofs, which takes a second.
 type recoveringProver struct {
 	recoversAt time.Time
 	rounds     int
@@ -36,10 +37,10 @@ func TestProofsAreTriedAgain(t *testing.T) {
 		outage, maxDelay time.Duration
 		maxRounds        int
 	}{
-		{time.Second, 2 * time.Second, 3},
-		{20 * time.Second, 5 * time.Second, 15},
-		{4 * time.Minute, 32 * time.Second, 35},
-		{24 * time.Hour, 63 * time.Second, 24*60 + 50},
+		{outage: time.Second, maxDelay: 2 * time.Second, maxRounds: 3},
+		{outage: 20 * time.Second, maxDelay: 5 * time.Second, maxRounds: 15},
+		{outage: 4 * time.Minute, maxDelay: 32 * time.Second, maxRounds: 35},
+		{outage: 24 * time.Hour, maxDelay: 63 * time.Second, maxRounds: 24*60 + 50},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -65,6 +66,9 @@ func TestProofsAreTriedAgain(t *testing.T) {
 	}
 }
 
+// Proofs are bound to fail while a machine waits for another machine, or for its package versions at first boot. They are then retried
+// only after minProofRetryWhileWaiting, which allows two rounds in this test. A machine that works as before while it waits retries at
+// the normal rate.
 func TestProofsAreSeldomRepeatedWhileTheMachineCannotBecomeReady(t *testing.T) {
 	for wait, seldom := range map[error]bool{
 		converge.ErrPending: true, converge.LockPending{FirstBoot: true}: true, converge.LockPending{}: false, converge.ErrTurn: false,
@@ -84,6 +88,8 @@ func TestProofsAreSeldomRepeatedWhileTheMachineCannotBecomeReady(t *testing.T) {
 	}
 }
 
+// An operator's verify request runs a round outside the schedule (prove with all set). If that round fails, the scheduler must start
+// retrying at once instead of waiting for the next periodic round.
 func TestFailureThatVerifyFindsIsTriedAgainSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		prover := &recoveringProver{recoversAt: time.Now().Add(2 * time.Second)}
@@ -117,6 +123,8 @@ func (p *racingProver) Peers(context.Context, *desired.State) []*agentv1.Proof {
 	return nil
 }
 
+// A file differs at the start of a round only because its change waits for permission to restart a service (ErrTurn). That excuses the
+// failed proof, even if the change is applied before the round ends.
 func TestTurnDuringProofsIsNoFailure(t *testing.T) {
 	prover := &racingProver{&converge.Run{Outcomes: []converge.Outcome{{Resource: "file//etc/db.conf", Err: converge.ErrTurn}}}}
 	p := newProofScheduler(prover, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
@@ -128,6 +136,8 @@ func TestTurnDuringProofsIsNoFailure(t *testing.T) {
 	}
 }
 
+// Files are expected to differ from a desired state that has not been applied yet, so the earlier, successful proof is retained until
+// then.
 func TestProofFailsOnlyAfterTheNewStateWasApplied(t *testing.T) {
 	p := newProofScheduler(&racingProver{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 	p.last = func() *converge.Run { return nil }
@@ -166,6 +176,7 @@ func TestCrashDuringARoundLeavesTheStateUnproven(t *testing.T) {
 	p.prove(t.Context(), false)
 }
 
+// A deferred change excuses a mere difference, but not a proof with a concrete Failure, such as a unit that is down.
 func TestFailureIsNeverExcused(t *testing.T) {
 	p := &agentv1.Proof{Assumption: "services", State: agentv1.ProofState_PROOF_STATE_FAILED, Failure: &agentv1.Failure{}}
 	excuseDeferred([]*agentv1.Proof{p}, &converge.Run{Outcomes: []converge.Outcome{{Resource: "service/a", Err: converge.ErrTurn}}})
@@ -174,6 +185,8 @@ func TestFailureIsNeverExcused(t *testing.T) {
 	}
 }
 
+// A restarted agent has applied its cached state and just received a newer one. It has no earlier proofs to fall back on, so it reports
+// nothing until the newer state is applied.
 func TestFirstRoundWaitsForANewerState(t *testing.T) {
 	p := newProofScheduler(&racingProver{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })
 	p.last = func() *converge.Run { return nil }
@@ -194,6 +207,8 @@ func (p *expiring) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	return set
 }
 
+// If the file's change is only deferred (ErrTurn), the proof is excused and keeps its expiry warning. In audit mode the proof fails,
+// and the warning is dropped because the servers would mistake it for the cause.
 func TestExpiryIsReportedDuringAWaitButNeverAsTheCauseOfAFailure(t *testing.T) {
 	for err, want := range map[error]bool{converge.ErrTurn: true, converge.ErrAudit: false} {
 		p := newProofScheduler(&expiring{}, &atomic.Pointer[desired.State]{}, func() settleSnapshot { return settleSnapshot{} })

@@ -13,7 +13,9 @@ func (p *proofScheduler) provesPorts(s *desired.State) bool {
 	return p.published != nil && s != nil && len(s.Pool.GetPublishedPorts()) > 0
 }
 
-// provePorts checks the published ports, publishes the results as proofs, and reports whether all ports are open.
+// provePorts checks whether the pool's published ports are open on this machine, and reports whether all are. Each result is sent to
+// the servers as a proof, a record of what was expected and what was found. If the pool has stopped publishing ports, the empty result
+// replaces the earlier proofs.
 func (p *proofScheduler) provePorts(ctx context.Context) bool {
 	p.provingPorts.Lock()
 	defer p.provingPorts.Unlock()

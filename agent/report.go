@@ -27,8 +27,11 @@ const (
 	maxSkew = 30 * time.Second
 )
 
-// reporter turns the results of convergence runs and proofs into reports for the servers. It sends a report only when something has
-// changed. Each report has the machine's whole status, but normally only the proofs that changed.
+// reporter builds the reports that the agent sends to the servers. Its inputs are convergence runs, which apply the desired state, and
+// proofs, which are observations such as "nginx is running". It sends a report only when something has changed. Each report has the
+// machine's whole status, but normally only the proofs that changed.
+//
+// In a report, DesiredHash identifies the desired state of the last run, and ProvenHash the desired state that the proofs describe.
 type reporter struct {
 	version string
 	send    func(*agentv1.Report)
@@ -54,8 +57,8 @@ func newReporter(version string, send func(*agentv1.Report), skew func() time.Du
 	return &reporter{version: version, send: send, skew: skew, status: status, proofs: make(map[string]*agentv1.Proof)}
 }
 
-// applying reports progress if a resource's Apply turns out to be slow.
-func (r *reporter) applying(resource string) {
+// reportIfSlow reports progress if a resource's Apply turns out to be slow.
+func (r *reporter) reportIfSlow(resource string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stopSlowApplyTimer()
@@ -87,8 +90,8 @@ func (r *reporter) stopSlowApplyTimer() {
 	}
 }
 
-// done reports a finished run.
-func (r *reporter) done(report converge.Report) {
+// reportRun reports a finished run.
+func (r *reporter) reportRun(report converge.Report) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.stopSlowApplyTimer()
@@ -150,21 +153,21 @@ func (r *reporter) clearProvenHash() {
 	r.amend(func(next *agentv1.Report) { next.ProvenHash = []byte{} })
 }
 
-// failed reports a desired state that cannot be run.
-func (r *reporter) failed(err error) {
+// reportFailure reports a desired state that cannot be run.
+func (r *reporter) reportFailure(err error) {
 	r.amend(func(next *agentv1.Report) {
 		next.Converged, next.Failed, next.Message = false, true, clip(err.Error())
 		next.Failure = (&converge.Outcome{Resource: "agent", Err: err}).Failure()
 	})
 }
 
-// reclaimed reports the cloud's notice at once, and with every later status.
-func (r *reporter) reclaimed(notice *agentv1.Reclaim) {
+// reportReclaim reports the cloud's notice that it is reclaiming this spot machine. All later reports repeat the notice.
+func (r *reporter) reportReclaim(notice *agentv1.Reclaim) {
 	r.amend(func(next *agentv1.Report) { next.Reclaim = notice })
 }
 
-// copied reports the progress of a copy, or that there is none, at once and with every later status.
-func (r *reporter) copied(progress *agentv1.CopyProgress) {
+// reportCopyProgress reports the progress of copying disks between machines, or nil for no copy. Later reports repeat it.
+func (r *reporter) reportCopyProgress(progress *agentv1.CopyProgress) {
 	r.amend(func(next *agentv1.Report) { next.Copy = progress })
 }
 
@@ -175,9 +178,9 @@ func (r *reporter) connected() {
 	r.resendAllProofs = true
 }
 
-// stored receives the digest of the proofs that the servers have stored. If it matches the agent's proofs, they need not all be sent
+// compareStoredProofs receives the digest of the proofs that the servers have stored. If it matches the agent's proofs, they need not all be sent
 // again.
-func (r *reporter) stored(digest []byte) {
+func (r *reporter) compareStoredProofs(digest []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if own := proofsum.Of(slices.Collect(maps.Values(r.proofs))); own != nil && bytes.Equal(own, digest) {
@@ -185,9 +188,9 @@ func (r *reporter) stored(digest []byte) {
 	}
 }
 
-// proven takes a complete set of proofs and reports the changed ones, or every proof if all is set. A proof that has left the set, such
+// reportProofs takes a complete set of proofs and reports the changed ones, or every proof if all is set. A proof that has left the set, such
 // as one about a removed peer, is reported without a state, which deletes it. For the hash, see proofScheduler.done.
-func (r *reporter) proven(set []*agentv1.Proof, all bool, hash []byte) {
+func (r *reporter) reportProofs(set []*agentv1.Proof, all bool, hash []byte) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.paused {
@@ -217,8 +220,8 @@ func (r *reporter) proven(set []*agentv1.Proof, all bool, hash []byte) {
 	r.put(next, changed, nil)
 }
 
-// event reports a change that happened outside a run.
-func (r *reporter) event(c *agentv1.ResourceChange) {
+// reportChange reports a change that happened outside a run.
+func (r *reporter) reportChange(c *agentv1.ResourceChange) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.put(r.status, nil, []*agentv1.ResourceChange{c})
@@ -229,7 +232,7 @@ func (r *reporter) event(c *agentv1.ResourceChange) {
 func (r *reporter) setFacts(f *agentv1.Facts, force bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if reported := r.facts.GetFilesystems(); !facts.Moved(reported, f.Filesystems) {
+	if reported := r.facts.GetFilesystems(); !facts.UsageChanged(reported, f.Filesystems) {
 		f.Filesystems = reported
 	}
 	if !force && proto.Equal(f, r.facts) {

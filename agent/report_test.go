@@ -16,6 +16,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// proof returns a proof, the result of verifying one assumption, about the given machine.
 func proof(machine string, state agentv1.ProofState) *agentv1.Proof {
 	return &agentv1.Proof{Assumption: "peer.dns", Machine: machine, State: state}
 }
@@ -31,19 +32,19 @@ func TestOnlyChangesOfProofsAreReported(t *testing.T) {
 		all  bool
 		want string // machine:state of each reported proof; 0 is deleted, 1 proven and 2 failed
 	}{
-		{"first", []*agentv1.Proof{proof("a", failed), proof("b", proven)}, false, "a:2 b:1"},
-		{"same", []*agentv1.Proof{proof("a", failed), proof("b", proven)}, false, ""},
-		{"changed", []*agentv1.Proof{proof("a", proven), proof("b", proven)}, false, "a:1"},
-		{"after a new session", []*agentv1.Proof{proof("a", proven), proof("b", proven)}, false, "a:1 b:1"},
-		{"only once", []*agentv1.Proof{proof("a", proven), proof("b", proven)}, false, ""},
-		{"asked for", []*agentv1.Proof{proof("a", proven), proof("b", proven)}, true, "a:1 b:1"},
-		{"gone", []*agentv1.Proof{proof("a", proven)}, false, "b:0"},
+		{name: "first", set: []*agentv1.Proof{proof("a", failed), proof("b", proven)}, want: "a:2 b:1"},
+		{name: "same", set: []*agentv1.Proof{proof("a", failed), proof("b", proven)}, want: ""},
+		{name: "changed", set: []*agentv1.Proof{proof("a", proven), proof("b", proven)}, want: "a:1"},
+		{name: "after a new session", set: []*agentv1.Proof{proof("a", proven), proof("b", proven)}, want: "a:1 b:1"},
+		{name: "resent only once", set: []*agentv1.Proof{proof("a", proven), proof("b", proven)}, want: ""},
+		{name: "all requested", set: []*agentv1.Proof{proof("a", proven), proof("b", proven)}, all: true, want: "a:1 b:1"},
+		{name: "b is gone", set: []*agentv1.Proof{proof("a", proven)}, want: "b:0"},
 	} {
 		got = nil
 		if step.name == "after a new session" {
 			r.connected()
 		}
-		r.proven(step.set, step.all, nil)
+		r.reportProofs(step.set, step.all, nil)
 		var words []string
 		for _, p := range got {
 			words = append(words, p.Machine+":"+string(rune('0'+p.State)))
@@ -54,6 +55,8 @@ func TestOnlyChangesOfProofsAreReported(t *testing.T) {
 	}
 }
 
+// When the agent reconnects, the servers send a digest of the proofs that they have stored. If it differs in any way from the agent's
+// own proofs, the agent sends all of them again.
 func TestAReturningAgentRepeatsProofsUnlessTheServersHaveThem(t *testing.T) {
 	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
 	type proofs = []*agentv1.Proof
@@ -63,19 +66,19 @@ func TestAReturningAgentRepeatsProofsUnlessTheServersHaveThem(t *testing.T) {
 		own, stored proofs
 		repeated    int
 	}{
-		"all there":       {proofs{a, b}, proofs{b, a}, 0},
-		"one lost":        {proofs{a, b}, proofs{a}, 2},
-		"an older result": {proofs{a, b}, proofs{a, proof("b", proven)}, 2},
-		"details lost":    {proofs{a, detailed}, proofs{a, b}, 2},
-		"an answer lost":  {proofs{no}, proofs{a}, 1},
+		"all there":                {own: proofs{a, b}, stored: proofs{b, a}, repeated: 0},
+		"one lost":                 {own: proofs{a, b}, stored: proofs{a}, repeated: 2},
+		"an older result":          {own: proofs{a, b}, stored: proofs{a, proof("b", proven)}, repeated: 2},
+		"details lost":             {own: proofs{a, detailed}, stored: proofs{a, b}, repeated: 2},
+		"a check's yes or no lost": {own: proofs{no}, stored: proofs{a}, repeated: 1},
 	} {
 		sent := 0
 		r := newReporter("test", func(report *agentv1.Report) { sent += len(report.Proofs) }, nil)
-		r.proven(c.own, false, nil)
+		r.reportProofs(c.own, false, nil)
 		sent = 0
 		r.connected()
-		r.stored(proofsum.Of(c.stored))
-		if r.proven(c.own, false, nil); sent != c.repeated {
+		r.compareStoredProofs(proofsum.Of(c.stored))
+		if r.reportProofs(c.own, false, nil); sent != c.repeated {
 			t.Errorf("%s: repeated %d proofs, want %d", name, sent, c.repeated)
 		}
 	}
@@ -88,17 +91,18 @@ func TestStatusMessageReportsSlowResourcesSkewAndFailures(t *testing.T) {
 		var messages []string
 		r.send = func(report *agentv1.Report) { messages = append(messages, report.Message) }
 		state := &desired.State{Hash: []byte("h"), PoolGeneration: 2}
-		r.applying("file//quick")
-		r.applying("file//slow")
+		r.reportIfSlow("file//quick")
+		r.reportIfSlow("file//slow")
 		time.Sleep(time.Minute)
-		r.applying("package/all")
+		r.reportIfSlow("package/all")
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		r.done(converge.Report{Epoch: state, Run: &converge.Run{}})
-		r.done(converge.Report{Epoch: state, Run: &converge.Run{}})
+		r.reportRun(converge.Report{Epoch: state, Run: &converge.Run{}})
+		r.reportRun(converge.Report{Epoch: state, Run: &converge.Run{}})
 		skew = -24 * time.Hour
-		r.done(converge.Report{Epoch: state, Run: &converge.Run{}})
-		r.done(converge.Report{Epoch: state, Run: &converge.Run{Outcomes: []converge.Outcome{{Resource: "x/y", Err: errors.New("no")}}}})
+		r.reportRun(converge.Report{Epoch: state, Run: &converge.Run{}})
+		r.reportRun(converge.Report{Epoch: state, Run: &converge.Run{Outcomes: []converge.Outcome{{Resource: "x/y", Err: errors.New("no")}}}})
+		// The quick file is never mentioned, and the two identical clean runs cause one report, with an empty message.
 		want := "changing file /slow|changing package/all||the machine's clock is 24h0m0s behind the servers'|no (x/y)"
 		if got := strings.Join(messages, "|"); got != want {
 			t.Errorf("messages %q, want %q", got, want)
@@ -112,7 +116,7 @@ func TestProgressIsNotReportedAfterTheRunEnds(t *testing.T) {
 		r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 		var last *agentv1.Report
 		r.send = func(report *agentv1.Report) { last = report }
-		r.applying("package/all")
+		r.reportIfSlow("package/all")
 		r.mu.Lock()
 		time.Sleep(slowApplyThreshold) // the timer's function waits for the lock
 		r.stopSlowApplyTimer()
@@ -125,6 +129,7 @@ func TestProgressIsNotReportedAfterTheRunEnds(t *testing.T) {
 	})
 }
 
+// Proto strings must be valid UTF-8, even if clip cuts a multi-byte character or the text was invalid to begin with.
 func TestMessagesCanBeEncoded(t *testing.T) {
 	for name, text := range map[string]string{"cut": strings.Repeat("ö", 600) + strings.Repeat("x…", 600), "odd": "x" + strings.Repeat("ö", 600), "raw": "said \xff"} {
 		if _, err := proto.Marshal(&agentv1.Report{Message: clip(text)}); err != nil {
@@ -147,8 +152,8 @@ func runOf(hash string, o converge.Outcome) converge.Report {
 func TestFailureStaysWhileItsStepIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, last := newRecordingReporter()
-		r.done(runOf("h", converge.Outcome{Resource: "service/a", Err: errors.New("no")}))
-		r.applying("service/a")
+		r.reportRun(runOf("h", converge.Outcome{Resource: "service/a", Err: errors.New("no")}))
+		r.reportIfSlow("service/a")
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		if !last.Failed || last.Failure.GetCause() != "no" {
@@ -162,20 +167,26 @@ func TestStartedServicesResetsWithANewStateAndIgnoresRepairs(t *testing.T) {
 	for i, c := range []struct {
 		hash                 string
 		changed, drift, want bool
-	}{{"a", true, false, true}, {"a", false, false, true}, {"b", false, false, false}, {"b", true, true, false}} {
-		r.done(runOf(c.hash, converge.Outcome{Resource: "service/a", Changed: c.changed, Drift: c.drift}))
+	}{
+		{hash: "a", changed: true, want: true},               // State a starts the service.
+		{hash: "a", want: true},                              // The flag stays set under the same state.
+		{hash: "b", want: false},                             // A new state resets it.
+		{hash: "b", changed: true, drift: true, want: false}, // A repair does not set it.
+	} {
+		r.reportRun(runOf(c.hash, converge.Outcome{Resource: "service/a", Changed: c.changed, Drift: c.drift}))
 		if last.StartedServices != c.want {
 			t.Errorf("run %d: got %v, want %v", i, last.StartedServices, c.want)
 		}
 	}
 }
 
+// The cloud's notice that it is reclaiming a spot machine is sent at once, and repeated in the next report.
 func TestANoticeIsReportedAtOnceAndEverAfter(t *testing.T) {
 	r := newReporter("test", link.NewOutbox().Put, func() time.Duration { return 0 })
 	var got []int64
 	r.send = func(report *agentv1.Report) { got = append(got, report.GetReclaim().GetAt()) }
-	r.reclaimed(&agentv1.Reclaim{At: 7})
-	r.done(converge.Report{Run: &converge.Run{}})
+	r.reportReclaim(&agentv1.Reclaim{At: 7})
+	r.reportRun(converge.Report{Run: &converge.Run{}})
 	if len(got) != 2 || got[0] != 7 || got[1] != 7 {
 		t.Errorf("got reports with the times %v, want 7 twice", got)
 	}

@@ -28,7 +28,7 @@ func (a *Agent) handleRun(r converge.Report) {
 	a.resources.recordRun(r.Run)
 	a.recordBoot(r.Run)
 	a.refreshVersions(s)
-	a.reporter.done(r)
+	a.reporter.reportRun(r)
 	if r.Run.Err() == nil {
 		a.diskCopy.notifyConverged(s)
 		if err := service.Prune(a.config.Host); err != nil {
@@ -59,7 +59,7 @@ func (a *Agent) handleRun(r converge.Report) {
 
 // proven passes a complete set of proofs to the servers and the status file.
 func (a *Agent) proven(set []*agentv1.Proof, all bool, hash []byte) {
-	a.reporter.proven(set, all, hash)
+	a.reporter.reportProofs(set, all, hash)
 	a.status.proven(set)
 }
 

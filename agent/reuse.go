@@ -2,7 +2,9 @@ package agent
 
 import "github.com/provisionr/provisionr/agent/prove"
 
-// probeCache caches the results of expensive probes from one round of proofs (the checks that verify a machine) to the next.
+// probeCache caches the results of expensive probes, such as a connection attempt that has to time out. The agent verifies its machine
+// in rounds of checks, called proofs, and repeats the whole round quickly while any proof fails. The cache keeps those retries from
+// repeating every slow probe. proofScheduler.prove passes it to the proofs in their context.
 type probeCache struct {
 	// own caches the probes of this machine, and peers the probes of other machines.
 	own, peers *prove.Recent
@@ -13,12 +15,12 @@ type probeCache struct {
 	retrying bool
 }
 
-// begin starts a round and drops the results that it must not use. fresh drops all of them; it is set for a round that an operator
-// requested.
+// begin starts a round and drops the cached results that may be stale. state is the hash of the desired state. fresh drops all results;
+// it is set for a round that an operator requested.
 //
-// Results about peers last until the desired state changes or a run changes the machine. A service that has just started may still
-// break its own machine, but not a peer's firewall, so the slow probe that waits for a blocked connection to time out can run while the
-// service settles. Results about this machine are reused only while failed proofs are being retried.
+// Results about peers are dropped when the desired state changes or the agent changes the machine (at.since). They survive the wait for
+// a newly started service to become stable, because that service cannot affect a peer's firewall. It can affect its own machine, so
+// results about this machine are reused only to retry a failed round, and only if at is unchanged.
 func (r *probeCache) begin(state []byte, at settleSnapshot, fresh bool) {
 	changed := fresh || r.peers == nil || r.state != string(state) || !r.at.since.Equal(at.since)
 	if changed {

@@ -35,8 +35,12 @@ func (c *countingProver) probe(ctx context.Context, count *int) []*agentv1.Proof
 	return []*agentv1.Proof{proof("a", c.state)}
 }
 
-// Each case runs two rounds of proofs, and describes what differs in the second. A count of 1 means that the cached result was reused,
-// and 2 that the probe ran again.
+// Each case verifies the machine twice (two rounds of proofs), and describes what differs in the second round. The proofs fail unless
+// proven is set, so the second round is normally a retry. A count of 1 means that the cached result was reused, and 2 that the probe
+// ran again.
+//
+// Probes of the machine itself are reused only in a prompt retry with nothing changed. Probes of peers are also reused after a success,
+// and after a local service has settled or crashed, because that cannot affect a peer. An operator's verify request repeats everything.
 func TestWhichProbesASecondRoundRepeats(t *testing.T) {
 	for name, c := range map[string]struct {
 		at                 settleSnapshot

@@ -61,10 +61,10 @@ func (a *Agent) undoUnconfirmed(ctx context.Context) {
 	undone, err := confirm.Recover(ctx, a.config.Host)
 	if err != nil {
 		a.config.Logger.Error("cannot undo a change that was not confirmed", "error", err)
-		a.reporter.failed(err)
+		a.reporter.reportFailure(err)
 	} else if undone != nil {
 		a.config.Logger.Warn("undid a change that was not confirmed", "resource", undone.Resource)
-		a.reporter.event(&agentv1.ResourceChange{Resource: undone.Resource, At: timestamppb.Now(),
+		a.reporter.reportChange(&agentv1.ResourceChange{Resource: undone.Resource, At: timestamppb.Now(),
 			Error: "rolled back: the agent ended before the change was confirmed"})
 	}
 }
@@ -117,7 +117,7 @@ func (a *Agent) reportFailedUpgrade(ctx context.Context) {
 		return
 	}
 	a.config.Logger.Warn("the upgrade was rolled back", "reason", why)
-	a.reporter.event(&agentv1.ResourceChange{Resource: upgradeResource, At: timestamppb.New(at), Error: clip(why)})
+	a.reporter.reportChange(&agentv1.ResourceChange{Resource: upgradeResource, At: timestamppb.New(at), Error: clip(why)})
 	if a.outbox.Flush(ctx) != nil {
 		return
 	}

@@ -9,8 +9,9 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 )
 
-// After a file changes, the machine has settled at once. After a service starts, it has settled only when the service has run for a
-// while.
+// A machine has settled when it is stable enough to be verified; now().hash then names its desired state, and is empty before. After a
+// file changes, the machine has settled at once. After a service starts, it has settled only when the service has run for a while,
+// because the service may still crash.
 func TestServicesSettleFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s settling

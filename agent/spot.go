@@ -27,7 +27,7 @@ func (a *Agent) watchReclaim(ctx context.Context) error {
 	case <-ctx.Done():
 	case kind := <-a.spotProvider:
 		if notice := a.config.Parts.Reclaim(ctx, kind); notice != nil {
-			a.reporter.reclaimed(notice)
+			a.reporter.reportReclaim(notice)
 			a.config.Logger.Warn("the cloud reclaims the machine", "notice", notice.GetMessage())
 		}
 	}

@@ -33,8 +33,9 @@ func turnMessage(interrupts []string) string {
 	return clip(converge.ErrTurn.Error() + ": " + strings.Join(interrupts, "; "))
 }
 
-// deferrableKinds returns the kinds of resources that the proof of an assumption covers, or nil if changes to them never wait for a
-// turn. If allDeferrable is set, as during a hold or while the package lock is pending, changes of every kind can be deferred.
+// deferrableKinds returns the kinds of resources that are verified for an assumption, such as "file" for "files". It returns nil if
+// changes to those kinds never wait for a turn, unless allDeferrable is set. Any change can be deferred while an operator holds the
+// machine, or while the servers have yet to lock the pool's package versions.
 func deferrableKinds(assumption string, allDeferrable bool) []string {
 	for _, q := range Proofs() {
 		if (q.Waits || allDeferrable) && q.Name.Assumption() == assumption {
@@ -44,8 +45,10 @@ func deferrableKinds(assumption string, allDeferrable bool) []string {
 	return nil
 }
 
-// excuseDeferred marks proofs as proven if they failed only because a change is deferred. The machine still works as before and must
-// stay in service; its report shows that it has not converged. A proof that names a failure, such as a unit that is down, stays failed.
+// excuseDeferred changes proofs (the results of verifying the machine) from failed to proven if they failed only because a change is
+// deferred. For example, the proof "files" fails while a new db.conf waits for permission to restart the database. The machine still
+// works as before and must stay in service; its report shows that it has not converged. A proof that names a concrete failure, such as
+// a unit that is down, stays failed.
 func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 	if run == nil {
 		return

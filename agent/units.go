@@ -88,15 +88,17 @@ func (a *Agent) unitChanged(c vitals.Change) {
 	if c.Repair || c.Fails {
 		a.runner.Touch(converge.Trigger{Kind: converge.OnUnit, Name: c.Unit})
 	}
-	// An operator may have fixed the unit. Skip the backoff of its last failed start, which would keep the machine out of service.
+	// The unit works again, perhaps because an operator fixed it. Retry its resource at once, because the backoff after its last failed
+	// start would keep the machine out of service.
 	if c.Recovered {
 		a.runner.Retry()
 	}
+	// Shaky means that a unit has only just gone down or come up. Tell the servers that the desired state is not proven meanwhile.
 	if a.settling.setUnstable(c.Shaky) {
 		a.proofs.withPublishLock(a.reporter.clearProvenHash)
 	}
-	// A round of proofs is already scheduled for when the started services have settled. An earlier round would prove nothing and delay
-	// it.
+	// If a service was just started, handleRun has scheduled a round of proofs for when it has been up long enough. An earlier round
+	// would not be accepted as proof, and would delay the scheduled round.
 	if !c.Fails && !c.Recovered && time.Now().Before(a.settling.now().since) {
 		return
 	}

@@ -56,6 +56,8 @@ func TestOnlyDataOfPurgedPackagesIsRemoved(t *testing.T) {
 	}
 }
 
+// A file's timestamp is attributed to the packages that dpkg may have been working on at that time. Here, log line i appears between
+// second 10*i and 10*i+2. Package a therefore spans seconds 0 to 22 and b spans 20 to 42, so second 21 may belong to either.
 func TestTimelineBlamesAllThatMayHaveWritten(t *testing.T) {
 	var log string
 	var noted []growth

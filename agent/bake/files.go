@@ -30,6 +30,7 @@ type lockFiles struct {
 	preferred atomic.Int64
 }
 
+// Get writes the file with the given digest to w. If a server fails, the download continues from the next one.
 func (f *lockFiles) Get(ctx context.Context, digest []byte, w io.Writer) error {
 	var sources []stored.Source
 	endpoints, first := f.order.BakeEndpoints, int(f.preferred.Load())

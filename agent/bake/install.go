@@ -48,29 +48,29 @@ type installer struct {
 // install installs a recipe. It returns the packages and downloads that are left out of the image, which each machine installs itself.
 func install(ctx context.Context, h *host.Host, r *agentv1.Recipe, log *slog.Logger) (leftOut []string, err error) {
 	s := &desired.State{Machine: r.GetMachine(), Pool: r.GetPool()}
-	o := &installer{host: h, log: log, state: s}
+	inst := &installer{host: h, log: log, state: s}
 	// settings are the files and downloads that must precede other resources, such as the package manager's configuration.
 	settings := slices.DeleteFunc(slices.Concat(download.New(s, h), file.New(s, h)), func(r converge.Resource) bool {
 		first, ok := r.(converge.Preceding)
 		return !ok || len(first.Before()) == 0
 	})
-	if err := o.apply(ctx, slices.Concat(proxy.New(s, h), settings, repo.New(s, h))...); err != nil {
+	if err := inst.apply(ctx, slices.Concat(proxy.New(s, h), settings, repo.New(s, h))...); err != nil {
 		return nil, err
 	}
-	if leftOut, err = o.installPackages(ctx); err != nil {
+	if leftOut, err = inst.installPackages(ctx); err != nil {
 		return nil, err
 	}
 	// A failed download is only left out, because it may need an owner that a package creates, or a source that only the pool's
 	// machines reach.
 	for _, d := range download.New(s, h) {
-		if err := o.apply(ctx, d); err != nil {
+		if err := inst.apply(ctx, d); err != nil {
 			log.Warn("a download is left out", "error", err)
 			leftOut = append(leftOut, strings.TrimPrefix(d.Name(), "download/"))
 		}
 	}
 	// Remove the proxy settings from the image, because the proxy's address may contain a password.
 	direct := &desired.State{Machine: &agentv1.MachineComponent{Os: s.Machine.GetOs()}}
-	return leftOut, o.apply(ctx, proxy.New(direct, h)...)
+	return leftOut, inst.apply(ctx, proxy.New(direct, h)...)
 }
 
 // apply converges resources in their order.
@@ -100,7 +100,7 @@ func applyOnce(ctx context.Context, r converge.Resource) error {
 
 // installPackages runs the same transaction as a pool's machine would, so that system accounts get the same IDs. It then purges the
 // packages that generated files, and returns their names.
-func (o *installer) installPackages(ctx context.Context) (gone []string, err error) {
+func (o *installer) installPackages(ctx context.Context) (purged []string, err error) {
 	if o.packages, err = pkg.NewBaking(ctx, o.state, o.host); err != nil {
 		return nil, err
 	}
@@ -120,41 +120,44 @@ func (o *installer) installPackages(ctx context.Context) (gone []string, err err
 	}
 	// Consider only new packages with maintainer scripts: only scripts generate files, and only new packages can be purged.
 	spans := slices.DeleteFunc(newTimeline(string(log), logGrowth), func(t span) bool { return !o.packages.Scripted(t.name) })
-	found, gone, err := o.leaveOut(ctx, spans)
+	found, purged, err := o.purgeFileGenerators(ctx, spans)
 	if err != nil {
 		return nil, err
 	}
 	// Keep new units from starting at boot. A link that the base image already had is not new: its package was only upgraded.
 	links := slices.DeleteFunc(found.now.written(o.base, unix.S_IFLNK), func(name string) bool { return !bootLinks.match(name) || o.base.has(name) })
-	return gone, o.packages.DeferUnits(links)
+	return purged, o.packages.DeferUnits(links)
 }
 
-// leaveOut purges the packages that generated files. It returns a survey of the remaining files, and the names of all purged packages.
-func (o *installer) leaveOut(ctx context.Context, spans timeline) (found *survey, gone []string, err error) {
+// purgeFileGenerators purges the packages that generated files. It attributes a file to the packages that dpkg was working on,
+// according to spans, when the file was created or changed. It returns a survey of the remaining files, and the names of all purged
+// packages.
+func (o *installer) purgeFileGenerators(ctx context.Context, spans timeline) (found *survey, purged []string, err error) {
 	if found, err = o.survey(ctx); err != nil {
 		return nil, nil, err
 	}
-	var makers []string
+	var generators []string
 	for _, name := range found.generated {
 		by := spans.at(found.now[name].born, found.now[name].changed)
 		o.log.Info("a file was generated", "file", name, "by", by)
-		makers = append(makers, by...)
+		generators = append(generators, by...)
 	}
-	slices.Sort(makers)
-	if gone, err = o.packages.Purge(ctx, slices.Compact(makers)); err != nil {
+	slices.Sort(generators)
+	if purged, err = o.packages.Purge(ctx, slices.Compact(generators)); err != nil {
 		return nil, nil, err
 	}
-	if len(gone) > 0 {
+	if len(purged) > 0 {
 		if found, err = o.survey(ctx); err != nil {
 			return nil, nil, err
 		}
 	}
-	return found, gone, o.removeAbandoned(found, func(made time.Time) bool {
+	return found, purged, o.removeAbandoned(found, func(made time.Time) bool {
 		by := spans.at(made)
-		return len(by) > 0 && !slices.ContainsFunc(by, func(name string) bool { return !slices.Contains(gone, name) })
+		return len(by) > 0 && !slices.ContainsFunc(by, func(name string) bool { return !slices.Contains(purged, name) })
 	})
 }
 
+// survey classifies the files written since o.base as packaged or generated.
 func (o *installer) survey(ctx context.Context) (*survey, error) {
 	digests, err := o.packages.Digests(ctx)
 	if err != nil {
@@ -163,12 +166,13 @@ func (o *installer) survey(ctx context.Context) (*survey, error) {
 	return newSurvey(o.host.Root, o.base, digests)
 }
 
-// removeAbandoned deletes the data that purged packages left behind, as databases do. gone reports whether only purged packages were
-// being installed at a given time. Any other generated file is an error, because deleting it could break the package that wrote it.
-func (o *installer) removeAbandoned(found *survey, gone func(made time.Time) bool) error {
+// removeAbandoned deletes the data that purged packages left behind, as databases do. madeByPurged reports whether only purged packages
+// were being installed at a given time. Any other generated file is an error, because deleting it could break the package that wrote
+// it.
+func (o *installer) removeAbandoned(found *survey, madeByPurged func(made time.Time) bool) error {
 	var left []string
 	for _, name := range found.generated {
-		if dir := found.abandoned(name, o.base, gone); dir == "" {
+		if dir := found.abandonedDir(name, o.base, madeByPurged); dir == "" {
 			left = append(left, name)
 		} else if err := os.RemoveAll(filepath.Join(o.host.Root, dir)); err != nil {
 			return err

@@ -111,12 +111,13 @@ func hasDigest(file string, digests map[string]bool) (bool, error) {
 	return digests[hex.EncodeToString(short.Sum(nil))] || digests[hex.EncodeToString(long.Sum(nil))], err
 }
 
-// abandoned returns the topmost new directory above a file that contains no packaged file and was created by purged packages, or "".
-// gone reports whether only purged packages were being installed at a given time.
-func (s *survey) abandoned(name string, base tree, gone func(made time.Time) bool) (top string) {
+// abandonedDir returns the directory that can be deleted to remove a purged package's file, such as /var/lib/db for
+// /var/lib/db/tables/id, or "". That is the topmost new directory above the file that contains no packaged file and was created by
+// purged packages. madeByPurged reports whether only purged packages were being installed at a given time.
+func (s *survey) abandonedDir(name string, base tree, madeByPurged func(made time.Time) bool) (top string) {
 	for dir := path.Dir(name); !base.has(dir); dir = path.Dir(dir) {
 		inside := func(file string) bool { return strings.HasPrefix(file, dir+"/") }
-		if !gone(s.now[dir].born) || slices.ContainsFunc(s.packaged, inside) {
+		if !madeByPurged(s.now[dir].born) || slices.ContainsFunc(s.packaged, inside) {
 			break
 		}
 		top = dir

@@ -7,6 +7,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+// A failure's Next field tells the operator what happens next. It is the error's hint if there is one, and otherwise a default text
+// about retries.
 func TestFailureOfAStepCarriesItsHint(t *testing.T) {
 	for next, err := range map[string]error{
 		"add package zstd to the pool":                  errs.New(errs.Internal, "cannot decompress").WithHint("add package zstd to the pool"),

@@ -45,6 +45,8 @@ type opposed struct{ *watchedResource }
 
 func (opposed) Opponent(context.Context) string { return "app.service" }
 
+// A file that is rewritten every second becomes contested after five repairs. The agent then stops repairing it, even when a full check
+// is requested.
 func TestRepairsStopAndTheFailureNamesTheInterferingProgram(t *testing.T) {
 	withConverged(t, "file/a", func(t *testing.T, g *testRunner, r *watchedResource) {
 		g.set(t, "two", opposed{r})
@@ -127,6 +129,7 @@ func TestMatchIsNoticedSoonAfterALongFight(t *testing.T) {
 	})
 }
 
+// In 45 minutes of constant drift there are six repairs: five before the file becomes contested, and one after the 30-minute pause.
 func TestPauseOfRepairsEndsWithOneRepair(t *testing.T) {
 	withConverged(t, "file/a", func(t *testing.T, g *testRunner, r *watchedResource) {
 		g.driftRepeatedly(r, 45*60, time.Second)
@@ -137,6 +140,7 @@ func TestPauseOfRepairsEndsWithOneRepair(t *testing.T) {
 	})
 }
 
+// The firewall is reported as contested but still repaired, because giving up would leave the machine open.
 func TestContestedFirewallIsStillRepaired(t *testing.T) {
 	withConverged(t, "firewall/nftables", func(t *testing.T, g *testRunner, r *watchedResource) {
 		g.driftRepeatedly(r, 10, time.Second)
@@ -152,18 +156,19 @@ func TestContestedFirewallIsStillRepaired(t *testing.T) {
 	})
 }
 
-type unit struct {
+type fakeService struct {
 	*watchedResource
 	crashes, runs bool
 }
 
-func (u unit) Down(context.Context) bool               { return !u.runs }
-func (u unit) Crashed(context.Context, time.Time) bool { return u.crashes }
+func (u fakeService) Down(context.Context) bool               { return !u.runs }
+func (u fakeService) Crashed(context.Context, time.Time) bool { return u.crashes }
 
+// A service that something keeps stopping is contested, but one that keeps crashing is not. Both are still restarted.
 func TestOnlyAStoppedServiceIsContested(t *testing.T) {
 	for _, crashes := range []bool{true, false} {
 		withConverged(t, "service/a", func(t *testing.T, g *testRunner, r *watchedResource) {
-			g.set(t, "two", unit{watchedResource: r, crashes: crashes})
+			g.set(t, "two", fakeService{watchedResource: r, crashes: crashes})
 			g.driftRepeatedly(r, 600, time.Second)
 			g.wantContested(t, !crashes)
 			if got := r.applyCount(); got < 15 || got > 30 {
@@ -176,7 +181,7 @@ func TestOnlyAStoppedServiceIsContested(t *testing.T) {
 func TestContestedFileBlocksRestartsButNotStarts(t *testing.T) {
 	withConverged(t, "file/a", func(t *testing.T, g *testRunner, r *watchedResource) {
 		down, running := newWatched("service/down", "file"), newWatched("service/running", "file")
-		g.set(t, "two", r, unit{watchedResource: down}, unit{watchedResource: running, runs: true})
+		g.set(t, "two", r, fakeService{watchedResource: down}, fakeService{watchedResource: running, runs: true})
 		g.driftRepeatedly(r, 10, time.Second)
 		g.driftRepeatedly(down, 1, time.Second)
 		g.driftRepeatedly(running, 1, time.Second)

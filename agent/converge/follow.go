@@ -15,8 +15,9 @@ const (
 	finished
 )
 
-// convergeFollowed converges the resources that resource i names through [Following], earlier than the static order would. It skips a
-// resource if visiting it would create a cycle.
+// convergeFollowed handles dependencies that are discovered only at run time. For example, the order of two systemd units is known only
+// once their packages are installed. If resource i implements [Following], the resources that it names are checked and applied first,
+// except any that would create a cycle. A run that only checks skips this step.
 func (w *worker) convergeFollowed(ctx context.Context, s *pass, i int) error {
 	following, ok := s.resources[i].(Following)
 	if !ok || !w.apply {

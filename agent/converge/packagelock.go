@@ -19,19 +19,21 @@ func (LockPending) Unwrap() error { return ErrPending }
 // AwaitsLock reports whether the run has left resources alone because the package lock is pending.
 func (r *Run) AwaitsLock() bool { return slices.ContainsFunc(r.Outcomes, causedBy[LockPending]) }
 
-// AwaitsOthers reports whether the machine cannot become ready until another has done something, such as resolve the lock or open a port.
+// AwaitsOthers reports whether the machine cannot become ready until another machine has done something, such as resolve the lock or
+// open a port. Waiting for the lock after the first boot is excluded, because the machine keeps working with its installed packages.
 func (r *Run) AwaitsOthers() bool {
-	return slices.ContainsFunc(r.Outcomes, func(o Outcome) bool { return errors.Is(o.Err, ErrPending) && !o.servesUntilLocked() })
+	return slices.ContainsFunc(r.Outcomes, func(o Outcome) bool { return errors.Is(o.Err, ErrPending) && !o.awaitsLockAfterFirstBoot() })
 }
 
-// servesUntilLocked reports whether the resource waits for the package lock on a machine that has been set up before.
-func (o *Outcome) servesUntilLocked() bool {
+// awaitsLockAfterFirstBoot reports whether the resource waits for the package lock on a machine that has been set up before.
+func (o *Outcome) awaitsLockAfterFirstBoot() bool {
 	pending, ok := causeOf[LockPending](*o)
 	return ok && !pending.FirstBoot
 }
 
-// waitForLock reports a failed resource as blocked instead if a predecessor waits for the package lock. This concerns [Protecting]
-// resources, which are applied regardless and may fail only because their package is not installed yet.
+// waitForLock changes the outcome o of resource i from failed to blocked if an earlier resource that it depends on waits for the
+// package lock. [Protecting] resources, such as the firewall, are applied even then, and may fail only because their package is not
+// installed yet. A resource that has matched before keeps its failure.
 func (s *pass) waitForLock(i int, o *Outcome) {
 	if s.matched[i] || o.Failure() == nil {
 		return

@@ -10,7 +10,8 @@ import (
 // While the pool's package versions are not locked yet, a service that is down is restarted and its old software stays installed.
 func TestPendingLockKeepsServicesAndTheirSoftware(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		service, old := &resumable{unit: unit{watchedResource: newDiffering("service/db", "package")}}, retiring{newDiffering("download/app-1")}
+		service := &resumable{fakeService: fakeService{watchedResource: newDiffering("service/db", "package")}}
+		old := retiring{newDiffering("download/app-1")}
 		startRunner(t).setWaiting(t, failedFetch("package/all", converge.LockPending{}), old, service)
 		if !service.resumed || old.applyCount() > 0 {
 			t.Errorf("resumed is %t, and the old software was removed %d times; want true and 0", service.resumed, old.applyCount())
@@ -18,6 +19,8 @@ func TestPendingLockKeepsServicesAndTheirSoftware(t *testing.T) {
 	})
 }
 
+// Waiting for the pool's package versions is never a failure. On a machine that was set up before, the change also counts as deferred,
+// because the machine works as before. At first boot there is no earlier state to keep working in.
 func TestPendingLockExcusesOnlyMachinesThatHaveServed(t *testing.T) {
 	for _, firstBoot := range []bool{true, false} {
 		o := converge.Outcome{Err: converge.LockPending{FirstBoot: firstBoot}}

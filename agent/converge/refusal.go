@@ -7,8 +7,8 @@ import (
 
 // Vetted is implemented by resources that validate a change before it is applied, for example with a service's configuration test.
 type Vetted interface {
-	// Vet returns nil if the change may be made. It is called after Check found a difference and before the change waits for a turn.
-	// It changes nothing.
+	// Vet returns nil if the change may be made. It is called after Check found a difference, and before the change waits for the
+	// servers' permission to interrupt a service. It changes nothing.
 	Vet(ctx context.Context) error
 }
 
@@ -42,10 +42,11 @@ func (o *Outcome) refusal() *Refusal {
 
 // Deferred reports whether the resource still has its previous state, because its change was refused, or waits for permission to
 // interrupt a service or for the pool's locked package versions.
-func (o *Outcome) Deferred() bool { return o.Waits() || o.Refused() || o.servesUntilLocked() }
+func (o *Outcome) Deferred() bool { return o.Waits() || o.Refused() || o.awaitsLockAfterFirstBoot() }
 
-// mayStartDespiteRefusal reports whether r may be applied although the change of a predecessor was refused. That is true of a service
-// that has run before, because it still has its previous files. Unless the refusal is final, the service must also be down.
+// mayStartDespiteRefusal reports whether r may be applied although the change of a resource that it depends on was refused. For
+// example, if a new nginx.conf fails validation and nginx later crashes, nginx is restarted with the old file. r must be a service that
+// has run before. It must also be down, unless the refused change was applied and rolled back.
 func mayStartDespiteRefusal(ctx context.Context, r Resource, refused *Outcome) bool {
 	service, ok := r.(Service)
 	if !ok {

@@ -17,6 +17,8 @@ func (refused) Vet(context.Context) error { return &converge.Refusal{Subject: "s
 func TestRefusedChangeAsksForNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := true
+		// Run once on a machine that has no turn, the permission to restart a service. The file fails validation, which also blocks the
+		// service that depends on it. Neither may change, or request a restart through Interrupts.
 		report := startRunner(t).setWaiting(t, refused{interrupting{watchedResource: newDiffering("file/a"), up: &up}},
 			interrupting{watchedResource: newDiffering("service/db", "file"), up: &up})
 		for _, o := range report.Run.Outcomes {

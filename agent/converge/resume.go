@@ -19,7 +19,9 @@ type Retiring interface {
 	Retires() bool
 }
 
-// Resumable is implemented by services that can be started although a fetch, or the repair of a file, has failed.
+// Resumable is implemented by services that can be started although a resource that they depend on has failed. Normally such a failure
+// blocks the service. But if, say, a package mirror is down and the database then crashes, the database should be restarted with its
+// installed version. The same applies when the repair of a file fails.
 type Resumable interface {
 	// Resume starts the service as it is installed. It writes no new unit files, since they may refer to software that is missing.
 	Resume(ctx context.Context) error
@@ -33,6 +35,7 @@ type fetchError struct{ error }
 
 func (e fetchError) Unwrap() error { return e.error }
 
+// markFailedFetch wraps o.Err in a fetchError if r failed only to fetch its software.
 func markFailedFetch(ctx context.Context, r Resource, o *Outcome) {
 	if f, ok := r.(Fetching); ok && o.Failure() != nil && f.FetchFailed(ctx, o.Err) {
 		o.Err = fetchError{o.Err}
@@ -48,6 +51,8 @@ type driftError struct{ error }
 
 func (e driftError) Unwrap() error { return e.error }
 
+// markFailedRepair wraps o.Err in a driftError if resource i is a file that matched earlier and could not be repaired. It excludes
+// changes that failed validation, and contested files, which another program keeps rewriting.
 func (s *pass) markFailedRepair(i int, o *Outcome) {
 	matchedBefore := s.matched[i] || causedBy[driftError](s.last[i])
 	if !matchedBefore || kindOf(o.Resource) != "file" {

@@ -10,10 +10,12 @@ import (
 
 var errSiteDown = errors.New("the site does not answer")
 
+// fetching is a fake resource that downloads software. Only errSiteDown is a failed fetch, which leaves the installed software intact.
 type fetching struct{ *watchedResource }
 
 func (fetching) FetchFailed(_ context.Context, err error) bool { return errors.Is(err, errSiteDown) }
 
+// failedFetch returns a resource that needs a change, and whose Apply fails with err.
 func failedFetch(name string, err error) fetching {
 	f := fetching{newDiffering(name)}
 	f.fail(err)
@@ -22,36 +24,40 @@ func failedFetch(name string, err error) fetching {
 
 // resumable is a fake service that records whether it was restarted with its installed software. fresh means that it has never run.
 type resumable struct {
-	unit
+	fakeService
 	fresh, resumed bool
 }
 
 func (r *resumable) New(context.Context) (bool, error) { return r.fresh, nil }
 func (r *resumable) Resume(context.Context) error      { r.resumed = true; return nil }
 
+// Installing packages fails with err, which blocks the service and one more of its dependencies (alsoBlocked). The service is restarted
+// with its old software only if it is down, has run before, has its data, and that software is intact.
 func TestServiceIsRestartedDespiteAFailedFetch(t *testing.T) {
 	for name, c := range map[string]struct {
-		err               error
-		alsoBlocked       string
-		runs, fresh, want bool
+		err                         error
+		alsoBlocked                 string
+		runs, neverRan, wantResumed bool
 	}{
-		"it is down":                   {err: errSiteDown, alsoBlocked: "file/conf", want: true},
+		"it is down":                   {err: errSiteDown, alsoBlocked: "file/conf", wantResumed: true},
 		"it runs":                      {err: errSiteDown, alsoBlocked: "file/conf", runs: true},
-		"it has never run":             {err: errSiteDown, alsoBlocked: "file/conf", fresh: true},
+		"it has never run":             {err: errSiteDown, alsoBlocked: "file/conf", neverRan: true},
 		"its disk is not mounted":      {err: errSiteDown, alsoBlocked: "filesystem/data"},
 		"its data is half restored":    {err: errSiteDown, alsoBlocked: "backup/restore"},
 		"its package is half unpacked": {err: errors.New("dpkg has failed"), alsoBlocked: "file/conf"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			service := &resumable{unit: unit{watchedResource: newDiffering("service/db", "package", c.alsoBlocked), runs: c.runs}, fresh: c.fresh}
+			db := fakeService{watchedResource: newDiffering("service/db", "package", c.alsoBlocked), runs: c.runs}
+			service := &resumable{fakeService: db, fresh: c.neverRan}
 			startRunner(t).setWaiting(t, failedFetch("package/all", c.err), newDiffering(c.alsoBlocked, "package"), service)
-			if service.resumed != c.want || service.applyCount() > 0 {
-				t.Errorf("%s: resumed is %t after %d changes, want %t after none", name, service.resumed, service.applyCount(), c.want)
+			if service.resumed != c.wantResumed || service.applyCount() > 0 {
+				t.Errorf("%s: resumed is %t after %d changes, want %t after none", name, service.resumed, service.applyCount(), c.wantResumed)
 			}
 		})
 	}
 }
 
+// retiring is a fake resource whose Apply removes old software.
 type retiring struct{ *watchedResource }
 
 func (retiring) Retires() bool { return true }
@@ -71,12 +77,14 @@ func TestOldSoftwareStaysUntilTheNewIsFetched(t *testing.T) {
 	})
 }
 
+// A service goes down while its file cannot be written. It is restarted if the file matched earlier, but not if the file was never
+// installed.
 func TestServiceIsRestartedDespiteAFailedFileRepair(t *testing.T) {
-	for _, wasRight := range []bool{true, false} {
+	for _, matchedBefore := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			file, service := newWatched("file/note"), &resumable{unit: unit{watchedResource: newWatched("service/db", "file")}}
+			file, service := newWatched("file/note"), &resumable{fakeService: fakeService{watchedResource: newWatched("service/db", "file")}}
 			file.fail(errors.New("read-only file system"))
-			if !wasRight {
+			if !matchedBefore {
 				file.drift()
 			}
 			g := startRunner(t)
@@ -84,8 +92,8 @@ func TestServiceIsRestartedDespiteAFailedFileRepair(t *testing.T) {
 			g.driftRepeatedly(file, 1, time.Minute)
 			g.driftRepeatedly(service.watchedResource, 1, time.Minute)
 			synctest.Wait()
-			if service.resumed != wasRight {
-				t.Errorf("resumed is %t, want %t: only a file that was never installed may keep it down", service.resumed, wasRight)
+			if service.resumed != matchedBefore {
+				t.Errorf("resumed is %t, want %t: only a file that was never installed may keep it down", service.resumed, matchedBefore)
 			}
 		})
 	}

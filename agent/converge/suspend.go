@@ -52,8 +52,9 @@ func (r *Runner) endRound() {
 	}
 }
 
-// checkDuringHold checks a resource without applying it. It distinguishes drift and failures (ErrHeld) from changes that have yet to be
-// applied (ErrTurn).
+// checkDuringHold checks resource i without applying it, and records the result in o. Drift, such as a service that the operator
+// stopped, and earlier failures get ErrHeld. A change that is merely outstanding gets ErrTurn, the error for a change that waits for
+// permission, which is not reported as a failure.
 func (w *worker) checkDuringHold(ctx context.Context, s *pass, i int, o *Outcome) {
 	r, last := s.resources[i], &s.last[i]
 	diff, err := w.check(ctx, i, r)

@@ -14,6 +14,8 @@ func TestDriftOfAHeldMachineIsSeenAndRepairedAfterwards(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, db := startRunner(t), newWatched("service/db")
 		g.setWaiting(t, db)
+		// Suspend starts a hold, in which an operator keeps the agent from changing the machine. Drift is then reported but not
+		// repaired.
 		g.Suspend(true)
 		db.drift()
 		g.Touch(db.trigger())
@@ -42,6 +44,8 @@ func TestNewStateOfAHeldMachineIsPutOffAndIsNoFailure(t *testing.T) {
 	})
 }
 
+// Ten quick repairs would normally mark a file as contested (rewritten by another program) and pause its repairs. Edits made during a
+// hold are the operator's, so each one must be repaired when the hold ends.
 func TestHoldsNeverMakeAResourceContested(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, conf := startRunner(t), newWatched("file/a")

@@ -96,7 +96,8 @@ func (s *pass) waitsWith(ctx context.Context, i int) int {
 	return first
 }
 
-// waitIfMissing turns a NotFound failure or a refusal into waiting if a predecessor waits, since that may provide what is missing.
+// waitIfMissing treats a NotFound error or a failed validation as waiting if a predecessor waits, because the predecessor may provide
+// what is missing. For example, a user's group may be created by a package whose installation is deferred.
 func (s *pass) waitIfMissing(i int, o *Outcome) {
 	retryableRefusal := o.Refused() && !o.TakenBack()
 	maySucceedLater := errs.Is(o.Err, errs.NotFound) || retryableRefusal

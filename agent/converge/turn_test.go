@@ -139,6 +139,9 @@ func TestChangeToAStoppedServiceNeedsNoTurn(t *testing.T) {
 	})
 }
 
+// While a package change waits for the turn, three of its successors wait too: a user whose group the package may create, a service
+// that has never run, and a file that depends on the package by name. An unrelated error stays a failure, and an existing service that
+// is down is started.
 func TestResourcesThatNeedAWaitingChangeWaitToo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, up, down := startRunner(t), true, false
@@ -146,7 +149,8 @@ func TestResourcesThatNeedAWaitingChangeWaitToo(t *testing.T) {
 		missing, broken := newDiffering("user/a", "package"), newDiffering("user/b", "package")
 		missing.fail(errs.New(errs.NotFound, "no such group"))
 		broken.fail(errors.New("disk full"))
-		fresh, old := interrupting{newDiffering("service/new", "package"), &down, true}, interrupting{newDiffering("service/old", "package"), &down, false}
+		fresh := interrupting{watchedResource: newDiffering("service/new", "package"), up: &down, fresh: true}
+		old := interrupting{watchedResource: newDiffering("service/old", "package"), up: &down}
 		inside := newDiffering("file/inside", "package/all")
 		r := g.setWaiting(t, waiting, missing, broken, fresh, old, inside)
 		want := []string{

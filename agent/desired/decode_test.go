@@ -80,6 +80,8 @@ func (p *parts) decode(t testing.TB) (*desired.State, error) {
 	return desired.Decode(d, body, agent.Validate)
 }
 
+// Decode sorts a pool's members, marks the ready ones, and ignores a component that it does not know. Of the other two members, only
+// zk-1 has a machine, so it is the only peer to probe (prove.Sample).
 func TestDecode(t *testing.T) {
 	d, body := example().encode(t)
 	d.Components = append(d.Components, &agentv1.ComponentRef{Name: "of-the-future", Hash: make([]byte, sha256.Size)})

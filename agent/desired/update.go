@@ -15,8 +15,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Update applies an incremental update from a server to before, and returns the result as a new State. It decodes the member lists
-// (rosters) and the settings only if the update changes them.
+// Update applies an incremental update from a server to before, and returns the result as a new State. A state consists of settings,
+// which are components referenced by hash, and of one member list (roster) for each pool. An update may replace components and change
+// members. Only what it changes is decoded again.
+//
+// The new Revision is a hash of the previous revision and the changes. It therefore changes with the members even if Hash, which
+// identifies the configuration to apply, stays the same.
 func (dec Decoder) Update(before *State, u *agentv1.Update) (*State, error) {
 	s := *before
 	s.PoolGeneration, s.Wait, s.Hold = u.PoolGeneration, u.Wait, u.Hold

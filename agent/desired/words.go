@@ -12,8 +12,8 @@ import (
 
 // The rules for a [Validator]. None accepts the empty string. All strings of a decoded state are valid UTF-8.
 
-// Made returns a rule that accepts ASCII letters, digits and the characters in more.
-func Made(more string) func(string) bool {
+// AlphanumericOr returns a rule that accepts ASCII letters, digits and the characters in more.
+func AlphanumericOr(more string) func(string) bool {
 	return func(s string) bool {
 		return s != "" && !strings.ContainsFunc(s, func(c rune) bool {
 			return !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.ContainsRune(more, c))
@@ -21,9 +21,9 @@ func Made(more string) func(string) bool {
 	}
 }
 
-// Name is like [Made], but refuses what starts like an option, a relative path or an absolute one.
+// Name is like [AlphanumericOr], but refuses what starts like an option, a relative path or an absolute one.
 func Name(more string) func(string) bool {
-	return func(s string) bool { return Made(more)(s) && !strings.ContainsAny(s[:1], "-./") }
+	return func(s string) bool { return AlphanumericOr(more)(s) && !strings.ContainsAny(s[:1], "-./") }
 }
 
 // OneOf returns a rule that accepts only the given values.

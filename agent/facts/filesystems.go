@@ -48,9 +48,9 @@ func usage(h *host.Host, paths []string) (list []*agentv1.FilesystemUsage) {
 	return list
 }
 
-// Moved reports whether usage has changed enough to be reported again. Small changes are ignored because every report adds an entry to
+// UsageChanged reports whether usage has changed enough to be reported again. Small changes are ignored because every report adds an entry to
 // the servers' Raft log.
-func Moved(reported, now []*agentv1.FilesystemUsage) bool {
+func UsageChanged(reported, now []*agentv1.FilesystemUsage) bool {
 	return !slices.EqualFunc(reported, now, func(was, is *agentv1.FilesystemUsage) bool {
 		// XFS and ZFS derive their totals from the free space, so those are not compared exactly either.
 		return was.Path == is.Path &&

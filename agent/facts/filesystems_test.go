@@ -19,6 +19,8 @@ func TestFilesystemsAreTheRootAndListedMounts(t *testing.T) {
 	}
 }
 
+// Disk usage is reported again when the free space or inodes have changed by more than a hundredth of the total or a tenth of what was
+// free. Changes of up to 1 MiB or 64 inodes are always ignored. disk returns a disk of 100,000 MiB with the given free MiB and inodes.
 func TestOnlyLargeMovesAreReported(t *testing.T) {
 	disk := func(mib, inodes uint64) []*agentv1.FilesystemUsage {
 		return []*agentv1.FilesystemUsage{{Path: "/", SizeBytes: 100_000 << 20, AvailableBytes: mib << 20, Inodes: 1e6, AvailableInodes: inodes}}
@@ -36,7 +38,7 @@ func TestOnlyLargeMovesAreReported(t *testing.T) {
 		"inodes":                        {disk(1000, 5000), disk(1000, 4400), true},
 		"first":                         {nil, disk(1000, 1e5), true},
 	} {
-		if got := Moved(c.was, c.is); got != c.want {
+		if got := UsageChanged(c.was, c.is); got != c.want {
 			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}

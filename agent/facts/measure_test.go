@@ -8,6 +8,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
+// Measure reads a fake /proc. It skips /bind, which is a second mount of the root device, and /nfs, because statfs can block on a
+// network file system.
 func TestMeasure(t *testing.T) {
 	root := t.TempDir()
 	if err := os.CopyFS(root, fstest.MapFS{

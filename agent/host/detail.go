@@ -55,7 +55,7 @@ type Detail struct {
 	ReloadsToo []string
 }
 
-// Inspect implements Units.
+// Inspect reads all D-Bus properties of the named unit and returns them as a Detail.
 func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	conn, err := s.connect(ctx)
 	if err != nil {

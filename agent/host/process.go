@@ -27,7 +27,7 @@ const (
 // Processes runs real programs: the Commands of a real machine. The zero value is ready.
 type Processes struct{}
 
-// Run implements Commands.
+// Run runs c to completion, and returns its exit code and the end of its output. A non-zero exit code is not an error.
 func (p Processes) Run(ctx context.Context, c Command) (Result, error) {
 	var stdout, stderr tail
 	exit, err := p.Stream(ctx, c, &stdout, &stderr)

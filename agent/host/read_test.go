@@ -11,6 +11,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
+// OpenDirect is a fast path for names without symbolic links or "..". For any other name it returns ErrIndirect, even if the file is
+// missing, so that the caller resolves the path safely within the root.
 func TestOpenDirectLeavesLinksAndParentsToTheCaller(t *testing.T) {
 	h := host.Host{Root: t.TempDir()}
 	if err := errors.Join(
@@ -39,6 +41,8 @@ func TestOpenDirectLeavesLinksAndParentsToTheCaller(t *testing.T) {
 	}
 }
 
+// Links are resolved as in a chroot: an absolute target and ".." stay inside h.Root. The link "outside" has the file's real path as its
+// target, which does not exist inside the root.
 func TestReadFileFollowsLinksWithinTheRoot(t *testing.T) {
 	h := host.Host{Root: t.TempDir()}
 	err := errors.Join(h.MkdirAll("/etc", 0o755), h.WriteFile("/file", []byte("content"), host.Attributes{}))

@@ -78,7 +78,7 @@ func dial(ctx context.Context, open func(context.Context) (*dbus.Conn, error), t
 	return conn, err
 }
 
-// Unit implements Units.
+// Unit returns the state of the named unit. A unit that does not exist has Load "not-found".
 func (s *Systemd) Unit(ctx context.Context, name string) (Unit, error) {
 	if IsTemplate(name) {
 		return s.template(ctx, name)
@@ -192,30 +192,30 @@ func readUnit(ctx context.Context, conn *dbus.Conn, name string) (Unit, error) {
 	return u, nil
 }
 
-// Start implements Units.
+// Start starts a unit and waits for systemd's job to finish.
 func (s *Systemd) Start(ctx context.Context, name string) error {
 	return s.job(ctx, "start", name, (*dbus.Conn).StartUnitContext)
 }
 
-// Stop implements Units.
+// Stop stops a unit and waits for systemd's job to finish.
 func (s *Systemd) Stop(ctx context.Context, name string) error {
 	return s.job(ctx, "stop", name, (*dbus.Conn).StopUnitContext)
 }
 
-// StopAlone implements Units.
+// StopAlone stops a unit without stopping the units that require it or are part of it.
 func (s *Systemd) StopAlone(ctx context.Context, name string) error {
 	return s.job(ctx, "stop", name, func(conn *dbus.Conn, ctx context.Context, name, _ string, done chan<- string) (int, error) {
 		return conn.StopUnitContext(ctx, name, "ignore-dependencies", done)
 	})
 }
 
-// Restart implements Units.
+// Restart resets a unit's start rate limit and restarts it.
 func (s *Systemd) Restart(ctx context.Context, name string) error {
 	s.ResetFailed(ctx, name)
 	return s.job(ctx, "restart", name, (*dbus.Conn).RestartUnitContext)
 }
 
-// ResetFailed implements Units.
+// ResetFailed clears a unit's failed state and start rate limit. It ignores errors.
 func (s *Systemd) ResetFailed(ctx context.Context, name string) {
 	ctx, cancel := context.WithTimeout(ctx, busTimeout)
 	defer cancel()
@@ -224,12 +224,12 @@ func (s *Systemd) ResetFailed(ctx context.Context, name string) {
 	}
 }
 
-// Reload implements Units.
+// Reload makes a unit reload its configuration. It never restarts the unit.
 func (s *Systemd) Reload(ctx context.Context, name string) error {
 	return s.job(ctx, "reload", name, (*dbus.Conn).ReloadUnitContext)
 }
 
-// ReloadOrRestart implements Units.
+// ReloadOrRestart reloads a unit, or restarts it if it cannot reload.
 func (s *Systemd) ReloadOrRestart(ctx context.Context, name string) error {
 	return s.job(ctx, "reload or restart", name, (*dbus.Conn).ReloadOrRestartUnitContext)
 }
@@ -258,7 +258,7 @@ func (s *Systemd) job(ctx context.Context, verb, name string, f jobFunc) error {
 	}
 }
 
-// Enable implements Units.
+// Enable makes a unit or SysV init script start at boot.
 func (s *Systemd) Enable(ctx context.Context, name string) error {
 	return s.changeUnitFile(ctx, "enable", name, func(conn *dbus.Conn) error {
 		if s.isInitScript(ctx, conn, name) {
@@ -269,7 +269,7 @@ func (s *Systemd) Enable(ctx context.Context, name string) error {
 	})
 }
 
-// Disable implements Units.
+// Disable keeps a unit or SysV init script from starting at boot.
 func (s *Systemd) Disable(ctx context.Context, name string) error {
 	return s.changeUnitFile(ctx, "disable", name, func(conn *dbus.Conn) error {
 		if s.isInitScript(ctx, conn, name) {
@@ -280,7 +280,7 @@ func (s *Systemd) Disable(ctx context.Context, name string) error {
 	})
 }
 
-// Mask implements Units.
+// Mask prevents a unit from being started.
 func (s *Systemd) Mask(ctx context.Context, name string) error {
 	return s.changeUnitFile(ctx, "mask", name, func(conn *dbus.Conn) error {
 		_, err := conn.MaskUnitFilesContext(ctx, []string{name}, false, false)
@@ -288,7 +288,7 @@ func (s *Systemd) Mask(ctx context.Context, name string) error {
 	})
 }
 
-// Unmask implements Units.
+// Unmask removes both the persistent and the runtime mask of a unit.
 func (s *Systemd) Unmask(ctx context.Context, name string) error {
 	return s.changeUnitFile(ctx, "unmask", name, func(conn *dbus.Conn) error {
 		_, persistent := conn.UnmaskUnitFilesContext(ctx, []string{name}, false)
@@ -309,7 +309,7 @@ func (s *Systemd) changeUnitFile(ctx context.Context, verb, name string, change 
 	return s.DaemonReload(ctx)
 }
 
-// DaemonReload implements Units.
+// DaemonReload makes systemd read the unit files again.
 func (s *Systemd) DaemonReload(ctx context.Context) error {
 	conn, err := s.connect(ctx)
 	if err != nil {

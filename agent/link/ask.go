@@ -7,7 +7,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// handleRequest passes a server's request to the agent. The request is cancelled when the session ends.
+// handleRequest passes a server's request to the callback [Config.Ask] in a new goroutine, and queues the answer. It then calls the
+// callback's follow-up action, if any, such as a reboot. The semaphore s.asks limits concurrent requests; an excess request gets an
+// error as its answer. Requests are cancelled when the session ends.
 func (s *session) handleRequest(ctx context.Context, ask *agentv1.Ask) error {
 	answer := func(a *agentv1.Answer) error {
 		a.Id = ask.GetId()

@@ -45,7 +45,7 @@ func (l *Link) Secrets(ctx context.Context, refs []*agentv1.SecretRef) ([][]byte
 	return r.GetValues(), err
 }
 
-// CertifyHost implements desired.HostCertifier.
+// CertifyHost has a server sign the machine's SSH host keys. It returns one certificate for each key, and when to renew them.
 func (l *Link) CertifyHost(ctx context.Context, keys []string) (certs []string, renewAt time.Time, err error) {
 	r, err := call(ctx, l, agentv1.AgentServiceClient.CertifyHost, &agentv1.CertifyHostRequest{PublicKeys: keys})
 	if err == nil && len(r.Certificates) != len(keys) {
@@ -57,13 +57,14 @@ func (l *Link) CertifyHost(ctx context.Context, keys []string) (certs []string, 
 	return r.Certificates, r.RenewAt.AsTime(), nil
 }
 
-// CertifyService implements desired.ServiceCertifier.
+// CertifyService has a server sign a PKCS #10 request for the pool's certificate at path, and returns the certificate in PEM.
 func (l *Link) CertifyService(ctx context.Context, path string, request []byte) ([]byte, error) {
 	r, err := call(ctx, l, agentv1.AgentServiceClient.CertifyService, &agentv1.CertifyServiceRequest{Path: path, Csr: request})
 	return r.GetCertificate(), err
 }
 
-// Initialize implements desired.Initializations.
+// Initialize claims the right to initialize a service once for the whole pool, or records that this is done. It returns nil once the
+// servers have committed the request.
 func (l *Link) Initialize(ctx context.Context, request *agentv1.InitializeRequest) error {
 	_, err := call(ctx, l, agentv1.AgentServiceClient.Initialize, request)
 	return err

@@ -37,7 +37,8 @@ func TestCallsNeedASession(t *testing.T) {
 	}
 }
 
-// awaitAgentReady waits until the agent's side of a session has begun too.
+// awaitAgentReady waits until the agent's side of a session has begun too. It sends a reboot request, which the test's handler only
+// answers.
 func awaitAgentReady(t *testing.T, r *testLink, in *agenttest.Session) {
 	t.Helper()
 	in.Ask(t, &agentv1.Ask{Id: "0", Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{}}})
@@ -112,6 +113,8 @@ func TestConfirmShowsTheSessionToANewFirewall(t *testing.T) {
 	receive(t, called)
 }
 
+// The link passes a server's requests to its handler, testLink.ask. That answers a reboot with "asked" and the reason, and blocks other
+// requests until r.hang is closed.
 func TestAsks(t *testing.T) {
 	s := agenttest.New(t, nil)
 	r, _ := startLink(t, newMachine(t, s))

@@ -103,6 +103,8 @@ func TestExecBoundAndCancel(t *testing.T) {
 	}
 }
 
+// For a Verify request, the agent first sends the resulting report, which the test's callback marks "verified". It sends VerifyDone
+// once the server has acknowledged that report.
 func TestVerify(t *testing.T) {
 	s := agenttest.New(t, nil)
 	startLink(t, newMachine(t, s))

@@ -385,6 +385,8 @@ func TestUpdateThatDoesNotFitAsksForTheWhole(t *testing.T) {
 		if update(&agentv1.Update{Wait: true}); !receive(t, r.states).Wait {
 			t.Error("an update was not applied")
 		}
+		// This update has a wrong digest of the member list. The agent must request the whole state, and ignore the next update
+		// meanwhile.
 		update(&agentv1.Update{Members: []*agentv1.MemberUpdate{{Pool: "p", Digest: 1}}})
 		update(&agentv1.Update{})
 		if want := in.Next(t).GetWant(); !want.GetWhole() || len(r.states) > 0 {

@@ -12,6 +12,7 @@ import (
 func TestLookupsWaitForNamesOnceAMinuteAtMost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &session{Link: &Link{}, queue: make(chan *agentv1.AgentMessage, queueSize), awaitingFullState: true}
+		// expect calls AwaitNames, and checks how long it blocked and how many requests have been queued in total.
 		expect := func(when string, wait time.Duration, requests int) {
 			began := time.Now()
 			if s.AwaitNames(); time.Since(began) != wait || len(s.queue) != requests {
@@ -21,7 +22,9 @@ func TestLookupsWaitForNamesOnceAMinuteAtMost(t *testing.T) {
 		expect("without a session", 0, 0)
 		s.active.Store(s)
 		expect("with a silent server", namesTimeout, 1)
+		// Within the same minute, there is neither a new request nor a wait.
 		expect("the next time", 0, 1)
+		// A minute later it requests again, and the server's update ends the wait after a millisecond.
 		time.Sleep(time.Minute)
 		time.AfterFunc(time.Millisecond, func() {
 			_ = s.handle(t.Context(), &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Update{}})

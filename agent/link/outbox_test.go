@@ -17,18 +17,24 @@ func proof(about string, state agentv1.ProofState) *agentv1.Proof {
 	return &agentv1.Proof{Assumption: "dns.forward", Machine: about, State: state}
 }
 
+// The outbox has one report in flight at a time. If a session breaks, the unacknowledged report is merged with the next: all changes
+// are retained, and the newest proof (verification result) about each machine wins.
 func TestOutboxMerges(t *testing.T) {
+	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
 	o := NewOutbox()
 	o.restart()
 	if o.nextReport() != nil {
 		t.Fatal("an empty outbox has a report")
 	}
-	o.Put(&agentv1.Report{PoolGeneration: 1, Message: "first", Proofs: []*agentv1.Proof{proof("a", 2), proof("b", 2)}, Changes: []*agentv1.ResourceChange{{Resource: "x/1"}}})
+	o.Put(&agentv1.Report{
+		PoolGeneration: 1, Message: "first", Proofs: []*agentv1.Proof{proof("a", failed), proof("b", failed)},
+		Changes: []*agentv1.ResourceChange{{Resource: "x/1"}},
+	})
 	first := o.nextReport()
 	if first == nil || first.Sequence != 1 || o.nextReport() != nil {
 		t.Fatal("not exactly one report under way")
 	}
-	o.Put(&agentv1.Report{PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("a", 1)}, Changes: []*agentv1.ResourceChange{{Resource: "x/2"}}})
+	o.Put(&agentv1.Report{PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("a", proven)}, Changes: []*agentv1.ResourceChange{{Resource: "x/2"}}})
 	o.ack(99)
 	if o.nextReport() != nil {
 		t.Fatal("an acknowledgement with the wrong sequence number was accepted")
@@ -36,7 +42,7 @@ func TestOutboxMerges(t *testing.T) {
 	// The session breaks before the first report is acknowledged.
 	o.restart()
 	o.ack(1)
-	want := &agentv1.Report{Sequence: 2, PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("b", 2), proof("a", 1)},
+	want := &agentv1.Report{Sequence: 2, PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("b", failed), proof("a", proven)},
 		Changes: []*agentv1.ResourceChange{{Resource: "x/1"}, {Resource: "x/2"}}}
 	if diff := cmp.Diff(want, o.nextReport(), protocmp.Transform()); diff != "" {
 		t.Error(diff)

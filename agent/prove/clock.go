@@ -19,8 +19,9 @@ const (
 	daemonTimeout = 5 * time.Second
 )
 
-// Clock verifies that the machine's clock is within the pool's tolerance of its time source. It sets its own timeouts, so a [Proof]
-// that calls it should set Patient.
+// Clock verifies that the machine's clock is within the pool's tolerance of its time source. The result is proven, failed, or
+// unprovable if no time source gave a usable measurement. Clock sets its own timeouts, so a [Proof] that calls it should set Patient,
+// which exempts it from the common timeout.
 func (p *Prover) Clock(ctx context.Context, s *desired.State) Verdict {
 	c := clockProof{Prover: p, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools()}
 	if c.tolerance = s.Pool.GetMaxClockOffset().AsDuration(); c.tolerance <= 0 {

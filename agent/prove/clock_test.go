@@ -42,6 +42,12 @@ func ntpd(peers string) daemon {
 	return daemon{"ntpsec.service", map[string]string{"ntpq": "remote refid st t when poll reach delay offset jitter\n=====\n" + peers}}
 }
 
+// Clock compares the machine's clock with its time source, with a tolerance of 100 ms. It prefers its own NTP query (answer, or nil for
+// no response), and falls back to the daemon's estimate if that is recent. Without either, or if the daemon follows no source, the
+// result is unprovable. If the manifest names only servers, no other source is accepted.
+//
+// The columns of a chrony source are: mode (^ server, # reference clock), state (* selected, x rejected, ? not usable yet), name,
+// stratum, poll exponent, reach (octal, 0 if silent) and the age of the last sample in seconds.
 func TestClockJudgesTheSourceInUse(t *testing.T) {
 	const selected, hypervisor = "^,*,192.0.2.1,2,6,377,20", "#,*,PHC0,0,3,377,5"
 	const unusable = "gets no usable time from time.example"
@@ -105,6 +111,8 @@ func TestClockJudgesTheSourceInUse(t *testing.T) {
 	}
 }
 
+// However often the clock is verified, a time server is queried only every 16 s after a success, every 2 min after a refusal, and every
+// 2 s after another error.
 func TestClockLimitsItsQueries(t *testing.T) {
 	for _, c := range []struct {
 		err       error
@@ -133,6 +141,8 @@ func TestClockLimitsItsQueries(t *testing.T) {
 	}
 }
 
+// If the time server stops answering, the last measurement still decides the result a minute later. After eleven minutes it is too old,
+// because the clock may have drifted or been corrected.
 func TestClockKeepsItsVerdictThroughAShortSilence(t *testing.T) {
 	for offset, want := range map[time.Duration]agentv1.ProofState{10 * time.Millisecond: stateProven, 10 * time.Second: stateFailed} {
 		synctest.Test(t, func(t *testing.T) {

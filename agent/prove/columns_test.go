@@ -108,7 +108,9 @@ func TestEveryAssumptionIsProvenOnAMatchingMachine(t *testing.T) {
 	}
 }
 
-// Each case changes one thing on a matching machine or in its desired state, and checks the proof of one assumption.
+// Each case changes one thing on a matching machine or in its desired state, and checks the proof (the result of verification) of one
+// assumption. A row ends with the assumption, the expected state and a part of the expected finding. A real difference is stateFailed,
+// a harmless variation is stateProven, and a setting that cannot be observed is stateUnprovable.
 func TestProofsDetectEachFault(t *testing.T) {
 	empty := func(name string) func(*testing.T, *provetest.World, *desired.State) {
 		return func(t *testing.T, w *provetest.World, _ *desired.State) { w.Write(t, name, "") }

@@ -12,6 +12,8 @@ import (
 	"github.com/miekg/dns"
 )
 
+// exchange queries one DNS server. It sorts addresses, lowercases names, retries a lost query (the fake server drops the first for
+// lost.example), and returns a response code such as NXDOMAIN as an error.
 func TestExchange(t *testing.T) {
 	pc, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {

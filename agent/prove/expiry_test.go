@@ -17,6 +17,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Three certificates expire in 10, 20 and 40 days from 2000-01-01, where synctest's clock starts. The files are as desired, so their
+// proof succeeds, but it carries a warning in its Failure field. The earliest certificate is the cause, the second is evidence, and the
+// third is not due yet.
 func TestProofHoldsAndNamesTheEarliestExpiryFirst(t *testing.T) {
 	w, s := provetest.New(t, file.Kind.Proofs...), provetest.State()
 	synctest.Test(t, func(t *testing.T) {
@@ -36,6 +39,8 @@ func TestProofHoldsAndNamesTheEarliestExpiryFirst(t *testing.T) {
 	})
 }
 
+// A signing key that was created 300 days ago and expires in 5 days causes a warning, whether a dnf repository or a download installs
+// it.
 func TestKeysOfDnfAndOfDownloadsAreWatched(t *testing.T) {
 	w, s := provetest.New(t, slices.Concat(repo.Kind.Proofs, download.Kind.Proofs)...), provetest.State()
 	s.Machine.Os.Distribution = "rocky"
@@ -50,6 +55,7 @@ func TestKeysOfDnfAndOfDownloadsAreWatched(t *testing.T) {
 	}
 }
 
+// A panic while reading expiry dates loses only the warning, and does not fail the proof.
 func TestPanicOverAKeyLeavesTheProofAlone(t *testing.T) {
 	proof := file.Kind.Proofs[0]
 	proof.Expiries = func(*prove.Round) []prove.Expiry { panic("a strange key") }

@@ -62,14 +62,15 @@ func (p *Prover) resolvConf() ([]string, error) {
 	return nil, errors.New("no server")
 }
 
-// forward proves that a name resolves to exactly one address in every source.
+// forward verifies that fqdn resolves to address and nothing else, in every source and in the system resolver. The result says who gave
+// a wrong answer, for example "programs: 127.0.1.1", where "programs" means the system resolver that ordinary programs use.
 func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address string) Verdict {
 	own, err := netip.ParseAddr(address)
 	if err != nil || fqdn == "" {
 		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
 	expected := fqdn + " is " + own.String()
-	problems := p.AskAddress(ctx, s, fqdn, own)
+	problems := p.CheckForwardDNS(ctx, s, fqdn, own)
 	// The system resolver also reads /etc/hosts, which often maps the name to a loopback address.
 	got, err := p.Lookup(ctx, fqdn)
 	switch {
@@ -78,7 +79,7 @@ func (p *Prover) forward(ctx context.Context, s *desired.State, fqdn, address st
 	case slices.ContainsFunc(got, func(a netip.Addr) bool { return a.Unmap() != own }):
 		problems = append(problems, "programs: "+JoinAddrs(got))
 	}
-	return Mismatch(expected, problems, ResolveIt)
+	return Mismatch(expected, problems, DNSRemedy)
 }
 
 // reverse proves that an address has exactly one name.
@@ -92,7 +93,7 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	if problem := p.checkSystemReverse(ctx, s, address, fqdn); problem != "" {
 		problems = append(problems, "programs: "+problem)
 	}
-	return Mismatch(address+" is "+fqdn, problems, ResolveIt)
+	return Mismatch(address+" is "+fqdn, problems, DNSRemedy)
 }
 
 // mayHaveAliases reports whether an address is this machine's, and may have aliases: in further lines of /etc/hosts, or as a kept host name.
@@ -110,8 +111,8 @@ func (p *Prover) mayHaveAliases(s *desired.State, address string) bool {
 	return lines > 1 || s.Pool.GetKeepHostname()
 }
 
-// ResolveIt is the remedy for wrong names.
-const ResolveIt = "see dns records of the machine, and the resolver of the machine that found this"
+// DNSRemedy is the remedy for wrong names.
+const DNSRemedy = "see dns records of the machine, and the resolver of the machine that found this"
 
 // peerNames proves a peer's names, both ways, as this machine sees them.
 func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.Member) Verdict {
@@ -124,7 +125,7 @@ func (p *Prover) peerNames(ctx context.Context, s *desired.State, peer *agentv1.
 			loopback, _, _ := net.SplitHostPort(p.Stub)
 			list[0].servers = []string{net.JoinHostPort(loopback, strconv.Itoa(ports.Stub))}
 		}
-		return Mismatch(peer.Fqdn+" is "+peer.Address, p.checkSources(ctx, list, peer.Fqdn, addressType(address), address.String()), ResolveIt)
+		return Mismatch(peer.Fqdn+" is "+peer.Address, p.checkSources(ctx, list, peer.Fqdn, addressType(address), address.String()), DNSRemedy)
 	}
 	var forward, reverse Verdict
 	var wg sync.WaitGroup
@@ -285,14 +286,14 @@ func (p *Prover) checkSystemReverse(ctx context.Context, s *desired.State, addre
 	return ""
 }
 
-// AskAddress asks all sources for a name's addresses, and returns what is wrong unless each has only the given one.
-func (p *Prover) AskAddress(ctx context.Context, s *desired.State, fqdn string, address netip.Addr) []string {
+// CheckForwardDNS queries all sources for the addresses of fqdn, and describes each answer that is not exactly the given address.
+func (p *Prover) CheckForwardDNS(ctx context.Context, s *desired.State, fqdn string, address netip.Addr) []string {
 	return p.checkSources(ctx, p.sources(s), fqdn, addressType(address), address.String())
 }
 
-// AskName asks the stub and each of the cluster's servers by itself for the names of the machine's address, and returns what is wrong
-// unless each has only the machine's name.
-func (p *Prover) AskName(ctx context.Context, s *desired.State) (wrong []string, err error) {
+// CheckReverseDNS queries the stub and each of the cluster's servers for the PTR records of the machine's address, and describes each
+// answer that is not exactly the machine's name.
+func (p *Prover) CheckReverseDNS(ctx context.Context, s *desired.State) (wrong []string, err error) {
 	addr, err := netip.ParseAddr(s.Machine.GetAddress())
 	if err != nil {
 		return nil, err

@@ -91,7 +91,9 @@ func New(c Config) (*Prover, error) {
 	}, nil
 }
 
-// Proof checks one assumption of a machine about itself. It has either Observe or Judge.
+// Proof defines how a machine verifies one assumption about itself, such as "the listed packages are installed". It has either Observe
+// or Judge. Most proofs combine two sources: the checks of the resources that apply the setting (Covers), and an independent
+// observation, such as reading dpkg's database (Observe).
 type Proof struct {
 	Name agentv1.Proof_Name
 	// Wanted reports whether a desired state asks for the proof. If it is nil, all do.

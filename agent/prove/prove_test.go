@@ -156,6 +156,9 @@ func TestOwnFaults(t *testing.T) {
 	}
 }
 
+// A machine verifies the DNS names and the firewall of its peer at 10.0.0.2. The firewall must drop connections to the canary port
+// 7447, and let through port 2888, which a rule allows. A refusal shows that a port is not blocked. On port 7446 the peer's agent sends
+// its machine ID. Each row ends with the expected states of the DNS proof and the firewall proof.
 func TestPeers(t *testing.T) {
 	for _, c := range []struct {
 		name          string
@@ -217,6 +220,8 @@ func TestPeers(t *testing.T) {
 	}
 }
 
+// A silent peer that is not ready may still be booting, which is normally only unprovable. But a peer that failed while it was ready
+// keeps failing until it answers, because that failure may be the reason that it is not ready.
 func TestPeerFailureOutlastsReadiness(t *testing.T) {
 	w, s := provetest.New(t, agent.Proofs()...), provetest.State()
 	for i, round := range []struct {
@@ -224,11 +229,11 @@ func TestPeerFailureOutlastsReadiness(t *testing.T) {
 		port  error
 		want  agentv1.ProofState
 	}{
-		{true, os.ErrDeadlineExceeded, stateFailed},
-		{false, os.ErrDeadlineExceeded, stateFailed},
-		{false, os.ErrDeadlineExceeded, stateFailed},
-		{false, syscall.ECONNREFUSED, stateProven},
-		{false, os.ErrDeadlineExceeded, stateUnprovable},
+		{ready: true, port: os.ErrDeadlineExceeded, want: stateFailed},
+		{ready: false, port: os.ErrDeadlineExceeded, want: stateFailed},
+		{ready: false, port: os.ErrDeadlineExceeded, want: stateFailed},
+		{ready: false, port: syscall.ECONNREFUSED, want: stateProven},
+		{ready: false, port: os.ErrDeadlineExceeded, want: stateUnprovable},
 	} {
 		s.Members["zk"][1].Ready, w.Ports["10.0.0.2:2888"] = round.ready, provetest.Port{Err: round.port}
 		if got := w.Peers(t.Context(), s)[1].State; got != round.want {
@@ -266,6 +271,8 @@ func TestTimeoutForABlockedPortFollowsTheRoundTrip(t *testing.T) {
 	}
 }
 
+// Waiting for the blocked port to time out is slow, so that result is cached, but only if the peer answered on another port. The third
+// round therefore takes no time, and the fourth still notices that the peer is down.
 func TestSilenceIsReusedOnlyIfThePeerAnswers(t *testing.T) {
 	w := provetest.New(t)
 	synctest.Test(t, func(t *testing.T) {

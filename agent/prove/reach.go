@@ -27,12 +27,16 @@ type Reply int
 
 // The replies to a connection attempt.
 const (
+	// Silent means that the attempt timed out or was cancelled, as when a firewall drops the packets.
 	Silent Reply = iota
+	// Refused means that the connection was actively refused, usually because nothing listens.
 	Refused
+	// Connected means that the port accepted the connection.
 	Connected
+	// Unreachable stands for any other error, such as a missing route.
 	Unreachable
-	// Mute means connected, but no line arrived in time.
-	Mute
+	// NoGreeting means that the port accepted the connection, but sent no line in time.
+	NoGreeting
 )
 
 // Connect dials a TCP port and waits up to readTimeout for its first line, which it returns. If readTimeout is zero, it reads nothing.
@@ -58,7 +62,7 @@ func (p *Prover) Connect(ctx context.Context, address string, port uint32, readT
 	text, err := bufio.NewReaderSize(conn, maxLine).ReadSlice('\n')
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return Mute, ""
+		return NoGreeting, ""
 	case err != nil:
 		return Connected, ""
 	}

@@ -12,7 +12,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Round is the context shared by all proofs in one verification of the machine.
+// Round is the context shared by all proofs in one verification of the machine. A proof verifies one assumption of the manifest, and
+// returns a Verdict: proven, failed or unprovable. Besides observing the machine directly, it can consult the checks of the resources
+// (files, packages and so on) that the agent manages.
 type Round struct {
 	*Prover
 	State *desired.State
@@ -57,7 +59,8 @@ func (p *Prover) check(ctx context.Context) (*converge.Run, error) {
 	return run, err
 }
 
-// Resources proves that all resources of the kinds are as desired.
+// Resources returns a verdict on whether all resources of the given kinds, such as "file", match the desired state. what names them in
+// the verdict's text, as in "files as desired".
 func (p *Round) Resources(what string, kinds ...string) Verdict {
 	expected := what + " as desired"
 	r, err := p.Run()

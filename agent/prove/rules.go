@@ -57,8 +57,8 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 		defer time.AfterFunc(max(silenceFactor*took, minSilence)-took, cancel).Stop()
 	}
 	canary := <-denied
-	if rulePort != 0 && <-greeted == Mute {
-		allowed = Mute
+	if rulePort != 0 && <-greeted == NoGreeting {
+		allowed = NoGreeting
 	}
 	switch {
 	case reached(canary):
@@ -70,7 +70,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 			Remember(ctx, cacheKey, "")
 		}
 		return Proven(expected, expected)
-	case allowed == Mute:
+	case allowed == NoGreeting:
 		return Failed(expected, fmt.Sprintf("port %d answers for another machine", ConfirmPort), "check whether another host has the machine's address")
 	case p.mustAnswer(peer):
 		return Failed(expected, fmt.Sprintf("port %d does not answer", port), "see whether the machine is up, and its firewall: nft list table inet provisionr")
@@ -78,16 +78,16 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	return Unprovable(expected, "the machine does not answer", "wait until it is up")
 }
 
-// probeAgentPort probes the agent's own port on a peer. It returns Mute if another machine's ID is sent.
+// probeAgentPort probes the agent's own port on a peer. It returns NoGreeting only if the port sends another machine's ID.
 func (p *Prover) probeAgentPort(ctx context.Context, peer *agentv1.Member, port uint32) Reply {
 	if port == 0 {
 		return Silent
 	}
 	r, line := p.Connect(ctx, peer.Address, port, ProbeTimeout)
 	if r == Connected && line != "" && line != peer.MachineId {
-		return Mute
+		return NoGreeting
 	}
-	if r == Mute {
+	if r == NoGreeting {
 		return Connected // The agent is too busy to send its ID.
 	}
 	return r

@@ -7,8 +7,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// warnOfUpstreams adds a warning to a successful result if no upstream DNS server responds. It is only a warning because the cluster's
-// own names resolve without them.
+// warnOfUpstreams adds a warning to v, the result of verifying the machine's own DNS name, if none of the upstream DNS servers
+// responds. Upstreams resolve the names outside the cluster. The warning goes into v.Failure, but v stays proven, because the cluster's
+// own names resolve without them. A result that is not proven is returned unchanged.
 func (p *Prover) warnOfUpstreams(ctx context.Context, v Verdict) Verdict {
 	if p.SilentUpstreams == nil || v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 		return v

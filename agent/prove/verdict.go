@@ -42,8 +42,9 @@ func Unprovable(expected, found, remedy string) Verdict {
 	return Verdict{State: agentv1.ProofState_PROOF_STATE_UNPROVABLE, Expected: expected, Found: found, Remedy: remedy}
 }
 
-// Both combines a resource's own check with an independent observation. Either can fail the proof. The observation alone proves it if the
-// resource has not been checked yet.
+// Both combines two verdicts on one assumption: resource, from the check of the code that applies the setting, and seen, from an
+// independent observation such as reading /proc. Either can fail the proof. The observation alone proves it if the resource has not
+// been checked yet.
 func Both(resource, seen Verdict) Verdict {
 	switch {
 	case resource.State == agentv1.ProofState_PROOF_STATE_FAILED, seen.Expected == "":
@@ -54,8 +55,8 @@ func Both(resource, seen Verdict) Verdict {
 	return seen
 }
 
-// Blind returns an unprovable verdict for an observation that itself failed with err.
-func Blind(expected string, err error) Verdict {
+// CannotObserve returns an unprovable verdict for an observation that itself failed with err.
+func CannotObserve(expected string, err error) Verdict {
 	return Unprovable(expected, "cannot look: "+FirstLine(err.Error()), "see dmesg on the machine, and the agent's log")
 }
 

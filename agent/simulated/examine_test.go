@@ -7,7 +7,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// A check that must pass on exactly one machine passes only on the first slot that has a machine, which is also interrupted last.
+// Simulated machines fake their health checks. An ordinary check ("port") passes everywhere. A check that must pass on exactly one
+// machine ("leader") passes on the pool's first machine, which is m-2 because slot 1 is empty. That machine also sets Last, which asks
+// a rollout to restart it after the others.
 func TestOneLeads(t *testing.T) {
 	members := map[string][]*agentv1.Member{"zk": {{Index: 1}, {Index: 2, MachineId: "m-2"}, {Index: 3, MachineId: "m-3"}}}
 	for id, leads := range map[string]bool{"m-2": true, "m-3": false} {

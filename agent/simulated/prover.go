@@ -27,7 +27,8 @@ func NewProver(last func(context.Context) (*converge.Run, error)) *Prover {
 
 const simulatedAnswer = "simulated: as desired"
 
-// Own implements agent.Prover.
+// Own returns the proofs (verification results) that a real machine would report about itself. A proof that covers resources is
+// unprovable before the first run, and fails if one of them has an error.
 func (p *Prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	run, err := p.last(ctx)
 	var all []*agentv1.Proof
@@ -56,7 +57,7 @@ func (p *Prover) Own(ctx context.Context, s *desired.State) []*agentv1.Proof {
 	return all
 }
 
-// Peers implements agent.Prover.
+// Peers returns the proofs that a real machine would report about its peers, all successful.
 func (p *Prover) Peers(_ context.Context, s *desired.State) []*agentv1.Proof {
 	var all []*agentv1.Proof
 	for _, peer := range prove.Sample(s) {

@@ -71,7 +71,7 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 	return s.memoryResource.Check(ctx)
 }
 
-// Foresee implements converge.Dependent.
+// Foresee predicts, for a preview, that a running service will restart if one of its restartOn files differs.
 func (s *service) Foresee(differs func(resource string) bool) converge.Diff {
 	runs, _ := s.status()
 	if !runs || !slices.ContainsFunc(s.want.RestartOn, func(file string) bool { return differs("file/" + file) }) {
@@ -81,7 +81,7 @@ func (s *service) Foresee(differs func(resource string) bool) converge.Diff {
 	return s.restartDiff()
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts describes the stop or restart that Apply would cause, or returns "". A rollout must permit such a change first.
 func (s *service) Interrupts(context.Context) (string, error) {
 	switch runs, outdated := s.status(); {
 	case runs && !s.want.Running:
@@ -107,7 +107,7 @@ func (s *service) Apply(ctx context.Context) error {
 // unlisted stops the services that the pool no longer lists.
 type unlisted struct{ *memoryResource }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts describes the stop of the first running service that the pool does not list, or returns "".
 func (u unlisted) Interrupts(context.Context) (string, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -12,6 +12,7 @@ import (
 
 func TestDownload(t *testing.T) {
 	digest := sha256.Sum256([]byte("content"))
+	// serve returns a fake server that sends content from the requested offset, and then returns the error end.
 	serve := func(content string, end error) Source {
 		return func(offset int64, w io.Writer) error {
 			_, err := io.WriteString(w, content[offset:])
@@ -23,8 +24,9 @@ func TestDownload(t *testing.T) {
 		sources []Source
 		want    errs.Kind
 	}{
-		"the next server continues":     {[]Source{serve("con", down), serve("content", nil)}, ""},
-		"other content is refused":      {[]Source{serve("contest", nil)}, errs.Unavailable},
+		"the next server continues": {[]Source{serve("con", down), serve("content", nil)}, ""},
+		"other content is refused":  {[]Source{serve("contest", nil)}, errs.Unavailable},
+		// NotFound is returned because it tells the user more than the outages before and after it.
 		"a refusal outweighs an outage": {[]Source{serve("", down), serve("", lost), serve("", down)}, errs.NotFound},
 	} {
 		var got strings.Builder

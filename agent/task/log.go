@@ -45,7 +45,7 @@ type logStream struct {
 
 func (l *log) stream(stderr bool) io.Writer { return logStream{l, stderr} }
 
-// Write implements io.Writer.
+// Write adds p to the open chunk. It starts a new chunk when that one is full or belongs to the other stream. It never fails.
 func (s logStream) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -64,6 +64,7 @@ func TestSecretsAreMaskedOnDisk(t *testing.T) {
 	if err := os.WriteFile(x.path(secrets.Dir, "s-db.key.3"), []byte("of the pool\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	// The script prints the task's secret hunter2 in two writes, and the pool's secret db.key on stderr between them.
 	task := shell("a", "printf hun; echo of the pool >&2; echo ter2")
 	task.Environment, task.Secrets = map[string]string{"PW": "hunter2"}, map[string]string{"PW": "pw"}
 	result := do(t, x, task)

@@ -28,7 +28,9 @@ const (
 	defaultTimeout = 5 * time.Minute
 )
 
-// run runs a task's command, writes its log, and returns its result.
+// run runs a task's command, writes its log, and returns its result. A task is a command that the servers request, such as a step of a
+// workflow. Secrets in its output are replaced by labels such as "[secret db]". If task.Passes is not 0, a later step reads the output,
+// so the result also has a copy in which the pool's secrets are intact, if any were printed.
 func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agentv1.TaskResult {
 	result := &agentv1.TaskResult{State: Ended, Started: timestamppb.Now(), Logged: true}
 	// Mask the pool's secrets as well as the task's own, because a script may print a file that contains one.

@@ -27,11 +27,13 @@ var (
 
 const benchTables = 100
 
-// BenchmarkMove moves PostgreSQL between two ext4 file systems, and measures the time from a client's last commit on the old one to its
-// first on the new one. It compares that with a stop, a last rsync, a sync and a start by hand, which pays for no network or encryption.
+// BenchmarkMove measures the downtime of moving PostgreSQL between two ext4 file systems: the time from a client's last commit on the
+// old one to its first on the new one. A move copies the data in a first pass while the database runs, and copies and verifies the rest
+// in a final pass after stopping it. The baseline ("by hand") is a stop, a local rsync, a sync and a start, without network or
+// encryption.
 //
-// It leaves out the servers and the agents' convergence, because only virtual machines have kept disks, and emulation would be all that it
-// measured. TestPostgresMovesWithItsDisk in e2e/storage prints what they add.
+// The servers and the agents' convergence are left out. They would need virtual machines, whose emulation would dominate the result.
+// TestPostgresMovesWithItsDisk in e2e/storage prints the time that they add.
 func BenchmarkMove(b *testing.B) {
 	m := newMoveBench(b)
 	rows := int(*benchMiB * mib / benchTables / pageSize)
@@ -43,7 +45,7 @@ func BenchmarkMove(b *testing.B) {
 	}
 	m.progress("copying and verifying %d MiB while the database runs", *benchMiB)
 	rewriteOneTable := func() {
-		check(b, m.attempt(0))
+		check(b, m.attempt(firstPass))
 		m.db.load(0, rows, true)
 	}
 	var byHand, moves []float64

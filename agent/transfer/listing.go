@@ -25,7 +25,8 @@ type listingLine struct {
 	Error string `json:"error,omitempty"`
 }
 
-// list sends the name and checksum of each regular file.
+// list runs on the old machine. It sends the name and checksum of each regular file below path, one JSON line each. key is the secret
+// with which both machines compute their checksums.
 func (r Rsync) list(ctx context.Context, j Job, path, key string, to io.Writer) error {
 	buffered := bufio.NewWriter(to)
 	lines, last := json.NewEncoder(buffered), listingLine{End: true}

@@ -32,16 +32,17 @@ func (s shortage) Error() string {
 	return string(s) + ": raise sizeGib in hardware.disks, or delete files on the old machine"
 }
 
-// fits compares what the old machine has in a file system with the replacement's room.
-func (p *pass) fits(path string, has answer) error {
+// fits runs on the replacement machine while it copies an old machine's disks. It returns a shortage if the bytes or inodes that the
+// old machine reports for the file system at path exceed the capacity of the new disk.
+func (p *pass) fits(path string, oldUsage answer) error {
 	switch room, err := p.Filesystems.Usage(path); {
 	case err != nil:
 		return err
-	case has.Used[path] > room.MaxBytes:
-		needed := (has.Used[path] + mib - 1) / mib
+	case oldUsage.Used[path] > room.MaxBytes:
+		needed := (oldUsage.Used[path] + mib - 1) / mib
 		return shortage(fmt.Sprintf("it has %d MiB of data, and the new disk has room for %d MiB", needed, room.MaxBytes/mib))
-	case room.MaxInodes > 0 && has.Inodes[path] > room.MaxInodes:
-		return shortage(fmt.Sprintf("it has %d files and directories, and the new disk has inodes for %d", has.Inodes[path], room.MaxInodes))
+	case room.MaxInodes > 0 && oldUsage.Inodes[path] > room.MaxInodes:
+		return shortage(fmt.Sprintf("it has %d files and directories, and the new disk has inodes for %d", oldUsage.Inodes[path], room.MaxInodes))
 	}
 	return nil
 }
@@ -83,7 +84,8 @@ func (p *pass) watch(ctx context.Context) {
 // retries. It does not always do so, because changed files must then be sent in full.
 func (p *pass) update(ctx context.Context, path string, more ...string) error {
 	err := p.pull(ctx, path, io.Discard, more...)
-	// Without the second condition, data that cannot fit would be sent again and again.
+	// If the disk filled up, remove the outdated files and retry. Skip that if it has already failed for this much data (tooMuch),
+	// because data that cannot fit would be sent again and again.
 	if p.exhausted(path, err) != nil && (p.tooMuch[path] == 0 || p.peerBytes(path) < p.tooMuch[path]) {
 		if err := p.removeOutdated(ctx, path, more); err != nil {
 			return err

@@ -44,8 +44,8 @@ func (p *pair) sh(script string) {
 	}
 }
 
-// A file of 3 MiB changes between the first pass (attempt(0)) and the final pass (attempt(1)). The 4 MiB disk has no room for both
-// versions.
+// A file of 3 MiB changes between the two passes of a disk's copy. The 4 MiB disk has no room for both versions, so the final pass must
+// free the old one first, without sending unchanged files again.
 func TestFinalPassNeedsNoMoreRoomThanItsResult(t *testing.T) {
 	for name, change := range map[string]string{
 		"rewritten":   "fill 3 z/*",
@@ -58,10 +58,10 @@ func TestFinalPassNeedsNoMoreRoomThanItsResult(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newTightPair(t)
 			p.sh("mkdir a z; echo same >same; fill 3 'z/odd\n\\#101 é'")
-			check(t, p.attempt(0))
+			check(t, p.attempt(firstPass))
 			same := stat(t, p.to+"/same")
 			p.sh(change)
-			check(t, p.attempt(1))
+			check(t, p.attempt(finalPass))
 			p.sh("diff -r . " + p.to)
 			if stat(t, p.to+"/same").Ino != same.Ino {
 				t.Error("a file that has not changed was sent again")
@@ -70,6 +70,8 @@ func TestFinalPassNeedsNoMoreRoomThanItsResult(t *testing.T) {
 	}
 }
 
+// The servers stop the old machine's services only while the first pass is reported as done. If the data outgrows the new disk
+// afterwards, the replacement must withdraw that report with an explanation, and restore it once the data has shrunk.
 func TestFirstPassIsDoneOnlyWhileTheDataFits(t *testing.T) {
 	for name, c := range map[string]struct {
 		grow, want string

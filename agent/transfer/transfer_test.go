@@ -136,7 +136,10 @@ func (p *pair) connected(f func(Rsync)) {
 	f(Rsync{Filesystems: &p.new, Root: filepath.Dir(p.to), Port: relay.Addr().(*net.TCPAddr).Port})
 }
 
-// attempt runs one pass of the copy, without retries: the first pass if final is 0, and otherwise the final pass.
+// The passes of a copy. The first runs while the old machine's services are up, and the final one after they have stopped.
+const firstPass, finalPass = 0, 1
+
+// attempt runs firstPass or finalPass of the copy, without retries.
 func (p *pair) attempt(final int64) (err error) {
 	p.oldMachine.Order.Final, p.replacement.Order.Final, p.replacement.Report = final, final, func(*agentv1.CopyProgress) {}
 	p.connected(func(r Rsync) {
@@ -151,10 +154,11 @@ func stat(t *testing.T, path string) (is syscall.Stat_t) {
 	return is
 }
 
+// The attribute that maps numeric IDs to account names must not be copied, because the IDs differ between the machines.
 func TestEachSideKeepsItsRecordOfOwners(t *testing.T) {
 	p := newPair(t)
 	need.Available(t, "attributes that only root can set", unix.Setxattr(p.from, host.OwnersAttribute, []byte("old"), 0))
-	check(t, unix.Setxattr(p.to, host.OwnersAttribute, []byte("new"), 0), p.attempt(0), p.attempt(1))
+	check(t, unix.Setxattr(p.to, host.OwnersAttribute, []byte("new"), 0), p.attempt(firstPass), p.attempt(finalPass))
 	got := make([]byte, 3)
 	if _, err := unix.Getxattr(p.to, host.OwnersAttribute, got); string(got) != "new" {
 		t.Errorf("the replacement has the record %q (%v), want its own", got, err)
@@ -179,7 +183,7 @@ func TestKeepsAttributes(t *testing.T) {
 	check(t, os.Truncate(sparse, 16<<20), syscall.Chmod(sparse, 0o4750), os.Link(table, p.from+"/same"), os.Symlink("/etc/hosts", p.from+"/link"))
 	check(t, syscall.Mkfifo(p.from+"/pipe", 0o600), os.WriteFile(p.to+"/stray", nil, 0o600))
 
-	check(t, p.attempt(0), p.attempt(1))
+	check(t, p.attempt(firstPass), p.attempt(finalPass))
 
 	p.expect("table", "rows")
 	for _, name := range []string{"", "/table", "/same", "/sparse", "/link", "/pipe"} {
@@ -209,10 +213,10 @@ func TestFinalPassBringsChanges(t *testing.T) {
 	p := newPair(t)
 	p.write("a", "same")
 	p.write("log", "one")
-	check(t, os.Link(p.from+"/a", p.from+"/b"), p.attempt(0), os.Remove(p.from+"/b"))
+	check(t, os.Link(p.from+"/a", p.from+"/b"), p.attempt(firstPass), os.Remove(p.from+"/b"))
 	p.write("b", "same")
 	p.write("log", "two")
-	check(t, p.attempt(1))
+	check(t, p.attempt(finalPass))
 	p.expect("log", "two")
 	p.expect("b", "same")
 	if stat(t, p.to+"/a").Ino == stat(t, p.to+"/b").Ino {
@@ -247,7 +251,7 @@ func (p *pair) corrupt(name string) error {
 func TestRepairsCorruptedCopy(t *testing.T) {
 	p := newPair(t)
 	p.write("table", "rows")
-	check(t, p.attempt(0), p.corrupt("table"), p.attempt(1))
+	check(t, p.attempt(firstPass), p.corrupt("table"), p.attempt(finalPass))
 	p.expect("table", "rows")
 }
 
@@ -268,7 +272,7 @@ func TestFinalPassReportsFailures(t *testing.T) {
 			p := newPair(t)
 			p.write("table", "rows")
 			c.with(p)
-			if err := p.attempt(1); err == nil || !strings.Contains(err.Error(), c.want) {
+			if err := p.attempt(finalPass); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %q", err, c.want)
 			}
 		})

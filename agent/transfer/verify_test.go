@@ -35,8 +35,8 @@ func mountDisk(t testing.TB, dir string, size int64, mkfs ...string) {
 	t.Cleanup(func() { check(t, unix.Unmount(dir, unix.MNT_DETACH)) })
 }
 
-// newExt4Pair returns an old machine and its replacement, each with an ext4 disk. attempt(0) then runs the first pass of the copy,
-// which caches checksums, and attempt(1) runs the final pass, which should read only the files that may have changed.
+// newExt4Pair returns an old machine and its replacement, each with an ext4 disk. The first pass of the copy between them caches
+// checksums, so that the final pass, during which services are stopped, reads only the files that may have changed.
 func newExt4Pair(t *testing.T, options ...string) *pair {
 	p := newPair(t)
 	for _, dir := range []string{p.from, p.to} {
@@ -75,22 +75,24 @@ func (p *pair) mmap(name string) []byte {
 	return mapped
 }
 
+// On the old machine, the final pass rereads a file that has changed, and the files that could have changed without a new ctime: one
+// open with O_DIRECT and one mapped for writing. A file that is merely open is not reread.
 func TestFinalPassReadsOnlyWhatMayHaveChanged(t *testing.T) {
 	p := newExt4Pair(t)
 	p.sh(`mkdir a; for f in a/b a.b changed direct mapped open "$(printf 'odd\n\377')"; do echo rows >"$f"; done`)
 	p.open("open", os.O_RDWR)
 	p.open("direct", os.O_RDWR|unix.O_DIRECT)
 	mapped := p.mmap("mapped")
-	check(t, p.attempt(0), unix.Munmap(mapped))
+	check(t, p.attempt(firstPass), unix.Munmap(mapped))
 	p.write("changed", "more")
 	known, inode := p.oldMachine.Checksums.byRoot[p.from].byInode, stat(t, p.from+"/a.b").Ino
-	check(t, p.attempt(1))
+	check(t, p.attempt(finalPass))
 	p.expectReads(p.oldMachine, p.from, "changed", "direct", "mapped")
 	p.expectReads(p.replacement, p.to, "changed")
 
 	// Corrupt a cached checksum. The pass must fail on it, which shows that it uses the cache instead of reading everything.
 	known[inode] = record{version: known[inode].version}
-	if err := p.attempt(1); err == nil || !strings.HasSuffix(err.Error(), "repeated: a.b") {
+	if err := p.attempt(finalPass); err == nil || !strings.HasSuffix(err.Error(), "repeated: a.b") {
 		t.Errorf("got %v, want a.b to differ", err)
 	}
 }
@@ -107,13 +109,13 @@ func TestMissesNoWriteThroughAMapping(t *testing.T) {
 			p.sh("for f in dirty protected late; do printf rows >$f; done")
 			dirty, protected := p.mmap("dirty"), p.mmap("protected")
 			dirty[0], protected[0] = 'c', 'c'
-			check(t, unix.Mprotect(protected, unix.PROT_READ), p.attempt(0), unix.Mprotect(protected, unix.PROT_READ|unix.PROT_WRITE))
+			check(t, unix.Mprotect(protected, unix.PROT_READ), p.attempt(firstPass), unix.Mprotect(protected, unix.PROT_READ|unix.PROT_WRITE))
 			for name, mapped := range map[string][]byte{"dirty": dirty, "protected": protected, "late": p.mmap("late")} {
 				mapped[0] = mapped[3] // On tmpfs, a write after a read sets no timestamp.
 				check(t, unix.Munmap(mapped))
 				defer p.expect(name, "sows")
 			}
-			check(t, p.attempt(1))
+			check(t, p.attempt(finalPass))
 		})
 	}
 }
@@ -125,7 +127,7 @@ func TestWriteToADirtyPageShowsAfterVerification(t *testing.T) {
 	p.write("table", "rows")
 	mapped := p.mmap("table")
 	mapped[0] = 'c'
-	check(t, p.attempt(0))
+	check(t, p.attempt(firstPass))
 	before := stat(t, p.from+"/table").Ctim
 	mapped[0] = 's'
 	check(t, unix.Munmap(mapped))
@@ -152,11 +154,11 @@ func TestMissesNoChangeThatKeepsSizeAndTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newExt4Pair(t)
 			p.sh("mkdir a b; echo one >a/f; echo two >b/f; touch -r b/f a/f")
-			check(t, p.attempt(0))
+			check(t, p.attempt(firstPass))
 			p.expectReads(p.oldMachine, p.from)
 			p.expectReads(p.replacement, p.to)
 			change(p)
-			check(t, p.attempt(1))
+			check(t, p.attempt(finalPass))
 			p.sh(fmt.Sprintf("diff -r . '%s'", p.to))
 		})
 	}
@@ -165,14 +167,14 @@ func TestMissesNoChangeThatKeepsSizeAndTime(t *testing.T) {
 func TestFirstPassRepairsTheCopy(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
-	check(t, p.attempt(0), p.corrupt("table"), p.attempt(0))
+	check(t, p.attempt(firstPass), p.corrupt("table"), p.attempt(firstPass))
 	p.expect("table", "rows")
 }
 
 func TestSettingTheClockDiscardsChecksums(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
-	check(t, p.attempt(0))
+	check(t, p.attempt(firstPass))
 	p.oldMachine.Checksums.clockWasSet = func() bool { return true }
 	p.expectReads(p.oldMachine, p.from, "table")
 }
@@ -180,7 +182,7 @@ func TestSettingTheClockDiscardsChecksums(t *testing.T) {
 func TestRecentFilesAreNotRemembered(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
-	check(t, p.attempt(1)) // The clock ticks meanwhile.
+	check(t, p.attempt(finalPass)) // The clock ticks meanwhile.
 	files := scan{key: p.oldMachine.Checksums.currentID(), live: true, quietFor: time.Hour, found: func(file) error { return nil }}
 	check(t, files.run(t.Context(), p.oldMachine.Checksums, p.from))
 	p.expectReads(p.oldMachine, p.from, "table")
@@ -190,7 +192,7 @@ func TestNothingIsRememberedBesideAProcessThatCannotBeExamined(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
 	p.oldMachine.Checksums.processes = t.TempDir()
-	check(t, os.Symlink("program", p.oldMachine.Checksums.processes+"/exe"), p.attempt(0))
+	check(t, os.Symlink("program", p.oldMachine.Checksums.processes+"/exe"), p.attempt(firstPass))
 	p.expectReads(p.oldMachine, p.from, "table")
 }
 
@@ -208,12 +210,12 @@ func TestWarnsOfALongStop(t *testing.T) {
 		"over a tenth of the data": func(p *pair) {
 			p.sh("truncate -s 1M 0; for i in $(seq 300); do ln 0 $i; done")
 		},
-		"the checksums were lost": func(p *pair) { check(p.t, p.attempt(1)) },
+		"the checksums were lost": func(p *pair) { check(p.t, p.attempt(finalPass)) },
 	} {
 		t.Run(want, func(t *testing.T) {
 			p := newExt4Pair(t)
 			with(p)
-			check(t, p.attempt(0))
+			check(t, p.attempt(firstPass))
 			if got := fmt.Sprint(p.warning.Load()); !strings.Contains(got, want) {
 				t.Errorf("the warning is %q, want it to contain %q", got, want)
 			}
@@ -225,7 +227,7 @@ func TestExitedProcessDoesNotDisableTheCache(t *testing.T) {
 	p := newExt4Pair(t)
 	p.write("table", "rows")
 	p.oldMachine.Checksums.processes = t.TempDir()
-	check(t, p.attempt(0), p.attempt(1))
+	check(t, p.attempt(firstPass), p.attempt(finalPass))
 	p.expectReads(p.oldMachine, p.from)
 	if warning := p.warning.Load(); warning != nil {
 		t.Errorf("got the warning %q", warning)
@@ -273,6 +275,6 @@ func TestFullCacheKeepsTheLargestFiles(t *testing.T) {
 	p := newExt4Pair(t)
 	p.oldMachine.Checksums.cacheFor(p.from, stat(t, p.from).Dev, p.oldMachine.Checksums.currentID()).limit = 2
 	p.sh("echo >a; fill 1 b; echo >c; fill 1 d; echo >e")
-	check(t, p.attempt(0))
+	check(t, p.attempt(firstPass))
 	p.expectReads(p.oldMachine, p.from, "a", "c", "e")
 }

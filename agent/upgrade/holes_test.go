@@ -26,12 +26,12 @@ func TestRebootRollsTheUpgradeBack(t *testing.T) {
 		t.Fatalf("%q, %v, want %q", content, err, want)
 	}
 	// Starting the unit within the same boot (b1) does not roll back. Starting it after a reboot (b2) does.
-	if was, err := upgrade.Booted(&w.host, "b1"); was || err != nil || w.installedAgent() != "new agent" {
-		t.Fatalf("same boot: Booted = %v, %v, runs %s; want no rollback", was, err, w.installedAgent())
+	if rolledBack, err := upgrade.Booted(&w.host, "b1"); rolledBack || err != nil || w.installedAgent() != "new agent" {
+		t.Fatalf("same boot: Booted = %v, %v, runs %s; want no rollback", rolledBack, err, w.installedAgent())
 	}
 	restarts := len(w.units.Log())
-	if was, err := upgrade.Booted(&w.host, "b2"); !was || err != nil || w.installedAgent() != "old agent" {
-		t.Fatalf("after a reboot: Booted = %v, %v, runs %s; want a rollback", was, err, w.installedAgent())
+	if rolledBack, err := upgrade.Booted(&w.host, "b2"); !rolledBack || err != nil || w.installedAgent() != "old agent" {
+		t.Fatalf("after a reboot: Booted = %v, %v, runs %s; want a rollback", rolledBack, err, w.installedAgent())
 	}
 	if len(w.units.Log()) != restarts {
 		t.Error("Booted restarted the unit, which is already starting")
@@ -42,11 +42,12 @@ func TestRebootRollsTheUpgradeBack(t *testing.T) {
 	if why, _ := w.upgrader("").Failed(); !strings.Contains(why, "booted") {
 		t.Errorf("reason = %q, want it to mention the boot", why)
 	}
-	if was, err := upgrade.Booted(&w.host, "b3"); was || err != nil {
-		t.Errorf("after another reboot: Booted = %v, %v; want nothing to roll back", was, err)
+	if rolledBack, err := upgrade.Booted(&w.host, "b3"); rolledBack || err != nil {
+		t.Errorf("after another reboot: Booted = %v, %v; want nothing to roll back", rolledBack, err)
 	}
 }
 
+// An upgrade is complete when the new agent connects to a server. The drop-in that would roll it back is then removed.
 func TestNothingIsLeftOfAnUpgrade(t *testing.T) {
 	w := newFixture(t)
 	w.startUpgrade()
@@ -68,9 +69,10 @@ func TestRollbackOnAFullDisk(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(w.host.Root, "/var/lib/provisionr-agent/upgrade-failed.json/x"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	was, err := upgrade.Undo(t.Context(), &w.host, "late")
-	if log := w.units.Log(); !was || err == nil || w.installedAgent() != "old agent" || log[len(log)-1] != "restart "+unit || len(log) != 4 {
-		t.Errorf("Undo = %v, %v, runs %s, systemd calls %q; want an error, and the old agent restarted", was, err, w.installedAgent(), log)
+	rolledBack, err := upgrade.Undo(t.Context(), &w.host, "late")
+	// The four calls to systemd are a daemon-reload and a restart for the upgrade, and both again for the rollback.
+	if log := w.units.Log(); !rolledBack || err == nil || w.installedAgent() != "old agent" || log[len(log)-1] != "restart "+unit || len(log) != 4 {
+		t.Errorf("Undo = %v, %v, runs %s, systemd calls %q; want an error, and the old agent restarted", rolledBack, err, w.installedAgent(), log)
 	}
 }
 

@@ -124,9 +124,9 @@ func TestUpgrade(t *testing.T) {
 	if err := w.upgrader(filepath.Base(newName)).Connected(t.Context()); err != nil || w.disarmed != 1 {
 		t.Fatalf("not ended: %v, %d", err, w.disarmed)
 	}
-	was, err := upgrade.Undo(t.Context(), &w.host, "late")
-	if was || err != nil || w.installedAgent() != "new agent" {
-		t.Errorf("an upgrade that ended is undone: %v, %v", was, err)
+	rolledBack, err := upgrade.Undo(t.Context(), &w.host, "late")
+	if rolledBack || err != nil || w.installedAgent() != "new agent" {
+		t.Errorf("an upgrade that ended is undone: %v, %v", rolledBack, err)
 	}
 	if why, _ := w.upgrader("").Failed(); why != "" {
 		t.Errorf("Failed = %q, want no failure", why)
@@ -148,9 +148,9 @@ func TestBadAgentIsTakenBack(t *testing.T) {
 		t.Errorf("Left = %s, %v; want a pending upgrade with time left", left, ok)
 	}
 	for n := range 2 {
-		was, err := upgrade.Undo(t.Context(), &w.host, "it had no session")
-		if err != nil || was != (n == 0) || w.installedAgent() != "old agent" {
-			t.Fatalf("undo %d: %v, %v, %s", n, was, err, w.installedAgent())
+		rolledBack, err := upgrade.Undo(t.Context(), &w.host, "it had no session")
+		if err != nil || rolledBack != (n == 0) || w.installedAgent() != "old agent" {
+			t.Fatalf("undo %d: %v, %v, %s", n, rolledBack, err, w.installedAgent())
 		}
 	}
 	if log := w.units.Log(); !slices.Equal(log, []string{"daemon-reload", "restart " + unit, "daemon-reload", "restart " + unit}) {

@@ -94,7 +94,9 @@ func New(c Config) (*Confirmer, error) {
 	return &Confirmer{Config: c, records: records{c.Host}}, nil
 }
 
-// Apply implements converge.Confirmer.
+// Apply applies r, and rolls it back unless the machine is still reachable afterwards. It returns nil if the change is in effect and
+// confirmed. It returns an error without trying the change if that needs a confirmation and no server is reachable, or if the same
+// configuration was rolled back recently.
 func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 	guard := r.Guard()
 	undoErr := c.undoPending(ctx)

@@ -171,10 +171,10 @@ func TestConfirm(t *testing.T) {
 	tests := []struct {
 		name    string
 		prepare func(w *fakeMachine)
-		to      string
+		to      string // the rules that the change writes
 		err     string // what the error says; empty for none
 		want    string // what the file says then
-		armed   bool
+		armed   bool   // whether the watchdog timer is started
 	}{
 		{"good", nil, "open", "", "open", true},
 		{"nothing reached before", func(w *fakeMachine) { w.write("closed") }, "closed", "", "closed", true},

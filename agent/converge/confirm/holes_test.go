@@ -40,6 +40,7 @@ func (w *fakeMachine) failUndo(fails int) {
 func TestFailedUndoIsNotForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFakeMachine(t)
+		// The undo fails twice: right after the first change, and again before the second. It succeeds before the third.
 		w.failUndo(2)
 		c := w.confirmer()
 		if err := c.Apply(t.Context(), change{w, "closed"}); err == nil || !strings.Contains(err.Error(), "not now") {

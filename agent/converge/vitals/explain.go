@@ -15,15 +15,16 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// causeWindow limits the search for a cause to the log lines written this long before a run's last line.
 const (
-	// bannerLines is how many lines after a banner, such as "*** FATAL ERROR ***", are treated as its message.
+	// causeWindow limits the search for a cause to the log lines written this long before a run's last line.
 	causeWindow = 3 * time.Second
-	// bannerLines is how many lines below a banner are taken for its text.
+	// bannerLines is how many lines after a banner, such as "*** FATAL ERROR ***", are treated as its message.
 	bannerLines = 3
 )
 
-// Explain returns why a unit is down after the agent's attempt to start it, or nil if it did not get as far as running.
+// Explain returns why a systemd unit is down after the agent's attempt to start it, or nil if it did not get as far as running. The
+// cause is the most informative line in the unit's journal, such as "address already in use", or else systemd's result. In this file, a
+// run is one invocation of a unit.
 func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -8,6 +8,9 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
+// cause picks the log line that best explains why a service ended, without its timestamp and severity. Each case has the service's
+// output, systemd's result and the expected cause. "<1>" marks a line of syslog priority alert, which takes precedence. systemd's
+// result is used if the output is harmless or the service was killed.
 func TestCauseIsTheProgramsOwnLine(t *testing.T) {
 	for _, c := range []struct{ output, result, want string }{
 		{
@@ -39,10 +42,11 @@ func TestCauseIsTheProgramsOwnLine(t *testing.T) {
 		{"", "exit-code", "exited with status 1"},
 		{"GET /a: not found", "oom-kill", "killed by the OOM killer"},
 	} {
+		// Surround the output with two errors that must be ignored: one is an hour old, and the other comes from systemd.
 		entries := []entry{{text: "error: long ago", fromUnit: true}}
 		for line := range strings.Lines(c.output) {
 			text, alert := strings.CutPrefix(strings.TrimSuffix(line, "\n"), "<1>")
-			entries = append(entries, entry{text, time.Hour, true, alert})
+			entries = append(entries, entry{text: text, at: time.Hour, fromUnit: true, alert: alert})
 		}
 		entries = append(entries, entry{text: "app.service: Failed with an error.", at: time.Hour})
 		if got := cause(entries, host.Detail{Result: c.result, Status: 1}); got != c.want {

@@ -12,10 +12,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// maxFamily limits the size of a family: a systemd unit that the manifest lists, together with its parts (see PartsOf). Further parts
-// are ignored.
 const (
-	// maxFamily bounds the units that are followed for one listed unit. Further ones are ignored.
+	// maxFamily limits the number of units in a family (see member). Further units are ignored.
 	maxFamily = 256
 	// pollEvery is the polling interval for a unit whose daemon can die without a signal from systemd.
 	pollEvery = 10 * time.Second
@@ -35,6 +33,9 @@ const (
 	job
 )
 
+// member is one unit of a family. A family is a systemd unit that the manifest lists, together with its parts (see PartsOf). Health is
+// evaluated for the whole family: postgresql.service, for example, is only a wrapper that stays active when its part
+// postgresql@15-main.service crashes.
 type member struct {
 	name string
 	role role

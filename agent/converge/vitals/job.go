@@ -12,8 +12,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// jobCondition returns the condition of a job (a unit started by a timer or path), and when to evaluate it again. A failed job stays
-// failed until a later run has succeeded, or has turned out to be a long-running service.
+// jobCondition returns jobFailed or fine for a job (a systemd unit started by a timer or path), and when to evaluate it again, or zero.
+// m.streak counts the job's consecutive failures. A failed job stays failed until a later run has succeeded, or has stayed up for
+// longRun and so turned out to be a long-running service.
 func (m member) jobCondition(now time.Time) (kind agentv1.FailureKind, until time.Time) {
 	switch {
 	case m.streak == 0:

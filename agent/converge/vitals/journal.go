@@ -68,7 +68,8 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 		}
 	}
 	slices.SortStableFunc(all, func(a, b record) int { return cmp.Compare(a.Monotonic, b.Monotonic) })
-	// A failure is remembered for longer than the machine keeps a replaced secret, so masking the report would be too late.
+	// Mask secrets here, and not only when a report is sent. The monitor caches these lines with the failure, and by the time of a
+	// later report the secret may have been replaced and deleted from the machine.
 	masks := m.host.Masks()
 	for _, r := range all {
 		for part := range strings.Lines(masks.Replace(r.text())) {

@@ -25,8 +25,11 @@ const (
 	minDaemonAge = time.Second
 )
 
-// unitHistory is the latest state of one systemd unit and its recent crashes, from which crash loops are detected. Its methods do no
-// I/O.
+// unitHistory is the latest state of one systemd unit and its recent crashes, from which crash loops are detected. A run is one
+// invocation of the unit, and a streak is a series of crashes with only short runs between them.
+//
+// For example, a service that crashes three times, after 20 s each, is in a crash loop. The loop ends once the service has stayed up
+// for 50 s: twice its longest run, plus recoveryMargin. The methods do no I/O.
 type unitHistory struct {
 	host.Detail
 	// upSince is when the unit started running, and downSince when it stopped. One of them is zero.
@@ -35,6 +38,7 @@ type unitHistory struct {
 	daemon string
 	// crashed is the last run that ended in a crash.
 	crashed host.Detail
+	// streak is the number of crashes in the current streak, and longest the longest run between them.
 	streak  int
 	longest time.Duration
 	// untried means that the unit has had no long run since the agent started it with changed files.
@@ -75,6 +79,7 @@ func (l *unitHistory) observe(d host.Detail, mustRun bool, now time.Time) {
 	switch {
 	case !l.endedByItself(mustRun), l.crashed.Invocation == d.Invocation:
 	case l.held && mustRun && !d.Restarting():
+		// During an operator's hold, assume that the exit was intended. Remember the run, so that it is not counted later either.
 		l.crashed = d
 	default:
 		l.recordCrash(d, now)

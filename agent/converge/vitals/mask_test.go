@@ -8,6 +8,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// A service logs the value of the secret "key" and crashes. The monitor caches the log lines as the failure's cause and evidence, so it
+// must mask the secret when it reads them.
 func TestRememberedFailureHasNoSecret(t *testing.T) {
 	withRunningUnit(t, app, func(m *machine) {
 		hosttest.Write(m.T, m.host, host.SecretsDir+"/s-key.1", "hush-hush")

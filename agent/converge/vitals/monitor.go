@@ -152,7 +152,7 @@ func (m *Monitor) round(ctx context.Context) (next time.Time) {
 		due := !s.due.IsZero() && !time.Now().Before(s.due)
 		if due || touched[name] || slices.ContainsFunc(s.parts, func(part string) bool { return touched[part] }) {
 			if _, err := m.look(ctx, name); err != nil {
-				// The proof reports the error.
+				// Only retry here. The error is reported when the agent verifies its services, which calls Look.
 				s.due = time.Now().Add(retryAfter)
 				m.last[name] = s
 			}
@@ -223,8 +223,8 @@ func (m *Monitor) announce(name string, recovered bool) {
 }
 
 // Starting records that the agent is about to start a unit whose files have the given hashes, and reports whether they differ from the
-// last attempt. If so, the crashes of the unit and its parts are forgotten. Without an earlier attempt the result is outdated, which
-// says whether the files differ from those of the last successful start.
+// last attempt. If so, the crashes of the unit and its parts are forgotten. If there was no earlier attempt, it returns the argument
+// outdated, by which the caller says whether the files differ from those of the last successful start.
 func (m *Monitor) Starting(name string, files map[string]string, outdated bool) (changed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

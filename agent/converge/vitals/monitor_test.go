@@ -24,7 +24,8 @@ const (
 	jobFailure  = agentv1.FailureKind_FAILURE_KIND_JOB
 )
 
-// machine has a monitor whose first listed unit is under test.
+// machine is a fake machine with a monitor of its systemd units. listed are the services in its manifest, of which the first is under
+// test. The monitor calls a unit shaky if it has only just gone down or come up, so that it is too early to judge it.
 type machine struct {
 	*testing.T
 	host     host.Host
@@ -225,6 +226,9 @@ func TestSlowStartIsNotWaitingForARestart(t *testing.T) {
 	}
 }
 
+// A listed unit is down if one of its required parts is. Each case gives the listed unit's relation to db@main.service (owner), the
+// state of that service (part), and whether the listed unit is then down. A part is required if it both starts and stops with the unit,
+// or if a target wants it. A socket's service may be idle, but must not have failed.
 func TestPartsCountAsTheListedUnit(t *testing.T) {
 	const part = "db@main.service"
 	parts := []string{part}
@@ -264,6 +268,8 @@ func unit(active string) host.Detail {
 	return host.Detail{Unit: host.Unit{Load: "loaded", Active: active}, Invocation: "1"}
 }
 
+// Some units stay active after their start command exits, and are down once its daemon has gone. Processes of a reload or of a wrapper
+// unit are not that daemon, so their exit must not be treated as a crash.
 func TestOnlyAStartLeavesADaemon(t *testing.T) {
 	for name, busy := range map[string]func(*host.Detail){
 		"a reload command":       func(d *host.Detail) { d.Active, d.Sub = "reloading", "reload" },
@@ -281,6 +287,8 @@ func TestOnlyAStartLeavesADaemon(t *testing.T) {
 	}
 }
 
+// An init script's unit stays active without any process. That is a failure only if the script had left a daemon running, which the
+// monitor remembers across a restart of the agent.
 func TestScriptIsDownOnlyIfItHadADaemon(t *testing.T) {
 	for had, want := range map[bool]agentv1.FailureKind{true: stepFailure, false: fine} {
 		withRunningUnit(t, app, func(m *machine) {
@@ -314,6 +322,7 @@ func TestFailedJobStaysUntilARunSucceeds(t *testing.T) {
 	})
 }
 
+// The monitor does not poll. It notices a crash only after Touch, and then ends the shaky period by its own timer.
 func TestMonitorNeedsOnlySignals(t *testing.T) {
 	withRunningUnit(t, app, func(m *machine) {
 		ctx, cancel := context.WithCancel(m.Context())
@@ -375,6 +384,8 @@ func TestManualRecoveryIsAnnouncedOnce(t *testing.T) {
 	})
 }
 
+// journald may store a short-lived process's lines without an invocation ID. They are matched by time and by syslog name or unit, while
+// lines of other units and invocations are excluded.
 func TestLinesThatJournaldCouldNotPlaceExplainAFailure(t *testing.T) {
 	withRunningUnit(t, app, func(m *machine) {
 		m.commands.Answer("journalctl", `{"MESSAGE":"failed!","_PID":"6","__REALTIME_TIMESTAMP":"5000000"}`)

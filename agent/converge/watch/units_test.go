@@ -42,6 +42,8 @@ func changed(path, property string) *dbus.Signal {
 		Body: []any{"org.freedesktop.systemd1.Unit", map[string]dbus.Variant{property: dbus.MakeVariant("x")}, []string{"Job"}}}
 }
 
+// The watcher subscribes to D-Bus signals for each listed systemd unit, and raises an event only when a watched property of such a unit
+// gets a new value. To show that a signal is ignored, the test sends a valid signal for nginx after it and expects nginx's event first.
 func TestUnits(t *testing.T) {
 	b := &fakeBus{signals: make(chan *dbus.Signal, 8)}
 	u := newUnits(func(context.Context) (bus, error) { return b, nil })

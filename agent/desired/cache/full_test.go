@@ -12,6 +12,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
+// If a new desired state does not fit on the disk, the cache keeps it in memory until a Flush succeeds. The old state is removed from
+// the disk, because a restarted agent would otherwise revert the machine to it.
 func TestFullDiskKeepsTheStateInMemory(t *testing.T) {
 	dir := t.TempDir()
 	need.Available(t, "root's right to mount", syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64k"))

@@ -78,6 +78,8 @@ func TestEachChangeOfMembersIsANewRevision(t *testing.T) {
 	}
 }
 
+// An update of members alone is saved only by Flush. A new configuration (Hash), a withdrawn permission to restart services (Wait) or
+// an operator's hold must survive a restart, so the whole state is saved at once, including the earlier member.
 func TestUpdateThatMattersIsSavedAtOnce(t *testing.T) {
 	for name, u := range map[string]*agentv1.Update{
 		"hash": {Hash: make([]byte, 32)}, "wait": {Wait: true}, "hold": {Hold: &agentv1.Hold{Reason: "repair"}},
@@ -92,13 +94,14 @@ func TestUpdateThatMattersIsSavedAtOnce(t *testing.T) {
 	}
 }
 
+// The three invalid updates have a malformed address, a wrong digest of the member list, and a component that is not in the cache.
 func TestInvalidUpdateChangesNothing(t *testing.T) {
 	c := open(t, t.TempDir())
 	commitState(t, c, "one")
-	other := memberUpdate("10.0.0.1")
-	other.Members[0].Digest++
+	wrongDigest := memberUpdate("10.0.0.1")
+	wrongDigest.Members[0].Digest++
 	for _, u := range []*agentv1.Update{memberUpdate("no address"),
-		other, {Components: []*agentv1.ComponentRef{{Name: "pool", Hash: make([]byte, 32)}}}} {
+		wrongDigest, {Components: []*agentv1.ComponentRef{{Name: "pool", Hash: make([]byte, 32)}}}} {
 		if _, err := c.Update(u); !errs.Is(err, errs.Invalid) || len(c.Load().Members) > 0 {
 			t.Errorf("%v: error = %v, want Invalid and no members", u, err)
 		}

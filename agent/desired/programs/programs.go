@@ -91,7 +91,7 @@ type statePrograms struct {
 	hashes map[string][]byte
 }
 
-// Program implements desired.Programs.
+// Program returns the path of the named program for this machine's architecture, and downloads it first if necessary.
 func (n statePrograms) Program(ctx context.Context, name string) (string, error) {
 	sha, ok := n.hashes[name+"/"+runtime.GOARCH]
 	if !ok {

@@ -64,7 +64,7 @@ type preview struct {
 	fetched map[string][]byte
 }
 
-// Secret implements desired.Secrets.
+// Secret returns the named value from disk if it is stored there. Otherwise it fetches the value and keeps it in memory only.
 func (l *preview) Secret(ctx context.Context, name string) ([]byte, error) {
 	ref := l.refs[name]
 	if ref == nil {
@@ -91,7 +91,7 @@ func errNotReferenced(name string) error {
 	return errs.New(errs.NotFound, "cannot get secret %s: the desired state does not refer to it", name)
 }
 
-// Secret implements desired.Secrets.
+// Secret returns the named value from disk, after fetching and storing it if necessary.
 func (r stateSecrets) Secret(ctx context.Context, name string) ([]byte, error) {
 	ref := r.refs[name]
 	if ref == nil {

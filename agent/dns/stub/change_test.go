@@ -109,6 +109,7 @@ func TestChangedReplicaEqualsAFreshOne(t *testing.T) {
 	}
 }
 
+// A name resolves to at most zone.MaxAddresses addresses, whether one member has too many or two members share the name.
 func TestAddressesOfANameAreBounded(t *testing.T) {
 	crowded := peer("web", 1)
 	for i := range zone.MaxAddresses {

@@ -59,8 +59,8 @@ func withCookie(size uint16, cookie string) *dns.Msg {
 // When the servers are down, a cached answer is served without the first client's cookie, and truncated to the new client's buffer
 // size.
 func TestCachedAnswerIsAdaptedToEachClient(t *testing.T) {
-	cluster := serve(t, answerWithTXT(1024))
-	s, addr := start(t, nil)
+	cluster := startFakeServer(t, answerWithTXT(1024))
+	s, addr := startStub(t, nil)
 	setState(t, s, cluster)
 	c := dns.Client{Net: "udp", Timeout: 5 * time.Second}
 	r, _, err := c.Exchange(withCookie(4096, "0123456789abcdef"), addr)
@@ -94,8 +94,8 @@ func TestCachedAnswerIsAdaptedToEachClient(t *testing.T) {
 
 // An answer above dnsclient.MaxUDP is marked as truncated over UDP, and is complete over TCP.
 func TestTooLarge(t *testing.T) {
-	upstream := serve(t, answerWithTXT(dnsclient.MaxUDP+100))
-	_, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
+	upstream := startFakeServer(t, answerWithTXT(dnsclient.MaxUDP+100))
+	_, addr := startStub(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
 	for network, whole := range map[string]bool{"udp": false, "tcp": true} {
 		c := dns.Client{Net: network, Timeout: 5 * time.Second}
 		r, _, err := c.Exchange(new(dns.Msg).SetQuestion("example.com.", dns.TypeTXT).SetEdns0(8192, false), addr)
@@ -107,8 +107,8 @@ func TestTooLarge(t *testing.T) {
 
 // A query that is rejected because of maxSameQuestion must not mark the servers as down.
 func TestTooManyAlikeIsNotDown(t *testing.T) {
-	s, _ := start(t, nil)
-	cluster := serve(t, answerWith("192.0.2.1"))
+	s, _ := startStub(t, nil)
+	cluster := startFakeServer(t, answerWith("192.0.2.1"))
 	setState(t, s, cluster)
 	query := packed(t, new(dns.Msg).SetQuestion("db-1.p.internal.", dns.TypeA))
 	key, _ := zone.Key(query)
@@ -124,13 +124,13 @@ func TestTooManyAlikeIsNotDown(t *testing.T) {
 // While maxUpstream queries wait for a hung upstream, further external queries fail immediately, but the cluster's names still resolve.
 func TestDeadUpstreams(t *testing.T) {
 	asked, released := make(chan struct{}, maxUpstream+1), make(chan struct{})
-	upstream := serve(t, func(q *dns.Msg) *dns.Msg {
+	upstream := startFakeServer(t, func(q *dns.Msg) *dns.Msg {
 		asked <- struct{}{}
 		<-released
 		return answerWith("192.0.2.2")(q)
 	})
-	cluster := serve(t, answerWith("192.0.2.1"))
-	s, addr := start(t, func(c *Config) {
+	cluster := startFakeServer(t, answerWith("192.0.2.1"))
+	s, addr := startStub(t, func(c *Config) {
 		c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} }
 		c.UpstreamTimeout = time.Minute
 	})
@@ -184,14 +184,14 @@ func TestUnknownAddressesGoUpstream(t *testing.T) {
 		cluster, upstream func(*dns.Msg) *dns.Msg
 		want              string
 	}{
-		"only the site knows it":         {unknown, answerWith("192.0.2.2"), "NOERROR 192.0.2.2"},
-		"the servers are down":           {silent, answerWith("192.0.2.2"), "NOERROR 192.0.2.2"},
-		"the site is down":               {unknown, silent, "NXDOMAIN"},
-		"the silent servers may know it": {silent, unknown, "SERVFAIL"},
+		"only the site knows it":         {cluster: unknown, upstream: answerWith("192.0.2.2"), want: "NOERROR 192.0.2.2"},
+		"the servers are down":           {cluster: silent, upstream: answerWith("192.0.2.2"), want: "NOERROR 192.0.2.2"},
+		"the site is down":               {cluster: unknown, upstream: silent, want: "NXDOMAIN"},
+		"the silent servers may know it": {cluster: silent, upstream: unknown, want: "SERVFAIL"},
 	} {
-		upstream := serve(t, c.upstream)
-		s, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
-		setState(t, s, serve(t, c.cluster))
+		upstream := startFakeServer(t, c.upstream)
+		s, addr := startStub(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
+		setState(t, s, startFakeServer(t, c.cluster))
 		for range 2 {
 			if got := summary(ask(t, "udp", addr, "77.0.88.10.IN-ADDR.arpa", dns.TypePTR)); got != c.want {
 				t.Errorf("%s: %s, want %s", name, got, c.want)

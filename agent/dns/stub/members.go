@@ -31,8 +31,9 @@ func (n *names) addMember(m *agentv1.Member) error {
 	return nil
 }
 
-// addShared adds a pool's shared names: its own name and its aliases, which resolve to the addresses of sharers. The desired state has
-// the aliases of this machine's pool only, so queries for other aliases are forwarded.
+// addShared adds the names that a whole pool shares, such as web.example.internal and its aliases. They resolve to the addresses of
+// sharers, a bounded selection of the ready members (see sharersOf). The desired state has the aliases of this machine's pool only, so
+// queries for other aliases are forwarded.
 func (n *names) addShared(state *desired.State, pool string, sharers []*agentv1.Member) {
 	if len(sharers) == 0 {
 		return

@@ -14,18 +14,18 @@ func TestSilentUpstreams(t *testing.T) {
 		answered []string // The names for which the upstream responds.
 		want     int
 	}{
-		"it stops answering":    {[]string{"first.example."}, 1},
-		"one domain is dead":    {[]string{"first.example.", "."}, 0},
-		"it has never answered": {nil, 0},
+		"it stops answering":    {answered: []string{"first.example."}, want: 1},
+		"one domain is dead":    {answered: []string{"first.example.", "."}, want: 0}, // The probe for "." succeeds.
+		"it has never answered": {answered: nil, want: 0},                             // That is normal in an isolated network.
 	} {
 		t.Run(name, func(t *testing.T) {
-			upstream := serve(t, func(q *dns.Msg) *dns.Msg {
+			upstream := startFakeServer(t, func(q *dns.Msg) *dns.Msg {
 				if !slices.Contains(c.answered, q.Question[0].Name) {
 					return nil
 				}
 				return new(dns.Msg).SetReply(q)
 			})
-			s, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
+			s, addr := startStub(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
 			setState(t, s)
 			ask(t, "udp", addr, "first.example.", dns.TypeA)
 			ask(t, "udp", addr, "second.example.", dns.TypeA)

@@ -25,7 +25,7 @@ func setWeb(t *testing.T, s *Stub, size uint32, cluster *server) {
 
 // The stub knows 30 machines, and the lagging server knows none. A query for web-31 makes the stub fetch the newer state, and succeeds.
 func TestFirstLookupOfANewPeerSucceeds(t *testing.T) {
-	behind := serve(t, failWith(dns.RcodeNameError))
+	behind := startFakeServer(t, failWith(dns.RcodeNameError))
 	s := newIdleStub(t)
 	s.cfg.Addr = netip.MustParseAddrPort("127.0.0.1:0")
 	s.OnMissingPeer(func() { setWeb(t, s, 31, behind) })
@@ -49,8 +49,8 @@ func TestFirstLookupOfANewPeerSucceeds(t *testing.T) {
 // While the servers are down, a cached NXDOMAIN for a machine of a large pool becomes SERVFAIL, because the machine may have joined
 // since.
 func TestOldDenialOfAPeerIsNotRepeatedWithoutServers(t *testing.T) {
-	cluster := serve(t, failWith(dns.RcodeNameError))
-	s, addr := start(t, nil)
+	cluster := startFakeServer(t, failWith(dns.RcodeNameError))
+	s, addr := startStub(t, nil)
 	setWeb(t, s, 30, cluster)
 	ask(t, "udp", addr, "web-31.p.internal", dns.TypeA)
 	cluster.stop()

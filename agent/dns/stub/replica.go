@@ -66,7 +66,8 @@ func sameLayout(a, b *desired.State) bool {
 		slices.Equal(a.Pool.GetAliases(), b.Pool.GetAliases())
 }
 
-// advance returns a copy of r with the members of another state.
+// advance returns a copy of r with the members of another state. For each member that differs, it replaces that member's records. If
+// the member enters or leaves the pool's sharers, it also replaces the records of the pool's own name and aliases.
 func (r *replica) advance(state *desired.State) (*replica, error) {
 	next := &replica{state: state, zones: maps.Clone(r.zones), sharers: map[string][]*agentv1.Member{}, contested: maps.Clone(r.contested)}
 	pools := slices.AppendSeq(slices.Collect(maps.Keys(r.state.Members)), maps.Keys(state.Members))
@@ -75,19 +76,19 @@ func (r *replica) advance(state *desired.State) (*replica, error) {
 	for _, pool := range slices.Compact(pools) {
 		sharers := r.sharers[pool]
 		candidates := slices.Clone(sharers)
-		for was, is := range roster.Pairs(r.state.Members[pool], state.Members[pool]) {
-			if !roster.SameNames(was, is) {
-				if err := errors.Join(removed.addMember(was), added.addMember(is)); err != nil {
+		for before, after := range roster.Pairs(r.state.Members[pool], state.Members[pool]) {
+			if !roster.SameNames(before, after) {
+				if err := errors.Join(removed.addMember(before), added.addMember(after)); err != nil {
 					return nil, err
 				}
-			} else if was.GetName() == is.GetName() && was.GetReady() == is.GetReady() {
+			} else if before.GetName() == after.GetName() && before.GetReady() == after.GetReady() {
 				continue // Nothing differs for DNS.
 			}
-			if shares(was, sharers) {
-				candidates = slices.DeleteFunc(candidates, func(m *agentv1.Member) bool { return m.GetName() == was.GetName() })
+			if shares(before, sharers) {
+				candidates = slices.DeleteFunc(candidates, func(m *agentv1.Member) bool { return m.GetName() == before.GetName() })
 			}
-			if shares(is, sharers) {
-				candidates = append(candidates, is)
+			if shares(after, sharers) {
+				candidates = append(candidates, after)
 			}
 		}
 		if !slices.Equal(candidates, sharers) {

@@ -33,7 +33,7 @@ func TestSharedNamesAreBounded(t *testing.T) {
 			FurtherAddresses: []string{fmt.Sprint("fd00::", i+1)}, Ready: i%6 != 0,
 		})
 	}
-	s, addr := start(t, nil)
+	s, addr := startStub(t, nil)
 	if err := s.Set(stateOf(members...)); err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +60,7 @@ func TestSharedNamesAreBounded(t *testing.T) {
 
 // The stub itself answers A, AAAA and PTR queries for all of a machine's IPv4 and IPv6 addresses.
 func TestFurtherAddresses(t *testing.T) {
-	s, addr := start(t, nil)
+	s, addr := startStub(t, nil)
 	err := s.Set(stateOf(
 		&agentv1.Member{Name: "web-1", Fqdn: "web-1.p.internal", Index: 1, Address: "10.88.0.2", FurtherAddresses: []string{"fd00::2", "10.88.0.2", "10.88.0.3"}, Ready: true},
 		&agentv1.Member{Name: "web-2", Fqdn: "web-2.p.internal", Index: 2, Address: "10.88.0.4", FurtherAddresses: []string{"2001:db8::4"}},

@@ -33,7 +33,7 @@ type server struct {
 	stop  func()
 }
 
-func serve(t *testing.T, handle func(q *dns.Msg) *dns.Msg) *server {
+func startFakeServer(t *testing.T, handle func(q *dns.Msg) *dns.Msg) *server {
 	t.Helper()
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -84,7 +84,7 @@ func failWith(code int) func(*dns.Msg) *dns.Msg {
 
 func silent(*dns.Msg) *dns.Msg { return nil }
 
-func start(t *testing.T, edit func(*Config)) (*Stub, string) {
+func startStub(t *testing.T, edit func(*Config)) (*Stub, string) {
 	t.Helper()
 	cfg := Config{
 		Addr: netip.MustParseAddrPort("127.0.0.1:0"), Logger: slog.New(slog.DiscardHandler),
@@ -178,8 +178,8 @@ func summary(r *dns.Msg) string {
 
 // The stub answers for the machines in its desired state itself, forwards other cluster names to the cluster, and the rest upstream.
 func TestStub(t *testing.T) {
-	cluster, upstream := serve(t, answerWith("192.0.2.1")), serve(t, answerWith("192.0.2.2"))
-	s, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
+	cluster, upstream := startFakeServer(t, answerWith("192.0.2.1")), startFakeServer(t, answerWith("192.0.2.2"))
+	s, addr := startStub(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{upstream.addr} } })
 	setState(t, s, cluster)
 	tests := []struct {
 		name, ask string
@@ -225,9 +225,10 @@ func TestStub(t *testing.T) {
 }
 
 func TestServersAreTriedInTurn(t *testing.T) {
-	good := serve(t, answerWith("192.0.2.1"))
-	s, addr := start(t, nil)
-	setState(t, s, serve(t, silent), serve(t, failWith(dns.RcodeRefused)), serve(t, failWith(dns.RcodeServerFailure)), good)
+	good := startFakeServer(t, answerWith("192.0.2.1"))
+	s, addr := startStub(t, nil)
+	setState(t, s, startFakeServer(t, silent), startFakeServer(t, failWith(dns.RcodeRefused)),
+		startFakeServer(t, failWith(dns.RcodeServerFailure)), good)
 	if got := summary(ask(t, "udp", addr, "db-1.p.internal", dns.TypeA)); got != "NOERROR 192.0.2.1" {
 		t.Errorf("got %s, want the last server's answer", got)
 	}
@@ -235,8 +236,8 @@ func TestServersAreTriedInTurn(t *testing.T) {
 
 // When all servers are down, the stub serves cached answers with a short TTL, and still answers from its desired state.
 func TestAllServersDead(t *testing.T) {
-	cluster := serve(t, answerWith("192.0.2.1"))
-	s, addr := start(t, nil)
+	cluster := startFakeServer(t, answerWith("192.0.2.1"))
+	s, addr := startStub(t, nil)
 	setState(t, s, cluster)
 	ask(t, "udp", addr, "db-1.p.internal", dns.TypeA)
 	cluster.stop()
@@ -258,7 +259,7 @@ func TestAllServersDead(t *testing.T) {
 
 func TestUpstreams(t *testing.T) {
 	t.Run("none", func(t *testing.T) {
-		s, addr := start(t, nil)
+		s, addr := startStub(t, nil)
 		if got := summary(ask(t, "udp", addr, "example.com", dns.TypeA)); got != "REFUSED" {
 			t.Errorf("got %s, want REFUSED", got)
 		}
@@ -268,8 +269,8 @@ func TestUpstreams(t *testing.T) {
 		}
 	})
 	t.Run("dead", func(t *testing.T) {
-		dead := serve(t, silent)
-		_, addr := start(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{dead.addr} } })
+		dead := startFakeServer(t, silent)
+		_, addr := startStub(t, func(c *Config) { c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{dead.addr} } })
 		if got := summary(ask(t, "udp", addr, "example.com", dns.TypeA)); got != "SERVFAIL" {
 			t.Errorf("got %s, want SERVFAIL", got)
 		}
@@ -279,7 +280,7 @@ func TestUpstreams(t *testing.T) {
 // If the stub is its own upstream, the forwarding loop ends with SERVFAIL.
 func TestLoop(t *testing.T) {
 	var self atomic.Pointer[netip.AddrPort]
-	_, addr := start(t, func(c *Config) {
+	_, addr := startStub(t, func(c *Config) {
 		c.Upstreams = func() []netip.AddrPort { return []netip.AddrPort{*self.Load()} }
 	})
 	own := netip.MustParseAddrPort(addr)

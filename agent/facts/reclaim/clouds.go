@@ -13,8 +13,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// ec2 polls AWS for the notice that a spot machine will be reclaimed. It follows the Amazon EC2 User Guide, "Spot Instance interruption
-// notices" and "Use the Instance Metadata Service" (IMDSv2).
+// ec2, gce and azure each query one cloud's metadata service. Their ask methods return the notice that this spot machine will be
+// reclaimed, or nil if there is none yet.
+//
+// ec2 follows the Amazon EC2 User Guide, "Spot Instance interruption notices" and "Use the Instance Metadata Service" (IMDSv2).
 type ec2 struct{ token string }
 
 func (e *ec2) ask(ctx context.Context, c *client) (*agentv1.Reclaim, error) {

@@ -61,6 +61,7 @@ func mock(t *testing.T) (url string, asked *atomic.Int32) {
 	return server.URL, asked
 }
 
+// Await polls until the cloud announces that it will reclaim the spot machine. AWS and Azure say when; GCE does not, so its time is 0.
 func TestAwaitReturnsEachCloudsNotice(t *testing.T) {
 	for kind, want := range map[string]int64{"aws": end.Unix(), "gce": 0, "azure": end.Unix()} {
 		t.Run(kind, func(t *testing.T) {

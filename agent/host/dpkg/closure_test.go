@@ -7,6 +7,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host/dpkg"
 )
 
+// app needs early, the installed alternative lib, and exim, which provides the virtual package mailer. The closure excludes gone, which
+// was removed, and other, which is only recommended.
 func TestClosureFollowsInstalledAlternativesAndProviders(t *testing.T) {
 	all, err := dpkg.Parse(strings.NewReader(strings.Join([]string{
 		"Package: app\nPre-Depends: early\nDepends: gone | lib:any (>= 1), mailer\nRecommends: other",

@@ -51,6 +51,8 @@ func hadoopMachine(t *testing.T) (*provetest.World, *desired.State) {
 	return w, s
 }
 
+// Each case changes one thing on a healthy Hadoop machine. fails lists the proofs (checks) that must then fail, and found is a part of
+// their findings. file overwrites a file, and drop makes connections to the addresses time out.
 func TestHadoopInstallation(t *testing.T) {
 	file := func(name, content string) func(*provetest.World, *desired.State) {
 		return func(w *provetest.World, _ *desired.State) { w.Write(t, name, content) }
@@ -66,17 +68,20 @@ func TestHadoopInstallation(t *testing.T) {
 		change       func(*provetest.World, *desired.State)
 		fails, found string
 	}{
-		"healthy":          {drop(), "", ""},
+		"healthy": {drop(), "", ""},
+		// The peer's agent (port 7446) is silent too, so no firewall is to blame.
 		"a peer is down":   {drop("10.0.0.2:8041", "10.0.0.2:7446"), "", ""},
 		"a filtered port":  {drop("10.0.0.2:8041"), "ports", "zk-2:8041"},
 		"no reverse name":  {file("getent/hosts", "10.0.0.1 zk-1.example.internal\n"), "namenode", "cannot be resolved (ip=10.0.0.2, hostname=10.0.0.2)"},
 		"no way back":      {file("getent/ahosts", "10.0.0.1 STREAM\n"), "namenode", "Datanode denied communication"},
 		"short name first": {file("getent/hosts", "10.0.0.1 zk-1 zk-1.example.internal\n"), "java namenode", "getCanonicalHostName returns zk-1"},
 		"few files":        {file("proc/7/limits", "Max open files  1024  524288  files\n"), "limits", "Too many open files"},
-		"a full disk":      {file("etc/hadoop/yarn-site.xml", strings.Replace(yarnSite, "100", "-1", 1)), "disk", "local-dirs usable space"},
-		"huge pages":       {file("sys/kernel/mm/transparent_hugepage/enabled", "[always] never\n"), "hugepages", "always"},
-		"swappiness":       {file("proc/sys/vm/swappiness", "60\n"), "swappiness", "60"},
-		"open to all":      {func(_ *provetest.World, s *desired.State) { s.Pool.Firewall.Rules[0].Ports[0].Last = 8020 }, "exposure", "port 8020 of the NameNode"},
+		// Any disk exceeds a threshold of -1%.
+		"a full disk": {file("etc/hadoop/yarn-site.xml", strings.Replace(yarnSite, "100", "-1", 1)), "disk", "local-dirs usable space"},
+		"huge pages":  {file("sys/kernel/mm/transparent_hugepage/enabled", "[always] never\n"), "hugepages", "always"},
+		"swappiness":  {file("proc/sys/vm/swappiness", "60\n"), "swappiness", "60"},
+		"open to all": {func(_ *provetest.World, s *desired.State) { s.Pool.Firewall.Rules[0].Ports[0].Last = 8020 },
+			"exposure", "port 8020 of the NameNode"},
 	} {
 		w, s := hadoopMachine(t)
 		c.change(w, s)

@@ -47,17 +47,17 @@ func privateAddress(ctx context.Context, p *prove.Round) prove.Verdict {
 	if _, ok := p.PrimaryLink(p.State); !ok {
 		return prove.Failed(expected, "no interface has it", "see whether something else configures the network of the machine")
 	}
-	return prove.Mismatch(expected, p.AskAddress(ctx, p.State, p.State.Machine.GetFqdn(), address), prove.ResolveIt)
+	return prove.Mismatch(expected, p.CheckForwardDNS(ctx, p.State, p.State.Machine.GetFqdn(), address), prove.DNSRemedy)
 }
 
 // singlePTR proves that each DNS server by itself has exactly one name for the address.
 func singlePTR(ctx context.Context, p *prove.Round) prove.Verdict {
-	wrong, err := p.AskName(ctx, p.State)
+	wrong, err := p.CheckReverseDNS(ctx, p.State)
 	if err != nil {
 		return prove.Unprovable("exactly one PTR", "no address is known yet", "wait until the machine has an address")
 	}
 	expected := fmt.Sprintf("exactly one PTR of %s, %s", p.State.Machine.GetAddress(), p.State.Machine.GetFqdn())
-	return prove.Mismatch(expected, wrong, prove.ResolveIt)
+	return prove.Mismatch(expected, wrong, prove.DNSRemedy)
 }
 
 // neverLoopback proves that the machine's own name does not resolve to a loopback address, not even in /etc/hosts.

@@ -124,6 +124,8 @@ func TestOversizedHeadersFailTheCheck(t *testing.T) {
 	}
 }
 
+// A check has three retries, a second apart, and its service comes up after the time up. WithHurry adds attempts every 100 ms in
+// between, unless an attempt takes long. want is when the result is known.
 func TestHurryNoticesARecoverySoonerAndGivesUpNoSooner(t *testing.T) {
 	const ms = time.Millisecond
 	for name, c := range map[string]struct {
