@@ -28,7 +28,7 @@ func SaveOriginals(ctx context.Context, h *host.Host) (string, error) {
 		}
 		// The backup of /etc/motd is named etc/motd~. Delete placeholder entries, which contain no original.
 		original := strings.TrimSuffix(strings.TrimPrefix(name, backupDir), "~")
-		if !conffile.Kept(h, original) {
+		if !conffile.HasBackup(h, original) {
 			return conffile.Forget(h, original)
 		}
 		found = true

@@ -7,7 +7,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Places returns the paths that a pool manages and their parent directories. Cleanup of unlisted resources must skip them.
+// Places returns the set of paths that a pool's manifest manages, with their parent directories. For example, the file /srv/app/conf
+// gives /srv/app/conf, /srv/app and /srv. Code that cleans up after entries that were removed from the manifest must skip these paths,
+// because they are still in use.
 func Places(pool *agentv1.PoolComponent) map[string]bool {
 	places := make(map[string]bool)
 	add := func(name string) {

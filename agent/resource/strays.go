@@ -11,7 +11,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
 
-// Strays is a resource that removes the agent's files that are no longer desired.
+// Strays is a resource that deletes the files that the agent wrote for entries that have since left the manifest. The files are
+// recognized by their names. For example, with Pattern "provisionr-*.conf", it deletes provisionr-floppy.conf unless that name is in
+// Listed, and never touches local.conf.
 type Strays struct {
 	Host *host.Host
 	// Kind begins the resource's name, and What describes the files in a diff.
@@ -26,7 +28,7 @@ type Strays struct {
 // Name implements converge.Resource.
 func (f *Strays) Name() string { return f.Kind + "/strays" }
 
-// Triggers implements converge.Triggered, because a stray file may grant access.
+// Triggers requests a check whenever one of the directories changes, because a stray file may grant access.
 func (f *Strays) Triggers() []converge.Trigger { return OnFiles(f.Dirs...) }
 
 func (f *Strays) find() ([]string, error) {
