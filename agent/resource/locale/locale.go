@@ -39,14 +39,14 @@ var Kind = resource.Kind{
 
 func validate(s *desired.State, v *desired.Validator) {
 	name := s.Pool.Locale
-	v.Require(name == "" || (desired.Made("_-.@")(name) && name[0] != '.'), "locale %q", name)
+	v.Require(name == "" || (desired.AlphanumericOr("_-.@")(name) && name[0] != '.'), "locale %q", name)
 }
 
 // New returns a resource that sets the locale or restores the original.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	name := s.Pool.GetLocale()
 	if name == "" {
-		return []converge.Resource{&unlisted{h}}
+		return []converge.Resource{&langRestorer{h}}
 	}
 	return []converge.Resource{&locale{host: h, name: name, distribution: s.Machine.GetOs().GetDistribution()}}
 }

@@ -32,6 +32,7 @@ type machine struct {
 	commands *hosttest.Commands
 }
 
+// newMachine returns a fake host whose locale-gen adds each locale that is enabled in /etc/locale.gen to the locale archive.
 func newMachine(t *testing.T) *machine {
 	h, c, _ := hosttest.New(t)
 	m := &machine{t, h, c}
@@ -73,10 +74,11 @@ func (m *machine) resource(distribution, name string) converge.Resource {
 	}, &m.host)[0]
 }
 
+// Apply must write LANG to the distribution's locale file, and run locale-gen only if the locale is not available yet.
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
-		name, distribution, locale, path, ran string
-		prepare                               func(m *machine)
+		name, distribution, locale, wantFile, wantCommand string
+		prepare                                           func(m *machine)
 	}{
 		{"built in", "debian", "C.UTF-8", "etc/default/locale", "", nil},
 		{"generated", "debian", "de_DE.UTF-8", "etc/default/locale", "locale-gen", nil},
@@ -101,7 +103,7 @@ func TestConverge(t *testing.T) {
 				c.prepare(m)
 			}
 			r := m.resource(c.distribution, c.locale)
-			if d, err := r.Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Text, "not generated") != (c.ran != "") {
+			if d, err := r.Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Text, "not generated") != (c.wantCommand != "") {
 				t.Errorf("Check before Apply = %q, %v, want a diff that says whether the locale must be generated", d.Text, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
@@ -110,14 +112,14 @@ func TestConverge(t *testing.T) {
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
-			if got := m.read(c.path); got != "LANG="+c.locale+"\n" {
-				t.Errorf("%s: %q, want LANG=%s", c.path, got, c.locale)
+			if got := m.read(c.wantFile); got != "LANG="+c.locale+"\n" {
+				t.Errorf("%s: %q, want LANG=%s", c.wantFile, got, c.locale)
 			}
-			if got := strings.Join(m.commands.Lines(), "; "); got != c.ran {
-				t.Errorf("ran %q, want %q", got, c.ran)
+			if got := strings.Join(m.commands.Lines(), "; "); got != c.wantCommand {
+				t.Errorf("ran %q, want %q", got, c.wantCommand)
 			}
-			if got := r.(converge.Triggered).Triggers(); len(got) != 1 || got[0].Name != "/"+c.path {
-				t.Errorf("triggers = %v, want only /%s", got, c.path)
+			if got := r.(converge.Triggered).Triggers(); len(got) != 1 || got[0].Name != "/"+c.wantFile {
+				t.Errorf("triggers = %v, want only /%s", got, c.wantFile)
 			}
 		})
 	}
@@ -177,6 +179,8 @@ func TestSettingBeforeLangIsNoDrift(t *testing.T) {
 	}
 }
 
+// Setting a locale and then removing it from the manifest restores the original LANG, but keeps the LC_PAPER line that someone added
+// meanwhile. In the table, "" means that the file does not exist.
 func TestOriginalLangIsRestored(t *testing.T) {
 	for before, after := range map[string]string{"": "", "LANG=en_US.UTF-8\nLC_TIME=C\n": "LANG=en_US.UTF-8\nLC_TIME=C\nLC_PAPER=C\n"} {
 		m := newMachine(t)

@@ -8,6 +8,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// proofs registers the check that confirms that the pool's locale is in effect on the machine.
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_LOCALE, Covers: []string{"locale"}, Waits: true, Observe: observe,
 	Wanted: func(s *desired.State) bool { return s.Pool.GetLocale() != "" },
@@ -32,7 +33,7 @@ func observe(p *prove.Round) prove.Verdict {
 	}
 	switch generated, err := isGenerated(p.Host, want); {
 	case err != nil:
-		return prove.Blind(want, err)
+		return prove.CannotObserve(want, err)
 	case !generated:
 		return prove.Failed(want, "the locale is set but was not generated", prove.Repairs)
 	}

@@ -13,15 +13,15 @@ import (
 // savedLocalePath stores the machine's original locale file.
 const savedLocalePath = conffile.StateDir + "/locale.json"
 
-// unlisted is the resource that restores the original LANG once the manifest sets no locale. The generated locale stays, because it may
+// langRestorer is the resource that restores the original LANG once the manifest sets no locale. The generated locale stays, because it may
 // be in use.
-type unlisted struct{ host *host.Host }
+type langRestorer struct{ host *host.Host }
 
 // Name implements converge.Resource.
-func (l *unlisted) Name() string { return "locale/LANG" }
+func (l *langRestorer) Name() string { return "locale/LANG" }
 
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *langRestorer) Check(context.Context) (converge.Diff, error) {
 	was, err := conffile.Remembered(l.host, savedLocalePath)
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
@@ -30,7 +30,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *unlisted) Apply(context.Context) error {
+func (l *langRestorer) Apply(context.Context) error {
 	was, err := conffile.Remembered(l.host, savedLocalePath)
 	if err != nil {
 		return err
@@ -62,7 +62,8 @@ func splitLang(content []byte) (lang, others string) {
 	return lang, others
 }
 
-// Adopt records that the original locale is unknown, if an earlier agent changed it without saving it.
+// Adopt handles an upgrade from an agent that set the locale without saving the original files. If the locale of s is already in
+// effect, it saves an empty list of originals, so that the agent's own setting is not later mistaken for the original.
 func Adopt(s *desired.State, h *host.Host) error {
 	if s == nil || s.Pool.GetLocale() == "" {
 		return nil
