@@ -34,7 +34,7 @@ var Kind = resource.Kind{Name: "module", Field: "modules", BeforeServices: true,
 
 func validate(s *desired.State, v *desired.Validator) {
 	for _, m := range s.Pool.Modules {
-		v.Each("kernel module", desired.Made("_-"), m.Name)
+		v.Each("kernel module", desired.AlphanumericOr("_-"), m.Name)
 		v.Optional("options of a kernel module", desired.IsLine, m.Options)
 	}
 }

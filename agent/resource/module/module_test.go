@@ -25,6 +25,7 @@ type machine struct {
 	commands *hosttest.Commands
 }
 
+// newMachine returns a fake host with the modules in procModules loaded, and a fake modprobe that updates /proc/modules.
 func newMachine(t *testing.T) *machine {
 	h, c, _ := hosttest.New(t)
 	m := &machine{t, h, c}
@@ -52,17 +53,25 @@ func (m *machine) resources(want ...*agentv1.KernelModule) []converge.Resource {
 	return New(&desired.State{Pool: &agentv1.PoolComponent{Modules: want}}, &m.host)
 }
 
+// Apply must write a module's files for the next boot, and run modprobe only if the running kernel needs a change.
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
 		want                   *agentv1.KernelModule
 		ran                    string
 		loadConf, modprobeConf string
 	}{
-		{&agentv1.KernelModule{Name: "ip-vs"}, "modprobe ip-vs", "ip-vs\n", ""},
-		{&agentv1.KernelModule{Name: "br-netfilter", Options: "x=1 y=2"}, "", "br-netfilter\n", "options br-netfilter x=1 y=2\n"},
-		{&agentv1.KernelModule{Name: "virtio_net"}, "", "virtio_net\n", ""},
-		{&agentv1.KernelModule{Name: "floppy", Absent: true}, "modprobe -r floppy", "", "blacklist floppy\ninstall floppy /bin/false\n"},
-		{&agentv1.KernelModule{Name: "nf_conntrack", Absent: true}, "", "", "blacklist nf_conntrack\ninstall nf_conntrack /bin/false\n"},
+		// Not loaded yet.
+		{want: &agentv1.KernelModule{Name: "ip-vs"}, ran: "modprobe ip-vs", loadConf: "ip-vs\n"},
+		// Already loaded, so the options wait for the next load.
+		{want: &agentv1.KernelModule{Name: "br-netfilter", Options: "x=1 y=2"},
+			loadConf: "br-netfilter\n", modprobeConf: "options br-netfilter x=1 y=2\n"},
+		// Built into the kernel.
+		{want: &agentv1.KernelModule{Name: "virtio_net"}, loadConf: "virtio_net\n"},
+		// Loaded and unused, so it can be unloaded.
+		{want: &agentv1.KernelModule{Name: "floppy", Absent: true},
+			ran: "modprobe -r floppy", modprobeConf: "blacklist floppy\ninstall floppy /bin/false\n"},
+		// In use, so it is only blocked.
+		{want: &agentv1.KernelModule{Name: "nf_conntrack", Absent: true}, modprobeConf: "blacklist nf_conntrack\ninstall nf_conntrack /bin/false\n"},
 	} {
 		t.Run(c.want.Name, func(t *testing.T) {
 			m := newMachine(t)
@@ -121,6 +130,7 @@ func TestFilesOfUnlistedModulesAreRemoved(t *testing.T) {
 	}
 }
 
+// A container shares its host's kernel, so it must not load modules.
 func TestSharedKernel(t *testing.T) {
 	m := newMachine(t)
 	s := &desired.State{Machine: &agentv1.MachineComponent{SharedKernel: true}, Pool: &agentv1.PoolComponent{Modules: []*agentv1.KernelModule{{Name: "x"}}}}
