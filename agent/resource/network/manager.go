@@ -19,7 +19,7 @@ const (
 	ifupdown
 )
 
-// facts holds the inputs of detect.
+// facts contains the files from which detect determines an interface's manager.
 type facts struct {
 	linkName string
 	// networkd is the content of /run/systemd/netif/links/INDEX.

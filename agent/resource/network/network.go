@@ -250,13 +250,14 @@ func (n *network) Apply(context.Context) error {
 	return writeRecord(n.host, s.recordAfter(n.want))
 }
 
-// Guard implements converge.Guarded.
+// Guard describes the connectivity to confirm after Apply, because a wrong route or MTU can cut the machine off. The agent undoes the
+// change unless the SSH port stays reachable.
 func (n *network) Guard() converge.Guard {
 	fingerprint := fmt.Sprintf("mtu %d addresses %v routes %v", n.want.MTU, n.want.Addresses, n.want.Routes)
 	return converge.Guard{Fingerprint: fingerprint, Inbound: []uint16{sshport.Current(n.host)}}
 }
 
-// Undo implements converge.Guarded.
+// Undo returns the files and commands that would restore the current state. It is called before Apply, and changes nothing.
 func (n *network) Undo(context.Context) (converge.Undo, error) {
 	s, err := n.readSituation()
 	if err != nil {

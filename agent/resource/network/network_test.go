@@ -120,8 +120,11 @@ func TestKernel(t *testing.T) {
 func TestBadConfig(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	for i, n := range []*agentv1.Networking{
+		// No prefix length.
 		{Addresses: []string{"10.0.0.1"}},
+		// An IPv6 gateway for an IPv4 destination.
 		{Routes: []*agentv1.Route{{To: "10.0.0.0/8", Via: "fd00::1"}}},
+		// Shell syntax in the destination.
 		{Routes: []*agentv1.Route{{To: "10.0.0.0/8; reboot", Via: "10.0.0.1"}}},
 	} {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
@@ -141,12 +144,14 @@ func TestOnlyAReplacedRouteIsTakenBack(t *testing.T) {
 	sh(t, "ip link add eth0 type veth peer name far; ip address add 10.0.0.1/24 dev eth0; ip link set eth0 up; ip link set far up")
 	h, _, _ := hosttest.New(t)
 	n := &agentv1.Networking{Routes: []*agentv1.Route{{To: "10.9.0.0/16", Via: "10.0.0.9"}}}
+	// The machine already has a route to that destination, so Apply fails, on a retry too.
 	sh(t, "ip route add 10.9.0.0/16 via 10.0.0.5")
 	for range 2 {
 		if err := New(state(n), &h)[0].Apply(t.Context()); err == nil {
 			t.Fatal("the machine's own route was displaced")
 		}
 	}
+	// Once the agent has added its own route, it restores that route whenever something replaces it.
 	sh(t, "ip route del 10.9.0.0/16")
 	mustConverge(t, &h, n)
 	for _, other := range []string{"10.9.0.0/16 via 10.0.0.5", "blackhole 10.9.0.0/16"} {
@@ -155,6 +160,7 @@ func TestOnlyAReplacedRouteIsTakenBack(t *testing.T) {
 	}
 }
 
+// The route is for interface 2, so a gateway in the subnet of interface 3 is reported as unreachable.
 func TestRefusedRouteNamesAGatewayOutsideTheSubnets(t *testing.T) {
 	addresses := []rtnl.Address{{Link: 2, Prefix: netip.MustParsePrefix("10.0.0.4/24")}, {Link: 3, Prefix: netip.MustParsePrefix("10.8.0.4/24")}}
 	for via, outside := range map[string]bool{"10.8.0.1": true, "10.0.0.1": false} {
