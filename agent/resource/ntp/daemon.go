@@ -38,10 +38,10 @@ var (
 	timesyncd = daemon{name: "timesyncd", unit: "systemd-timesyncd.service", ownPath: "/etc/systemd/timesyncd.conf.d/provisionr.conf"}
 )
 
-// facts holds the inputs of choose.
+// facts describes the manifest and the machine, as far as they determine which time daemon to use.
 type facts struct {
-	// wanted and unwanted say that the manifest lists package chrony, or lists it as absent.
-	wanted, unwanted bool
+	// chronyWanted and chronyUnwanted mean that the manifest lists the package chrony as present or as absent.
+	chronyWanted, chronyUnwanted bool
 	// debian, fedora and timesyncd report which units exist.
 	debian, fedora, timesyncd bool
 	// dnf means that the machine uses dnf.
@@ -55,19 +55,19 @@ func choose(f facts) daemon {
 	if !f.debian && (f.fedora || f.dnf) {
 		chrony = fedoraChrony
 	}
-	installed := (f.debian || f.fedora) && !f.unwanted
+	installed := (f.debian || f.fedora) && !f.chronyUnwanted
 	switch {
-	case f.wanted, installed:
+	case f.chronyWanted, installed:
 		return chrony
 	case f.timesyncd:
 		return timesyncd
-	case f.unwanted:
+	case f.chronyUnwanted:
 		return daemon{}
 	}
 	return chrony
 }
 
-// listed reports whether a package is listed, and whether as absent.
+// listed reports whether the manifest lists a package as present (wanted) or as absent (unwanted). Both are false if it is not listed.
 func listed(packages []*agentv1.Package, name string) (wanted, unwanted bool) {
 	i := slices.IndexFunc(packages, func(p *agentv1.Package) bool { return p.Name == name })
 	if i < 0 {

@@ -18,10 +18,12 @@ const formerPath = "/etc/chrony/conf.d/former-servers.conf"
 // running or enabled.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (note string, err error) {
 	for _, d := range []daemon{debianChrony, fedoraChrony, timesyncd} {
-		files, err := unmanaged(h, d)
+		files, err := filesWithoutAgentSettings(h, d)
 		if err != nil {
 			return "", err
 		}
+		// The agent writes formertime.Path when it installs chrony, to record the previous time daemon and its servers. If chrony is
+		// still installed, configure it with those servers.
 		if d == debianChrony && conffile.Exists(h, formertime.Path) && conffile.Exists(h, "/usr/sbin/chronyd") {
 			note = "chrony was installed for the cluster, and goes on keeping the time"
 			if former := cmp.Or(formertime.Load(h).Sources, formertime.Sources(h, formertime.Packages)); former != "" {
@@ -47,8 +49,8 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (note string, er
 	return note, nil
 }
 
-// unmanaged returns a daemon's files without the agent's settings.
-func unmanaged(h *host.Host, d daemon) ([]conffile.File, error) {
+// filesWithoutAgentSettings returns a daemon's files without the agent's settings.
+func filesWithoutAgentSettings(h *host.Host, d daemon) ([]conffile.File, error) {
 	files := []conffile.File{{Path: d.ownPath, Absent: true}}
 	if d == timesyncd {
 		return files, nil

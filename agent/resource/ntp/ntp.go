@@ -48,7 +48,7 @@ var Kind = resource.Kind{Name: "ntp", BeforeServices: true, New: New, Leave: lea
 }}}
 
 func validate(s *desired.State, v *desired.Validator) {
-	v.Each("time server", desired.Made("-_.:"), slices.Concat(s.Machine.NtpServers, s.Machine.NtpPools)...)
+	v.Each("time server", desired.AlphanumericOr("-_.:"), slices.Concat(s.Machine.NtpServers, s.Machine.NtpPools)...)
 }
 
 // New returns the time resource. It chooses the daemon at each check, because packages are installed first.
@@ -93,7 +93,7 @@ func (c *clock) Triggers() []converge.Trigger {
 
 // daemon returns the chosen daemon and its unit's state, querying as few units as possible.
 func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
-	f := facts{wanted: c.wanted, unwanted: c.unwanted}
+	f := facts{chronyWanted: c.wanted, chronyUnwanted: c.unwanted}
 	units := make(map[daemon]host.Unit)
 	for _, candidate := range []struct {
 		daemon daemon

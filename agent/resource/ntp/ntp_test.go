@@ -54,7 +54,7 @@ func TestMainConfEditIsIdempotentAndReversible(t *testing.T) {
 func TestFurtherSources(t *testing.T) {
 	const further = "sourcedir /etc/chrony/sources.d\n"
 	for name, off := range map[string]bool{"/etc/chrony/sources.d/own.sources": false, "/etc/motd": true} {
-		h, u := newHost(t, "000001ffffffffff")
+		h, u := newHost(t, vmCapabilities)
 		u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 		hosttest.Write(t, *h, mainPath, further)
 		s := &desired.State{Machine: &agentv1.MachineComponent{NtpServers: []string{"10.0.0.1"}}, Pool: &agentv1.PoolComponent{Files: []*agentv1.File{{Path: name}}}}
@@ -84,15 +84,15 @@ func TestChoose(t *testing.T) {
 		facts facts
 		want  daemon
 	}{
-		{"Debian with the default packages", facts{wanted: true, debian: true}, debianChrony},
-		{"Debian, chrony to be installed in place of timesyncd", facts{wanted: true, timesyncd: true}, debianChrony},
+		{"Debian with the default packages", facts{chronyWanted: true, debian: true}, debianChrony},
+		{"Debian, chrony to be installed in place of timesyncd", facts{chronyWanted: true, timesyncd: true}, debianChrony},
 		{"Ubuntu 24.04's image", facts{timesyncd: true}, timesyncd},
 		{"Ubuntu with both", facts{debian: true, timesyncd: true}, debianChrony},
-		{"chrony not wanted", facts{unwanted: true, timesyncd: true}, timesyncd},
-		{"chrony not wanted, and still there", facts{unwanted: true, debian: true, timesyncd: true}, timesyncd},
-		{"nothing wanted", facts{unwanted: true}, daemon{}},
+		{"chrony not wanted", facts{chronyUnwanted: true, timesyncd: true}, timesyncd},
+		{"chrony not wanted, and still there", facts{chronyUnwanted: true, debian: true, timesyncd: true}, timesyncd},
+		{"nothing wanted", facts{chronyUnwanted: true}, daemon{}},
 		{"Fedora and Rocky", facts{fedora: true, dnf: true}, fedoraChrony},
-		{"Fedora, to be installed", facts{wanted: true, dnf: true}, fedoraChrony},
+		{"Fedora, to be installed", facts{chronyWanted: true, dnf: true}, fedoraChrony},
 		{"nothing there", facts{}, debianChrony},
 	} {
 		if got := choose(c.facts); got != c.want {
@@ -116,9 +116,10 @@ func TestFedoraIncludesOurPart(t *testing.T) {
 	}
 }
 
+// systemd-timesyncd is configured on any machine, but is not started in a container, which may not set the clock.
 func TestTimesyncd(t *testing.T) {
 	for capabilities, log := range map[string][]string{
-		"000001ffffffffff": {"daemon-reload", "restart " + timesyncd.unit}, "00000000a80425fb": {"daemon-reload"},
+		vmCapabilities: {"daemon-reload", "restart " + timesyncd.unit}, containerCapabilities: {"daemon-reload"},
 	} {
 		h, u := newHost(t, capabilities)
 		u.Set(timesyncd.unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
@@ -140,6 +141,7 @@ func TestPools(t *testing.T) {
 	}
 }
 
+// If the image has a time source with the option "prefer", the pool's servers need "prefer trust" to take precedence.
 func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 	const preferred = "server 169.254.169.123 prefer iburst\n"
 	const listed = "/etc/chrony/conf.d/listed.conf"
@@ -149,10 +151,12 @@ func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 	}{
 		{"/etc/chrony/conf.d/00-cpc.conf", preferred, true},
 		{"/run/chrony.d/link-local.sources", preferred, true},
+		// The preferred source is commented out.
 		{"/etc/chrony/conf.d/00-cpc.conf", "\n# " + preferred + "server a iburst\n", false},
+		// The file is from the manifest, so its preference is respected.
 		{listed, preferred, false},
 	} {
-		h, u := newHost(t, "000001ffffffffff")
+		h, u := newHost(t, vmCapabilities)
 		u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 		hosttest.Write(t, *h, c.file, c.content)
 		pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: listed}}}
@@ -174,8 +178,10 @@ func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 	}
 }
 
-// newHost returns a fake Debian host with the given capability bounding set. 000001ffffffffff is a virtual machine's set, and
-// 00000000a80425fb is a container's, without CAP_SYS_TIME.
+// These are capability bounding sets, as in /proc/1/status. A container lacks CAP_SYS_TIME.
+const vmCapabilities, containerCapabilities = "000001ffffffffff", "00000000a80425fb"
+
+// newHost returns a fake Debian host with the given capability bounding set.
 func newHost(t *testing.T, capabilities string) (*host.Host, *hosttest.Units) {
 	t.Helper()
 	h, _, u := hosttest.New(t)
@@ -204,11 +210,12 @@ func mustConverge(t *testing.T, h *host.Host, servers ...string) {
 	}
 }
 
+// Apply configures, restarts and enables chrony. In a container it also adds a drop-in that makes chronyd only observe the clock.
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
 		name, capabilities string
-		observes           bool
-	}{{"virtual machine", "000001ffffffffff", false}, {"container", "00000000a80425fb", true}} {
+		wantDropIn         bool
+	}{{"virtual machine", vmCapabilities, false}, {"container", containerCapabilities, true}} {
 		t.Run(c.name, func(t *testing.T) {
 			h, u := newHost(t, c.capabilities)
 			u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "disabled"})
@@ -218,8 +225,8 @@ func TestConverge(t *testing.T) {
 			if err != nil || string(own) != want {
 				t.Errorf("agent's file = %q, %v, want %q", own, err, want)
 			}
-			if _, err := os.Stat(filepath.Join(h.Root, dropInPath)); (err == nil) != c.observes {
-				t.Errorf("drop-in: %v, want it to exist: %t", err, c.observes)
+			if _, err := os.Stat(filepath.Join(h.Root, dropInPath)); (err == nil) != c.wantDropIn {
+				t.Errorf("drop-in: %v, want it to exist: %t", err, c.wantDropIn)
 			}
 			if got := u.Log(); !slices.Equal(got, []string{"daemon-reload", "restart " + unit, "enable " + unit}) {
 				t.Errorf("units: %v, want daemon-reload, restart and enable", got)
@@ -234,7 +241,7 @@ func TestConverge(t *testing.T) {
 }
 
 func TestStoppedServiceIsDrift(t *testing.T) {
-	h, u := newHost(t, "000001ffffffffff")
+	h, u := newHost(t, vmCapabilities)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
 	mustConverge(t, h, "10.0.0.1")
 	u.Set(unit, host.Unit{Load: "loaded", Active: "failed", File: "enabled"})
@@ -245,7 +252,7 @@ func TestStoppedServiceIsDrift(t *testing.T) {
 }
 
 func TestModeOfTheDistributionsFileStays(t *testing.T) {
-	h, u := newHost(t, "000001ffffffffff")
+	h, u := newHost(t, vmCapabilities)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	if err := os.Chmod(filepath.Join(h.Root, mainPath), 0o640); err != nil {
 		t.Fatal(err)
@@ -256,6 +263,7 @@ func TestModeOfTheDistributionsFileStays(t *testing.T) {
 	}
 }
 
+// An include line for the agent's file is added only if chrony.conf does not already read that directory.
 func TestChronyReadsOurFileExactlyOnce(t *testing.T) {
 	for conf, added := range map[string]bool{
 		"server 192.0.2.1 prefer iburst\n":            true,
@@ -263,7 +271,7 @@ func TestChronyReadsOurFileExactlyOnce(t *testing.T) {
 		"confdir /run/chrony.d /etc/chrony/conf.d/\n": false,
 		"include /etc/chrony/conf.d/*.conf\n":         false,
 	} {
-		h, u := newHost(t, "000001ffffffffff")
+		h, u := newHost(t, vmCapabilities)
 		u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 		hosttest.Write(t, *h, mainPath, conf)
 		mustConverge(t, h, "10.0.0.1")
@@ -278,7 +286,7 @@ func TestChronyReadsOurFileExactlyOnce(t *testing.T) {
 }
 
 func TestNamedServersOutrankTheHypervisor(t *testing.T) {
-	h, u := newHost(t, "000001ffffffffff")
+	h, u := newHost(t, vmCapabilities)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	hosttest.Write(t, *h, mainPath, "refclock PHC /dev/ptp_hyperv poll 3 dpoll -2\n")
 	mustConverge(t, h, "10.0.0.1")
@@ -289,7 +297,7 @@ func TestNamedServersOutrankTheHypervisor(t *testing.T) {
 
 func TestTheManifestsOwnConfigurationGetsNoInclude(t *testing.T) {
 	const conf = "refclock PHC /dev/ptp0\n"
-	h, u := newHost(t, "000001ffffffffff")
+	h, u := newHost(t, vmCapabilities)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	hosttest.Write(t, *h, mainPath, conf)
 	pool := &agentv1.PoolComponent{Files: []*agentv1.File{{Path: mainPath}}}
@@ -302,8 +310,9 @@ func TestTheManifestsOwnConfigurationGetsNoInclude(t *testing.T) {
 	}
 }
 
+// If chrony replaced another time daemon, it uses that daemon's recorded servers until the pool configures servers of its own.
 func TestFormerServersCountUntilThePoolNamesSome(t *testing.T) {
-	h, u := newHost(t, "000001ffffffffff")
+	h, u := newHost(t, vmCapabilities)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	hosttest.Write(t, *h, formertime.Path, `{"sources":"server former\n"}`)
 	for _, named := range [][]string{nil, {"10.0.0.1"}} {
