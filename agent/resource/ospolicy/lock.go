@@ -20,7 +20,7 @@ func newLockedUpgrades(s *desired.State, h *host.Host) []converge.Resource {
 		return nil
 	}
 	file := conffile.File{Path: lockPath, Absent: !locked, Content: []byte(header + "APT::Periodic::Unattended-Upgrade \"0\";\n")}
-	return []converge.Resource{&lockedUpgrades{upgrades{host: h, file: file, head: header}}}
+	return []converge.Resource{&lockedUpgrades{upgrades{host: h, file: file, managedHeader: header}}}
 }
 
 // Name implements converge.Resource.

@@ -63,9 +63,9 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 // upgrades configures automatic upgrades.
 type upgrades struct {
 	host *host.Host
-	// file is removed only if it starts with head. dnf-automatic's original is then restored.
-	file conffile.File
-	head string
+	// file is removed only if it starts with managedHeader, which marks it as the agent's. dnf-automatic's original is then restored.
+	file          conffile.File
+	managedHeader string
 	// timer is the unit to enable, if any.
 	timer   string
 	enabled bool
@@ -74,11 +74,11 @@ type upgrades struct {
 func newUpgrades(h *host.Host, mode, distribution string) *upgrades {
 	u := &upgrades{host: h, enabled: mode != "off"}
 	if distro.UsesDnf(distribution) {
-		u.timer, u.head = dnfTimer, systemdunit.Header
+		u.timer, u.managedHeader = dnfTimer, systemdunit.Header
 		u.file = conffile.File{Path: dnfAutoPath, Absent: !u.enabled, Content: dnfAutomatic(mode), Keep: true}
 		return u
 	}
-	u.head, u.file = header, conffile.File{Path: aptPath, Content: periodic(u.enabled)}
+	u.managedHeader, u.file = header, conffile.File{Path: aptPath, Content: periodic(u.enabled)}
 	if u.enabled {
 		u.file.Content = append(u.file.Content, origins(mode)...)
 	}
@@ -89,7 +89,7 @@ func newUpgrades(h *host.Host, mode, distribution string) *upgrades {
 func unlistedUpgrades(h *host.Host, distribution string) *upgrades {
 	u := newUpgrades(h, "off", distribution)
 	u.file.Absent = true
-	if ours, err := systemdunit.Begins(h, u.file.Path, u.head); err != nil || !ours {
+	if ours, err := systemdunit.FileStartsWith(h, u.file.Path, u.managedHeader); err != nil || !ours {
 		return nil
 	}
 	return u
@@ -98,7 +98,7 @@ func unlistedUpgrades(h *host.Host, distribution string) *upgrades {
 // checkFile returns what differs in the file.
 func (u *upgrades) checkFile() (string, error) {
 	if u.file.Absent {
-		if ours, err := systemdunit.Begins(u.host, u.file.Path, u.head); err != nil || !ours {
+		if ours, err := systemdunit.FileStartsWith(u.host, u.file.Path, u.managedHeader); err != nil || !ours {
 			return "", err
 		}
 	}

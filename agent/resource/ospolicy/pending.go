@@ -93,7 +93,7 @@ func (p *pendingUpgrades) releaseFlags() []string {
 	return []string{"--releasever=latest"}
 }
 
-// Name implements converge.Resource. No proof covers this kind, so a pending upgrade does not make a machine unready.
+// Name implements converge.Resource. Readiness checks ignore "upgrade" resources, so a pending upgrade does not make a machine unready.
 func (p *pendingUpgrades) Name() string { return "upgrade/packages" }
 
 // After implements converge.Ordered.
@@ -101,7 +101,7 @@ func (p *pendingUpgrades) After() []string {
 	return []string{"ospolicy/upgrades", "upgrade/pins", "package"}
 }
 
-// Regardless implements converge.Protecting: an unavailable package must not block security updates.
+// Regardless lets this resource run even if the package resource fails, because an unavailable package must not block security updates.
 func (p *pendingUpgrades) Regardless() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
@@ -177,10 +177,11 @@ func (p *pendingUpgrades) describe() string {
 	}
 }
 
-// Interrupts implements converge.Interrupting: any upgrade may restart services.
+// Interrupts reports all pending upgrades as an interruption, because any upgrade may restart services.
 func (p *pendingUpgrades) Interrupts(context.Context) (string, error) { return p.describe(), nil }
 
-// Apply implements converge.Resource. Skipped and failed upgrades wait for the next query, so that they do not keep taking turns.
+// Apply installs the upgrades. Unless the package manager was busy, it then clears the query's output, so that skipped and failed
+// upgrades wait for the next query instead of repeatedly requesting an interruption.
 func (p *pendingUpgrades) Apply(ctx context.Context) error {
 	// A separate unit lets the upgrade finish even if the agent stops.
 	args := []string{"--quiet", "--collect", "--wait", "--unit=" + applyUnit, "--setenv=LC_ALL=C.UTF-8", "sh", "-c", logScript, logPath}

@@ -49,18 +49,18 @@ func backdate(t *testing.T, h host.Host, name string, by time.Duration) {
 // Querying for upgrades takes seconds, so it runs only when the result may have changed, and at most once an hour.
 func TestUpgradeQueriesAreRateLimited(t *testing.T) {
 	for _, c := range []struct {
-		name                  string
-		policyAge, queryAge   time.Duration
-		neverQueried, refresh bool
-		wantQueries           int
+		name                       string
+		policyAge, queryAge        time.Duration
+		neverQueried, listsChanged bool
+		wantQueries                int
 	}{
-		{"a machine that was just made", time.Minute, 0, true, true, 0},
-		{"never asked", 2 * time.Hour, 0, true, false, 1},
-		{"asked a moment ago", 48 * time.Hour, time.Minute, false, true, 0},
-		{"new lists since", 48 * time.Hour, 2 * time.Hour, false, true, 1},
-		{"nothing new", 48 * time.Hour, 2 * time.Hour, false, false, 0},
-		{"nothing new for long", 48 * time.Hour, 25 * time.Hour, false, false, 1},
-		{"another policy", time.Hour, 2 * time.Hour, false, false, 1},
+		{name: "a new machine waits an hour", policyAge: time.Minute, neverQueried: true, listsChanged: true, wantQueries: 0},
+		{name: "first query", policyAge: 2 * time.Hour, neverQueried: true, wantQueries: 1},
+		{name: "queried within the hour", policyAge: 48 * time.Hour, queryAge: time.Minute, listsChanged: true, wantQueries: 0},
+		{name: "package lists changed", policyAge: 48 * time.Hour, queryAge: 2 * time.Hour, listsChanged: true, wantQueries: 1},
+		{name: "nothing changed", policyAge: 48 * time.Hour, queryAge: 2 * time.Hour, wantQueries: 0},
+		{name: "last query is over a day old", policyAge: 48 * time.Hour, queryAge: 25 * time.Hour, wantQueries: 1},
+		{name: "policy changed after the query", policyAge: time.Hour, queryAge: 2 * time.Hour, wantQueries: 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, commands, r := newUpgradeHost(t, "debian")
@@ -70,7 +70,7 @@ func TestUpgradeQueriesAreRateLimited(t *testing.T) {
 				write(t, &h, queryOutput, "")
 				backdate(t, h, queryOutput, c.queryAge)
 			}
-			if c.refresh {
+			if c.listsChanged {
 				write(t, &h, "var/lib/apt/lists/deb_Packages", "")
 			}
 			if _, err := r.Check(t.Context()); err != nil {
@@ -86,7 +86,7 @@ func TestUpgradeQueriesAreRateLimited(t *testing.T) {
 // Pending upgrades are reported as an interruption before they are installed. They are retried if the package manager is locked, but
 // not after a real failure.
 func TestUpgradesTakeTheirTurn(t *testing.T) {
-	for _, test := range []struct{ distribution, answer, what, install string }{
+	for _, test := range []struct{ distribution, queryOutput, wantDiff, wantCommand string }{
 		{"debian", "Starting unattended upgrades script\nPackages that will be upgraded: libssl3 openssl\nWriting dpkg log\n", "upgrade 2 packages: libssl3, openssl", "/usr/bin/unattended-upgrade --verbose"},
 		{"fedora", "\nopenssl.x86_64   1:3.2.2-5.fc40   updates\nObsoleting Packages\na.noarch 1 updates\n", "upgrade openssl", "dnf-automatic --installupdates"},
 		{"rocky", "\nopenssl.x86_64   1:3.2.2-6.el9   baseos\n", "upgrade openssl", "dnf-automatic --installupdates"},
@@ -106,10 +106,10 @@ func TestUpgradesTakeTheirTurn(t *testing.T) {
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 				t.Errorf("before an answer: %v, %v", d, err)
 			}
-			write(t, &h, queryOutput, test.answer)
+			write(t, &h, queryOutput, test.queryOutput)
 			d, err := r.Check(t.Context())
 			what, err2 := r.(converge.Interrupting).Interrupts(t.Context())
-			if err != nil || err2 != nil || d.Text != test.what || what != test.what {
+			if err != nil || err2 != nil || d.Text != test.wantDiff || what != test.wantDiff {
 				t.Errorf("pending: %q, %v; interrupts %q, %v", d.Text, err, what, err2)
 			}
 			if err := r.Apply(t.Context()); !errs.Is(err, errs.Unavailable) {
@@ -125,13 +125,14 @@ func TestUpgradesTakeTheirTurn(t *testing.T) {
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 				t.Errorf("Check after the failure = %v, %v, want no diff", d, err)
 			}
-			if got := commands.Lines(); !strings.HasSuffix(got[len(got)-1], test.install) {
-				t.Errorf("ran %q, want %q last", got, test.install)
+			if got := commands.Lines(); !strings.HasSuffix(got[len(got)-1], test.wantCommand) {
+				t.Errorf("ran %q, want %q last", got, test.wantCommand)
 			}
 		})
 	}
 }
 
+// If the operator has chosen a release in /etc/dnf/vars/releasever, the agent must not override it with --releasever=latest.
 func TestAmazonLinuxStaysAtANamedRelease(t *testing.T) {
 	h, commands, r := newUpgradeHost(t, "amzn")
 	commands.Answer("systemd-run", "")
