@@ -124,13 +124,14 @@ func (a *apt) change(ctx context.Context, c *change) error {
 	return errors.Join(a.install(ctx, c, unsynced), a.endUnsynced())
 }
 
-// install runs the transaction with apt-get. If packages must be removed, it names the wanted ones so that apt-get keeps them.
+// install runs the transaction with apt-get. It first tries without removing anything. If removals are needed, it also passes the
+// pool's installed packages to apt-get install, so that apt-get does not remove them to resolve a conflict.
 func (a *apt) install(ctx context.Context, c *change, options []string) error {
 	if a.lock != nil {
 		return a.getLocked(ctx, c, options...)
 	}
 	if len(c.remove) == 0 {
-		if err := a.get(ctx, c, slices.Concat(options, []string{"--no-remove"})...); !errs.Is(err, errs.Conflict) {
+		if err := a.runAptGet(ctx, c, slices.Concat(options, []string{"--no-remove"})...); !errs.Is(err, errs.Conflict) {
 			return err
 		}
 	}
@@ -140,11 +141,11 @@ func (a *apt) install(ctx context.Context, c *change, options []string) error {
 	}
 	all := *c
 	all.install = slices.Concat(c.install, c.untouched(c.keep))
-	return a.get(ctx, &all, options...)
+	return a.runAptGet(ctx, &all, options...)
 }
 
-// get runs apt-get with further options.
-func (a *apt) get(ctx context.Context, c *change, options ...string) error {
+// runAptGet runs apt-get with further options.
+func (a *apt) runAptGet(ctx context.Context, c *change, options ...string) error {
 	if a.lock != nil {
 		return a.getLocked(ctx, c, options...)
 	}
@@ -164,7 +165,7 @@ func (a *apt) installOptions(c *change, options ...string) []string {
 	if c.reinstall {
 		args = append(args, "--reinstall", "--no-remove")
 	}
-	if len(c.blocked) > 0 {
+	if len(c.heldToChange) > 0 {
 		// Packages that are not named keep their holds.
 		args = append(args, "--allow-change-held-packages")
 	}

@@ -42,6 +42,7 @@ func wantTool(repository string) *desired.State {
 	}}
 }
 
+// apt's option names are case-insensitive, so this setting must select version 1.10 from stable instead of version 2 from next.
 func TestDefaultReleaseInLowerCase(t *testing.T) {
 	h := withArchives(t)
 	hosttest.Write(t, *h, "/etc/apt/apt.conf.d/release", `apt::default-release "stable";`)
@@ -61,8 +62,10 @@ func TestMistypedNameChangesNoOtherPackage(t *testing.T) {
 			t.Errorf("%s was installed", name)
 		}
 	}
+	// By default, apt-get would treat "too." as a regular expression and install tool.
 	mistype("too.")
 	apply(t, h, wantTool("")) // It fails if tool is there already.
+	// By default, apt-get would treat "tool-" as a request to remove tool. Reading the file shows that it is still installed.
 	mistype("tool-")
 	read(t, h, "/opt/tool")
 }
@@ -73,6 +76,7 @@ func TestAutomaticRemovalBlocksNoInstallation(t *testing.T) {
 	apply(t, h, wantTool(""))
 }
 
+// A package that is tied to the repository stable gets the newest version there, although the repository next has version 2.
 func TestNewestVersionOfTheRepository(t *testing.T) {
 	h := withArchives(t)
 	apply(t, h, wantTool("stable"))

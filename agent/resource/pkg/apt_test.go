@@ -197,7 +197,7 @@ func TestHoldAndRepository(t *testing.T) {
 	if err := New(s, &m.host)[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff([]string{"install nano=7.10-1"}, m.verbs()); diff != "" {
+	if diff := cmp.Diff([]string{"install nano=7.10-1"}, m.commandsRun()); diff != "" {
 		t.Error(diff)
 	}
 }

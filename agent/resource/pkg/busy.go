@@ -19,8 +19,8 @@ const (
 	busyPollInterval = 100 * time.Millisecond
 )
 
-// compareWhenIdle is like compare, but if dpkg's database appears to need a repair, it first waits for any other program that has
-// locked it. A running transaction looks the same as an interrupted one.
+// compareWhenIdle returns the change that would bring the installed packages to the desired state. If dpkg's database appears to need a
+// repair, it first waits for any other program that has locked it, because a running transaction looks the same as an interrupted one.
 func (p *packages) compareWhenIdle(ctx context.Context) (*change, error) {
 	c, err := p.compare(ctx)
 	if err != nil || !c.repair {

@@ -15,6 +15,7 @@ import (
 func TestRunningDpkgIsNotInterrupted(t *testing.T) {
 	m := newMachine(t)
 	m.write(packager.FrontendLock, "")
+	// A numbered file in dpkg's updates directory means that a transaction is running or was interrupted.
 	m.write(updatesPath+"/0001", "")
 	_, free := lockInOtherProcess(t, m.path(packager.FrontendLock))
 	defer free()
@@ -22,6 +23,7 @@ func TestRunningDpkgIsNotInterrupted(t *testing.T) {
 		if d, err := m.resource("nano").Check(t.Context()); err != nil || !strings.HasPrefix(d.Text, "another program") {
 			t.Errorf("during a long transaction: %q, %v, want a diff about the other program", d.Text, err)
 		}
+		// The other program finishes after a second, while Check is waiting.
 		time.AfterFunc(time.Second, func() {
 			if err := errors.Join(os.Remove(m.path(updatesPath+"/0001")), os.Remove(m.path(packager.FrontendLock))); err != nil {
 				t.Error(err)

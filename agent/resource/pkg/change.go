@@ -63,11 +63,11 @@ type change struct {
 	remove  []string
 	// keep lists wanted packages that are already correct and must not be removed.
 	keep []target
-	// hold and release are the apt holds to add and remove. blocked are packages with an apt hold that must change anyway.
-	hold, release, blocked []string
+	// hold and release are the apt holds to add and remove. heldToChange are packages with an apt hold that must change anyway.
+	hold, release, heldToChange []string
 	// pinned are the installed packages that have the version that the pool asks for, and held are all that have a hold.
 	pinned, held []target
-	// from are the packages whose required repository must be recorded.
+	// from maps each package that must come from a particular repository, and is not yet recorded as doing so, to that repository.
 	from map[string]string
 	// repair says that a transaction was interrupted.
 	repair bool
@@ -81,7 +81,8 @@ type change struct {
 	completesLock bool
 }
 
-// diff compares what is wanted with what is installed.
+// diff returns the operations that turn the installed packages into the wanted packages. notes is the agent's stored record of the apt
+// holds that it added and of the repositories that packages came from.
 func (p *packages) diff(in *installed, notes *packageNotes) *change {
 	c := &change{repair: len(in.broken)+len(in.troubles) > 0, from: make(map[string]string)}
 	c.pinned, c.held = p.immovable(in)
@@ -93,7 +94,7 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 			if isInstalled {
 				c.lines = append(c.lines, "-"+w.Name+" "+version)
 				c.remove = append(c.remove, w.Name)
-				c.block(in, w.Name)
+				c.recordIfHeld(in, w.Name)
 			}
 			continue
 		}
@@ -132,7 +133,7 @@ func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w 
 		c.lines = append(c.lines, "+"+describePackage(w.Name, w.Version, w.Repository))
 	case wrong:
 		c.lines = append(c.lines, "-"+w.Name+" "+version, "+"+describePackage(w.Name, w.Version, w.Repository))
-		c.block(in, w.Name)
+		c.recordIfHeld(in, w.Name)
 	case w.Repository != "" && notes.Origins[w.Name] != p.origin(w.Repository, version):
 		c.lines = append(c.lines, w.Name+" "+version+": not known to come from repository "+w.Repository)
 		c.from[w.Name] = w.Repository
@@ -147,10 +148,10 @@ func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w 
 	}
 }
 
-// block records that a held package must change.
-func (c *change) block(in *installed, name string) {
+// recordIfHeld is called for a package that must change, and adds it to heldToChange if it has an apt hold.
+func (c *change) recordIfHeld(in *installed, name string) {
 	if in.held[name] {
-		c.blocked = append(c.blocked, name)
+		c.heldToChange = append(c.heldToChange, name)
 	}
 }
 

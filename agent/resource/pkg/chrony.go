@@ -94,7 +94,7 @@ func (a *apt) exchangeChrony(ctx context.Context, former formertime.Record) (err
 		}
 	}
 	if former.HadConfig {
-		return a.get(ctx, c, synced...)
+		return a.runAptGet(ctx, c, synced...)
 	}
-	return a.get(ctx, c, append([]string{"--purge"}, synced...)...)
+	return a.runAptGet(ctx, c, append([]string{"--purge"}, synced...)...)
 }

@@ -11,6 +11,9 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// The agent may install chrony in place of the machine's time daemon, here ntpsec. When the machine leaves its cluster, leave swaps
+// them back, but only if the manifest did not request chrony ("implied") and no other installed package would change. If one would,
+// leave returns a message for the operator instead.
 func TestLeaveRemovesOnlyOurChrony(t *testing.T) {
 	const ours = `{"implied":true,"packages":["ntpsec"]}`
 	for name, c := range map[string]struct {

@@ -15,7 +15,9 @@ import (
 // operation is what a transaction does to one package. The version is empty for a removal.
 type operation struct{ name, version string }
 
-// consequences returns diff lines for the packages that a change installs, replaces or removes without naming them.
+// consequences returns diff lines for the indirect effects of a change: the packages that the package manager would also install,
+// replace or remove because of dependencies and conflicts. For example, installing nginx may give "+nginx-common 1.22.1". If the
+// simulation fails, it returns one line that says so.
 func (p *packages) consequences(ctx context.Context, c *change) (lines []string) {
 	if len(c.install)+len(c.remove) == 0 {
 		return nil
@@ -65,7 +67,7 @@ func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err erro
 	const verb = "ask dnf what it would change"
 	options := slices.DeleteFunc(d.args(), func(arg string) bool { return arg == "-y" || arg == "-q" })
 	options = append(options, "--assumeno", "--setopt=clean_requirements_on_remove=False")
-	if len(c.blocked) > 0 {
+	if len(c.heldToChange) > 0 {
 		options = append(options, ignoreHolds)
 	}
 	install := []string{"install"}

@@ -50,7 +50,7 @@ func (d *daemons) After() []string {
 	}
 }
 
-// Regardless implements converge.Protecting: a failed service does not block unrelated daemons.
+// Regardless lets this resource run even if a service resource fails, so that the failure does not block unrelated daemons.
 func (d *daemons) Regardless() []string { return []string{"service"} }
 
 // waiting returns the blocked units that the pool does not list.

@@ -94,9 +94,9 @@ func (d *dnf) sideEffects(context.Context, *change) ([]string, error) { return n
 // while their holds stay in place.
 func (d *dnf) transact(ctx context.Context, c *change) error {
 	conf := dnfConf
-	if len(c.blocked) > 0 {
+	if len(c.heldToChange) > 0 {
 		conf = changeConf
-		if err := d.writeHolds(conf, nil, c.blocked); err != nil {
+		if err := d.writeHolds(conf, nil, c.heldToChange); err != nil {
 			return err
 		}
 	}

@@ -56,8 +56,13 @@ func (d *dnf) writeHolds(path string, hold, release []string) error {
 	return conffile.Apply(d.host, &f)
 }
 
-// withHolds puts the agent's excludepkgs at the top of [main]. Only the last such line counts, so that section's exclusions are merged
-// into it and commented out until no holds remain.
+// withHolds returns the content of dnf.conf with an excludepkgs line for the held packages at the top of [main]. dnf uses only the last
+// such line, so the section's existing exclusions are merged into it, and commented out until held is empty. For example, with nginx
+// held, "exclude=kernel" becomes:
+//
+//	# Held by provisionr-agent: nginx
+//	excludepkgs=kernel nginx
+//	#provisionr# exclude=kernel
 func withHolds(content string, held []string) string {
 	const commentPrefix = "#provisionr# "
 	var others []string

@@ -16,7 +16,8 @@
 //   - An apt hold is a dpkg selection or an exclusion in dnf.conf. The agent releases only its own holds, and all holds survive a
 //     transaction, even a failed or interrupted one.
 //   - A package tied to a repository gets a version from that repository. This is recorded, so Check need not read lists.
-//   - Replacing or removing a package can interrupt services, so it waits for the machine's turn. A pure addition does not.
+//   - Replacing or removing a package can interrupt services, so it waits for the servers' permission (the machine's turn).
+//     A pure addition does not.
 //   - In a baked image the units of new packages are not enabled, so that they do not start at its first boot either (image.go).
 //   - A listed package whose programs or libraries were edited or removed is installed again in the machine's turn (reinstall.go).
 //   - Every command has a timeout, which kills its process group.

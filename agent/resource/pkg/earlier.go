@@ -19,7 +19,7 @@ const (
 	infoDir         = "/var/lib/dpkg/info"
 	triggersDir     = "/var/lib/dpkg/triggers"
 	alternativesDir = "/var/lib/dpkg/alternatives"
-	// manDBSaved means that such an agent removed manDBFlag, without which man-db builds no index.
+	// The marker file manDBSaved exists if an older agent removed manDBFlag, without which man-db does not index manual pages.
 	manDBSaved = conffile.StateDir + "/man-db-put-off"
 	manDBFlag  = "/var/lib/man-db/auto-update"
 )
@@ -34,6 +34,7 @@ type journal struct {
 	Before []converge.SavedFile `json:"before,omitempty"`
 }
 
+// restoreManIndex turns man-db's indexing back on if an older agent left it off.
 func (a *apt) restoreManIndex() error {
 	if !conffile.Exists(a.host, manDBSaved) {
 		return nil

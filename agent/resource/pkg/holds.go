@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// saveHolds records all apt holds before a transaction, because dpkg drops an apt hold when it starts to unpack the package, even if
-// that fails. Entries that an earlier transaction did not restore stay recorded.
+// saveHolds stores the names of all packages with an apt hold (apt-mark hold) in the agent's state file, as packageNotes.Kept, so that
+// restoreHolds can reapply the holds after a transaction. dpkg drops an apt hold when it starts to unpack the package, even if that
+// fails. Names that an earlier transaction did not restore stay in the file.
 func (p *packages) saveHolds(ctx context.Context) error {
 	in, notes, err := p.state(ctx)
 	if err != nil {

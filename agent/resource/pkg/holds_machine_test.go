@@ -107,10 +107,10 @@ func TestNothingThatIsWantedIsRemoved(t *testing.T) {
 		kind   errs.Kind
 		has    string
 	}{
-		{"one user", "", "one user"},
-		{"one other", errs.Conflict, "one user"},
-		{"user -one", errs.Conflict, "one user"},
-		{"other", "", "other"},
+		{wanted: "one user", has: "one user"},
+		{wanted: "one other", kind: errs.Conflict, has: "one user"}, // Two listed packages conflict.
+		{wanted: "user -one", kind: errs.Conflict, has: "one user"}, // A listed package needs the absent package.
+		{wanted: "other", has: "other"},                             // Neither one nor user is listed, so both may be removed.
 	} {
 		s := &desired.State{Pool: &agentv1.PoolComponent{Packages: []*agentv1.Package{{Name: "chrony", Absent: true}}}}
 		for name := range strings.FieldsSeq(step.wanted) {

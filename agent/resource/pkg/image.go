@@ -114,7 +114,7 @@ func (b *Baking) Digests(ctx context.Context) (map[string]bool, error) {
 	return digests, err
 }
 
-// Scripted reports whether a package is new, and has scripts that dpkg runs when it installs it.
+// Scripted reports whether a package was added to the base image and has a preinst or postinst script.
 func (b *Baking) Scripted(name string) bool {
 	plain, _ := conffile.List(b.host, infoDir, name+".p*inst")
 	qualified, _ := conffile.List(b.host, infoDir, name+":*.p*inst")

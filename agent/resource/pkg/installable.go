@@ -32,6 +32,7 @@ func InstallObstacle(ctx context.Context, s *desired.State, h *host.Host, want [
 	return p.manager.installObstacle(ctx, in, want)
 }
 
+// installObstacle simulates the installation on an empty system, leaving out the wanted packages that the image already has.
 func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv1.Package) (string, error) {
 	firstBoot := lastModified(a.host, machineIDPath)
 	inImage := func(name string) bool {

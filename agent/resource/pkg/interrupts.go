@@ -11,8 +11,11 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Interrupts implements converge.Interrupting: replacing or removing a package may restart or stop its services.
-func (p *packages) Interrupts(ctx context.Context) (string, error) { return p.interrupts(ctx, whole) }
+// Interrupts describes the packages that Apply would replace or remove while services are running, or returns "". Such a change may
+// restart or stop the services, so the agent defers it until the servers permit an interruption.
+func (p *packages) Interrupts(ctx context.Context) (string, error) {
+	return p.interrupts(ctx, wholeChange)
+}
 
 // interrupts describes the services that a package change would interrupt, or returns "". part selects the portion of the change to
 // consider.
@@ -46,11 +49,11 @@ func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (
 	if err != nil || len(replaced) == 0 {
 		return "", err
 	}
-	return p.pool.Under(ctx, "change packages", strings.Join(replaced, ", "))
+	return p.pool.DescribeInterruption(ctx, "change packages", strings.Join(replaced, ", "))
 }
 
-// ApplyRest implements converge.Divisible. It repairs interrupted transactions and adds packages that change no others. With dnf
-// everything waits, because its side effects are not known in advance.
+// ApplyRest applies the harmless part of a deferred change: it repairs interrupted transactions, and installs new packages if that
+// changes no installed package. With dnf it does nothing, because dnf's side effects are not known in advance.
 func (p *packages) ApplyRest(ctx context.Context) error {
 	if _, ok := p.manager.(*dnf); ok {
 		return nil
@@ -98,7 +101,7 @@ func (c *change) additions() *change {
 	return a
 }
 
-// sideEffects simulates the transaction with apt-get.
+// sideEffects describes the installed packages that apt-get would replace or remove to make a change.
 func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
 	if a.lock != nil {
 		return a.lockedSideEffects(ctx, c)

@@ -48,8 +48,8 @@ func TestNothingThatIsThereChangesWithoutATurn(t *testing.T) {
 		if got, err := r.Interrupts(t.Context()); err != nil || !strings.HasSuffix(got, ": "+c.wantInterruption) {
 			t.Errorf("%s interrupts %q, want %q, %v", c.name, got, c.wantInterruption, err)
 		}
-		if got := strings.Join(strings.Fields(run(t, "chroot", h.Root, "dpkg-query", "-W", "-f", "${Package} ${Version} ")), " "); got !=
-			c.wantInstalled {
+		listing := run(t, "chroot", h.Root, "dpkg-query", "-W", "-f", "${Package} ${Version} ")
+		if got := strings.Join(strings.Fields(listing), " "); got != c.wantInstalled {
 			t.Errorf("%s: the machine has %q, want %q", c.name, got, c.wantInstalled)
 		}
 	}

@@ -30,19 +30,22 @@ func (m *machine) fakeSimulation(output string) (installed *string) {
 	return installed
 }
 
+// Interrupts must report each installed package that a change would replace or remove, because that may restart services. Adding a
+// package or an apt hold is no interruption. The fake machine has nano 7.2-1 and chrony installed, but not vim.
 func TestWhatPackagesInterrupt(t *testing.T) {
-	const under = "change packages under what the machine serves: "
-	const plain = "Inst vim (2:9.0 Debian:12/stable [amd64])\nConf vim (2:9.0 Debian:12/stable [amd64])\n"
+	const messagePrefix = "change packages under what the machine serves: "
+	const installsVim = "Inst vim (2:9.0 Debian:12/stable [amd64])\nConf vim (2:9.0 Debian:12/stable [amd64])\n"
 	for _, c := range []struct {
 		name             string
 		want             []*agentv1.Package
 		simulation       string
 		wantInterruption string
 	}{
-		{"new", []*agentv1.Package{{Name: "vim"}}, plain, ""},
-		{"new, with others", []*agentv1.Package{{Name: "vim"}}, "Remv nano [7.2-1]\nInst libc6 [2.36-1] (2.36-2 Debian:12/stable [amd64])\n" + plain, under + "libc6 2.36-1 to 2.36-2, nano is removed"},
-		{"another version", []*agentv1.Package{{Name: "nano", Version: "7.2-2"}, {Name: "vim"}}, plain, under + "nano 7.2-1 to 7.2-2"},
-		{"removed", []*agentv1.Package{{Name: "nano", Absent: true}}, "", under + "nano is removed"},
+		{"new", []*agentv1.Package{{Name: "vim"}}, installsVim, ""},
+		{"new, with others", []*agentv1.Package{{Name: "vim"}}, "Remv nano [7.2-1]\nInst libc6 [2.36-1] (2.36-2 Debian:12/stable [amd64])\n" + installsVim,
+			messagePrefix + "libc6 2.36-1 to 2.36-2, nano is removed"},
+		{"another version", []*agentv1.Package{{Name: "nano", Version: "7.2-2"}, {Name: "vim"}}, installsVim, messagePrefix + "nano 7.2-1 to 7.2-2"},
+		{"removed", []*agentv1.Package{{Name: "nano", Absent: true}}, "", messagePrefix + "nano is removed"},
 		{"held", []*agentv1.Package{{Name: "nano", Hold: true}}, "", ""},
 	} {
 		m := newMachine(t)
@@ -58,6 +61,8 @@ func TestWhatPackagesInterrupt(t *testing.T) {
 	}
 }
 
+// ApplyRest applies the part of a change that cannot interrupt services. It installs vim, unless apt's simulation shows that this would
+// remove nano. The upgrade of nano and the removal of chrony stay pending in both cases.
 func TestApplyRestInstallsOnlyPureAdditions(t *testing.T) {
 	want := []*agentv1.Package{{Name: "nano", Version: "7.2-2"}, {Name: "chrony", Absent: true}, {Name: "vim"}}
 	for simulation, installs := range map[string]string{"Inst vim (2:9.0 Debian:12/stable [amd64])\n": "vim", "Remv nano [7.2-1]\n": ""} {

@@ -27,7 +27,7 @@ const (
 
 // An inventory is the installed packages with their pending updates.
 type inventory struct {
-	packages []item
+	packages []inventoryPackage
 	// compare orders versions as the distribution does.
 	compare func(a, b string) (int, error)
 	// refreshed is when the oldest package list was last known to be current, or zero.
@@ -38,8 +38,8 @@ type inventory struct {
 	caveat  string
 }
 
-// An item is an installed binary package.
-type item struct {
+// An inventoryPackage is an installed binary package.
+type inventoryPackage struct {
 	name, arch, version   string
 	source, sourceVersion string
 	// available is the version of a pending update, or "".
@@ -89,7 +89,7 @@ func (in *inventory) list(q *agentv1.ListUpdates) (*agentv1.UpdateList, error) {
 }
 
 // older reports whether a package's version is lower than the request's OlderThan.
-func (in *inventory) older(p item, q *agentv1.ListUpdates) (bool, error) {
+func (in *inventory) older(p inventoryPackage, q *agentv1.ListUpdates) (bool, error) {
 	have, want := p.version, q.GetOlderThan()
 	if want == "" {
 		return false, nil

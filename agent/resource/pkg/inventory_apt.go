@@ -41,10 +41,10 @@ func aptInventory(ctx context.Context, h *host.Host) (*inventory, error) {
 	return in, nil
 }
 
-func parseDpkgQuery(output string) (packages []item) {
+func parseDpkgQuery(output string) (packages []inventoryPackage) {
 	for _, f := range rows(output, 7) {
 		if state := f[6]; state != "not-installed" && state != "config-files" {
-			packages = append(packages, item{name: f[0], arch: f[1], version: f[2], source: f[3], sourceVersion: f[4], held: f[5] == "hold"})
+			packages = append(packages, inventoryPackage{name: f[0], arch: f[1], version: f[2], source: f[3], sourceVersion: f[4], held: f[5] == "hold"})
 		}
 	}
 	return packages

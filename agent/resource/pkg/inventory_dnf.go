@@ -48,9 +48,9 @@ func dnfInventory(ctx context.Context, h *host.Host) (*inventory, error) {
 	return in, err
 }
 
-func parseRPMQuery(output string) (packages []item) {
+func parseRPMQuery(output string) (packages []inventoryPackage) {
 	for _, f := range rows(output, 4) {
-		p := item{name: f[0], arch: f[1], version: f[2], source: f[0], sourceVersion: f[2]}
+		p := inventoryPackage{name: f[0], arch: f[1], version: f[2], source: f[0], sourceVersion: f[2]}
 		// NAME-VERSION-RELEASE.src.rpm has no epoch, so keep the binary package's version if the two differ only in the epoch.
 		if parts := strings.Split(strings.TrimSuffix(f[3], ".src.rpm"), "-"); len(parts) > 2 {
 			p.source = strings.Join(parts[:len(parts)-2], "-")
@@ -63,7 +63,7 @@ func parseRPMQuery(output string) (packages []item) {
 	return packages
 }
 
-func (d *dnf) addUpdates(ctx context.Context, packages []item) error {
+func (d *dnf) addUpdates(ctx context.Context, packages []inventoryPackage) error {
 	held, err := d.excluded()
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (d *dnf) upgrades(ctx context.Context, filter ...string) ([][]string, error
 	return rows(out, 3), err
 }
 
-func highestUpgrade(p *item, upgrades [][]string) (highest string) {
+func highestUpgrade(p *inventoryPackage, upgrades [][]string) (highest string) {
 	for _, f := range upgrades {
 		name, arch, version := f[0], f[1], f[2]
 		fits := arch == p.arch || arch == "noarch" || p.arch == "noarch"

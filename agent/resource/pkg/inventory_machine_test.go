@@ -45,7 +45,7 @@ func TestDnfUpdates(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ask := func(q *agentv1.ListUpdates) *agentv1.UpdateList {
+	listUpdates := func(q *agentv1.ListUpdates) *agentv1.UpdateList {
 		t.Helper()
 		var everything []string
 		for depth := range 8 {
@@ -64,19 +64,22 @@ func TestDnfUpdates(t *testing.T) {
 	if got, _ := versions.Get(); err != nil || len(got) != 1 || got["one"] != "1:1.9-1" {
 		t.Errorf("versions = %v, %v, want only one 1:1.9-1", got, err)
 	}
+	// The package one is excluded from upgrades, and only one-libs has a security advisory.
 	write(h.Root+dnfConf, withHolds("", []string{"one"}))
-	expectUpdates(t, ask(nil), pendingUpdate{"one", "1:1.11-1", false, true}, pendingUpdate{"one-libs", "1:1.11-1", true, false})
+	expectUpdates(t, listUpdates(nil),
+		pendingUpdate{Name: "one", Available: "1:1.11-1", Held: true},
+		pendingUpdate{Name: "one-libs", Available: "1:1.11-1", Security: true})
 
 	run(t, "find", h.Root+"/var/cache", "-exec", "touch", "-d", "9 days ago", "{}", "+")
-	if list := ask(nil); list.ListsAge.AsDuration() < 8*24*time.Hour {
+	if list := listUpdates(nil); list.ListsAge.AsDuration() < 8*24*time.Hour {
 		t.Errorf("with old lists: %v, want an age of over 8 days", list)
 	}
 	runDnf("makecache")
-	if list := ask(nil); list.ListsAge == nil || list.ListsAge.AsDuration() > time.Hour {
+	if list := listUpdates(nil); list.ListsAge == nil || list.ListsAge.AsDuration() > time.Hour {
 		t.Errorf("with lists that were found current: %v, want an age of under an hour", list)
 	}
 	runDnf("clean", "all")
-	if list := ask(&agentv1.ListUpdates{Package: "one", OlderThan: "1.10"}); list.Older != 2 || list.Error == "" || list.ListsAge != nil {
+	if list := listUpdates(&agentv1.ListUpdates{Package: "one", OlderThan: "1.10"}); list.Older != 2 || list.Error == "" || list.ListsAge != nil {
 		t.Errorf("without lists: %v, want 2 older packages, an error and no age", list)
 	}
 }

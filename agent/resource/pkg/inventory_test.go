@@ -82,12 +82,17 @@ func TestHoldsAndLaterVersionsHideNoSecurityUpdate(t *testing.T) {
 	in.addPolicy(aptPolicy)
 	list, _ := in.list(nil)
 	expectUpdates(t, list,
-		pendingUpdate{"libssl3", "3.0.11-1", true, true}, pendingUpdate{"dmsetup", "2:1.02.185-3", false, false}, pendingUpdate{"pinned", "1.0", true, true})
+		// 3.0.11-1 supersedes the security fix 3.0.10-1, and the package has an apt hold.
+		pendingUpdate{Name: "libssl3", Available: "3.0.11-1", Security: true, Held: true},
+		pendingUpdate{Name: "dmsetup", Available: "2:1.02.185-3"},
+		// A pin with priority 1001 blocks the security fix.
+		pendingUpdate{Name: "pinned", Available: "1.0", Security: true, Held: true})
 	if list, _ = in.list(&agentv1.ListUpdates{Security: true}); list.Pending != 2 || list.Security != 2 {
 		t.Errorf("security updates: %v, want 2", list)
 	}
 }
 
+// Each case gives a binary or source package, a version, and how many packages in dpkgListing are older than that version.
 func TestOlderThan(t *testing.T) {
 	in := &inventory{packages: parseDpkgQuery(dpkgListing), compare: compareDeb}
 	for _, c := range []struct {
@@ -95,7 +100,9 @@ func TestOlderThan(t *testing.T) {
 		older         uint32
 	}{
 		{"openssl", "3.0.10", 1}, {"libssl3", "3.0.11-2", 2}, {"openssl", "3.0.9", 0},
+		// A source package's name selects the source version.
 		{"lvm2", "2.03.16-2", 0}, {"lvm2", "2.03.17", 1},
+		// The installed epoch, 2, is ignored unless the request has an epoch too.
 		{"dmsetup", "1.02.186", 1}, {"dmsetup", "1:9", 0}, {"dmsetup", "3:1", 1},
 		{"pinned", "1.0", 1}, {"removed", "2", 0},
 	} {
@@ -108,6 +115,7 @@ func TestOlderThan(t *testing.T) {
 	}
 }
 
+// Copying an image renews the ctime of apt's lists, so their age must come from the mtime of the security suite's Release file.
 func TestCopiedListsAreAsOldAsTheirSecuritySuite(t *testing.T) {
 	h, published := &host.Host{Root: t.TempDir()}, time.Unix(1e9, 0)
 	name := h.Root + packager.ListsDir + "/mirror_dists_bookworm-security_InRelease"

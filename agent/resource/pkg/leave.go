@@ -15,10 +15,13 @@ import (
 // leaveLimits are the timeouts for leave. An operator is waiting, so they are short for the steps that are safe to abort.
 var leaveLimits = limits{update: time.Minute, lock: time.Minute, transaction: defaultLimits.transaction, configure: defaultLimits.configure}
 
-// leave runs when the machine leaves its cluster. It restores the original time daemon, and lets unattended-upgrades upgrade pinned
-// packages again. It also cleans up after a transaction that was interrupted when the agent stopped, but does not complete it, because
-// that may need the network.
+// leave runs when the machine leaves its cluster. It restores the time daemon that chrony replaced, and lets unattended-upgrades
+// upgrade pinned packages again. The returned string, if any, is a message for the operator.
+//
+// If the agent stopped during a package transaction, leave removes the policy-rc.d script that blocks service starts. It does not
+// complete the transaction, because that may need the network.
 func leave(ctx context.Context, blank *desired.State, h *host.Host) (string, error) {
+	// shipped.Forget deletes the agent's records about the files of packages.
 	if err := errors.Join(allowServices(h), shipped.Forget(h), conffile.Remove(h, packager.PinnedPath)); err != nil {
 		return "", err
 	}

@@ -46,7 +46,7 @@ func (l localePackages) part(c *change) *change {
 	if l.all.lock != nil && len(first.install) > 0 {
 		// The locked locales may need the locked C library, to whose version other installed packages are tied.
 		first.install = append(first.install, slices.DeleteFunc(slices.Clone(c.install), func(t target) bool { return t.have == "" })...)
-		first.blocked, first.obsolete = c.blocked, c.obsolete
+		first.heldToChange, first.obsolete = c.heldToChange, c.obsolete
 	}
 	return first
 }
@@ -64,7 +64,7 @@ func (l localePackages) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: strings.Join(lines, "\n")}, nil
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts describes the installed packages that Apply would replace or remove while services are running, or returns "".
 func (l localePackages) Interrupts(ctx context.Context) (string, error) {
 	return l.all.interrupts(ctx, l.part)
 }

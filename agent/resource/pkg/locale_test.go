@@ -10,6 +10,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// A locale such as de_DE.UTF-8 needs the package locales. A separate resource, the third that New returns, installs that package
+// without the pool's own packages, so that postgresql is later configured under the right locale. Built-in locales need no such
+// resource.
 func TestLocaleIsInstalledAheadOfThePoolsPackages(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, statusPath, statusFile)
@@ -24,6 +27,8 @@ func TestLocaleIsInstalledAheadOfThePoolsPackages(t *testing.T) {
 	}
 }
 
+// apt-get runs with the pool's LANG only once /etc/default/locale selects it, because until then the locale may not exist. Its messages
+// stay in English, because the agent parses them.
 func TestPackageManagerSeesTheLocaleOnceItIsSelected(t *testing.T) {
 	for content, want := range map[string][]string{"LANG=C.UTF-8\n": nil, "LANG=de_DE.UTF-8\n": {"LANG=de_DE.UTF-8", "LC_MESSAGES=C.UTF-8"}} {
 		h, c, _ := hosttest.New(t)

@@ -21,7 +21,8 @@ type packageLock struct {
 	// byName indexes the packages that have a stored file. dpkg keeps all architectures of a package at one version, so one entry per
 	// name is enough.
 	byName map[string]*agentv1.LockedPackage
-	// wanted has the listed and implied packages, and unwanted those that are absent or that chrony replaces.
+	// wanted has the packages that the manifest lists or that the agent itself needs. unwanted has the packages that the manifest lists
+	// as absent, and the time daemons that chrony replaces.
 	wanted, unwanted map[string]bool
 }
 
@@ -43,9 +44,11 @@ func newPackageLock(lock *agentv1.PackageLock, want []*agentv1.Package) *package
 	return l
 }
 
+// requires reports whether the lock needs a package to be installed. For its other packages, it only sets the version if they are
+// present.
 func (l *packageLock) requires(name string) bool { return l.byName[name].GetRequired() }
 
-// replaces reports whether there is a lock, and it has another version of a package.
+// replaces reports whether the lock has the named package at a version other than the given one. It is false for a nil lock.
 func (l *packageLock) replaces(name, version string) bool {
 	return l != nil && l.byName[name] != nil && l.byName[name].Version != version
 }
@@ -77,10 +80,11 @@ func (p *packages) Vet(context.Context) error {
 	return nil
 }
 
-// Vet implements converge.Vetted.
+// Vet blocks the installation of the locale's packages until the servers have resolved the lock.
 func (l localePackages) Vet(ctx context.Context) error { return l.all.Vet(ctx) }
 
-// diffLock adds the operations for the lock's other packages to a change that already covers the listed and implied packages.
+// diffLock adds to c the operations that bring dependencies and the image's packages to their locked versions. The caller has already
+// handled the wanted and unwanted packages.
 func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 	if p.lockPending {
 		c.lines = append(c.lines, "exact versions and dependencies are known once the pool's package lock is resolved")
@@ -105,7 +109,7 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 		}
 		if have != "" {
 			c.lines = append(c.lines, "-"+name+" "+have)
-			c.block(in, name)
+			c.recordIfHeld(in, name)
 		}
 		c.lines = append(c.lines, "+"+name+" "+locked.Version)
 		c.install = append(c.install, target{name: name, version: locked.Version, have: have, dependency: true})

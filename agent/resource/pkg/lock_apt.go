@@ -97,7 +97,8 @@ func (a *apt) simulateLocked(ctx context.Context, c *change) (simulation string,
 	return simulation, err
 }
 
-// lockedSideEffects is sideEffects under a lock. Additions that are impossible by themselves wait for the rest of the lock.
+// lockedSideEffects describes the installed packages that a change would replace or remove. If new packages cannot be installed without
+// the lock's other changes, it reports that as a side effect, so that the caller defers them too.
 func (a *apt) lockedSideEffects(ctx context.Context, c *change) ([]string, error) {
 	simulation, err := a.simulateLocked(ctx, c)
 	if c.onlyAdditions && errs.Is(err, errs.Conflict) {

@@ -43,7 +43,8 @@ func (n *lockRecord) dependencies(in *installed) map[string]bool {
 	return all
 }
 
-// obsolete returns the installed dependencies of earlier locks that this one does not require.
+// obsolete returns the candidates for removal: installed dependencies of earlier locks that this lock does not require. For example, if
+// the old lock's app needed libfoo1 and the new lock's app needs libfoo2, libfoo1 is obsolete.
 func (l *packageLock) obsolete(in *installed, notes *packageNotes) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(notes.Lock.dependencies(in))), func(name string) bool {
 		decidedByPool := l.requires(name) || l.wanted[name] || l.unwanted[name]
@@ -110,7 +111,7 @@ func automaticMarks(h *host.Host) (map[string]bool, error) {
 	return marks, err
 }
 
-// applyLocked applies a change under a lock.
+// applyLocked applies a change for a pool that has a package lock, removes obsolete dependencies, and updates the lockRecord.
 func (p *packages) applyLocked(ctx context.Context, c *change) error {
 	if err := p.removeUnneeded(ctx, c); err != nil {
 		return err

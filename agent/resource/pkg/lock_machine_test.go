@@ -105,10 +105,12 @@ func TestLockIsInstalledUpgradedAndUndone(t *testing.T) {
 	m.apply(second)
 	m.expectInstalled("app_2 extra_1 lib_2")
 	m.expectOutput("extra lib", "apt-mark", "showauto")
+	// Returning to the first lock downgrades app and lib, removes the dependency extra, and keeps the apt hold.
 	m.apply(first)
 	m.expectInstalled("app_1 lib_1")
 	m.expectOutput("lib", "apt-mark", "showauto")
 	m.expectOutput("app", "apt-mark", "showhold")
+	// No temporary files are left.
 	m.expectOutput("", "find", "/run", "/var/cache", packager.ListsDir, "-name", "*provisionr-apt-*", "-o", "-name", "*provisionr-packages*")
 }
 
@@ -137,6 +139,7 @@ func TestLockLeavesADroppedPackageWithItsDependencies(t *testing.T) {
 	m.expectInstalled("app_1 extra_1 lib_1")
 }
 
+// lib was installed automatically before the pool had a lock. It is removed once app no longer needs it.
 func TestLockRemovesADependencyFromBeforeTheFirstLock(t *testing.T) {
 	m := newLockedMachine(t)
 	m.build("app", "3", "")
@@ -168,7 +171,9 @@ func TestLockChoosesTheProviderOfAVirtualPackage(t *testing.T) {
 func TestLockFailuresNameTheirCause(t *testing.T) {
 	m := newLockedMachine(t)
 	m.run("dpkg", "-i", debPath("app_1"), debPath("lib_1"))
+	// The installed app 1 needs lib 1.
 	m.expectFailure(m.pool("lib", "lib_2"), "would remove app")
+	// The lock lacks a dependency of app 2.
 	m.expectFailure(m.pool("app", "app_2 lib_2"), "Depends: extra")
 	damaged := m.pool("extra", "extra_1")
 	m.store.Replace(damaged.Pool.PackageLock.Packages[0].Sha256, []byte("damaged"))
@@ -188,6 +193,7 @@ func TestLockRepairsAfterAPowerCut(t *testing.T) {
 	m := newLockedMachine(t)
 	s := m.pool("app", "app_1 lib_1")
 	m.apply(s)
+	// A record of an unfinished transaction from an earlier boot indicates a power cut, which here emptied a file of lib.
 	if err := conffile.SaveJSON(&m.host, unsyncedPath, &unsyncedNote{Boot: "earlier", Had: map[string]string{}}); err != nil {
 		t.Fatal(err)
 	}
@@ -199,6 +205,7 @@ func TestLockRepairsAfterAPowerCut(t *testing.T) {
 	m.expectOutput("lib", "apt-mark", "showauto")
 }
 
+// Installing locales needs lib 2, which forces app 2 and extra too. Only database waits for the main transaction.
 func TestLockInstallsLocalesFirst(t *testing.T) {
 	m := newLockedMachine(t)
 	m.build("locales", "2", "Depends: lib (= 2)\n")

@@ -10,8 +10,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// observeLock checks that the installed packages have the versions in the pool's package lock. On success, the result also lists the
-// installed packages that the lock does not cover, kernels first.
+// observeLock checks the packages found in dpkg's database against the pool's package lock, the list of exact versions that all of its
+// machines must have. On success, the result also lists the installed packages that the lock does not cover, kernels first.
 func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Verdict {
 	expected := "the versions of package lock " + lock.Id
 	var wrong []string
@@ -21,6 +21,7 @@ func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Ve
 		case !got.installed && locked.Required:
 			wrong = append(wrong, locked.Name+" is not installed")
 		case !got.installed, len(locked.Sha256) == 0, keepsNewer(locked, got.version):
+			// Exempt: an optional package that is missing, a package without a stored file, or a newer kernel or boot loader.
 		case got.version != locked.Version:
 			wrong = append(wrong, fmt.Sprintf("%s is %s instead of %s", locked.Name, got.version, locked.Version))
 		default:

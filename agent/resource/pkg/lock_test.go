@@ -6,8 +6,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Each case maps the expected message of observeLock to the installed packages. A newer kernel and a package without a stored file may
-// differ from the lock.
+// observeLock compares the installed packages with the pool's package lock, its list of exact versions. Each case maps the expected
+// message to the installed packages. lib is required, and the other packages are compared only if they are installed. The last case
+// passes, because a newer kernel and a package without a stored file (cloud, which has no Sha256) may differ from the lock.
 func TestProofComparesLockedVersions(t *testing.T) {
 	file := []byte{1}
 	lock := &agentv1.PackageLock{Id: "a1", Packages: []*agentv1.LockedPackage{

@@ -23,21 +23,22 @@ const (
 type packageNotes struct {
 	// Holds lists the apt holds (or dnf exclusions) that the agent added.
 	Holds []string `json:"holds,omitempty"`
-	// Kept lists all holds from before the current transaction; see saveHolds.
+	// Kept lists all apt holds from before the current transaction, so that they can be restored if dpkg drops them.
 	Kept []string `json:"kept,omitempty"`
-	// Origins maps a package to its version and repository; see origin.
+	// Origins maps a package's name to its repository and version, as "REPOSITORY@HASH=VERSION".
 	Origins map[string]string `json:"origins,omitempty"`
-	// Lock is shared between copies of the notes, so its fields are replaced and never changed in place.
+	// Lock tracks the dependencies that the pool's package lock installed. Copies of the notes share its slices and map, so those must
+	// be replaced and never modified in place.
 	Lock lockRecord `json:"lock,omitzero"`
 }
 
-// ledger caches the notes, which only this resource writes.
-type ledger struct {
+// notesCache keeps the packageNotes in memory, which is safe because only the package resource writes their file.
+type notesCache struct {
 	host *host.Host
 	last *packageNotes
 }
 
-func (l *ledger) read() (*packageNotes, error) {
+func (l *notesCache) read() (*packageNotes, error) {
 	if l.last != nil {
 		return l.last, nil
 	}
@@ -126,7 +127,7 @@ func (p *packages) chooseVersion(c *change, in *installed, name, repository stri
 		listed := p.want[slices.IndexFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name })]
 		at = len(c.install)
 		c.install = append(c.install, target{name: name, version: listed.Version, repository: repository, have: have})
-		c.block(in, name)
+		c.recordIfHeld(in, name)
 	}
 	want := c.install[at].version
 	found := slices.IndexFunc(offers, func(v string) bool { return want == "" || p.manager.matches(want, v) })

@@ -11,7 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// wantsHold reports whether a listed package should have an apt hold or a dnf exclusion.
+// wantsHold reports whether a package of the manifest should be protected from upgrades by an apt hold or a dnf exclusion. The manifest
+// can request that directly. With dnf (holdsPins), pinning an exact version implies it.
 func (p *packages) wantsHold(w *agentv1.Package) bool {
 	return w.Hold || (p.holdsPins && w.Version != "")
 }
@@ -42,7 +43,8 @@ func (c *change) untouched(targets []target) []target {
 	return slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return c.mentions(t.name) })
 }
 
-// withDependencies returns a change that also installs the versions of other packages that its pins need.
+// withDependencies returns c extended by the exact versions of the dependencies that its pinned packages need. For example, pinning
+// app=1.0 may need libapp=1.0, where apt-get by itself would choose the newest libapp and fail.
 func (a *apt) withDependencies(ctx context.Context, c *change) (*change, error) {
 	if len(c.pinned) == 0 && !slices.ContainsFunc(c.install, func(t target) bool { return t.version != "" }) {
 		return c, nil
@@ -65,7 +67,8 @@ func (a *apt) withDependencies(ctx context.Context, c *change) (*change, error) 
 	return &all, nil
 }
 
-// simulator runs apt's programs with further settings, and apt-get with the options of the real transaction.
+// simulator returns a function that runs apt's programs with extra settings. apt-get also gets the options of the real transaction for
+// c, so that a simulation gives the same result.
 func (a *apt) simulator(c *change, settings ...string) packager.Apt {
 	return func(ctx context.Context, program string, args ...string) (host.Result, error) {
 		options := settings

@@ -55,6 +55,7 @@ func (l *pinLab) expect(want string) {
 	}
 }
 
+// Pinning one package must move its dependencies and dependents to matching versions. The steps run in order on one machine.
 func TestPinBringsItsDependencies(t *testing.T) {
 	l := newPinLab(t)
 	for _, step := range []struct{ listed, installed string }{
@@ -80,8 +81,11 @@ func TestPinsAndHoldsYieldToNoOtherPackage(t *testing.T) {
 		}
 		l.expect("app=1 base=1 lib=1")
 	}
+	// modern needs base 3, but app 1 needs base 1.
 	refuses("app=1 modern")
+	// app 1 needs lib 1.
 	refuses("app=1 lib=2")
+	// app 2 needs lib 2, which the apt hold on lib prevents.
 	run(t, "chroot", l.host.Root, "apt-mark", "hold", "app", "lib")
 	refuses("app=2")
 }
@@ -100,6 +104,8 @@ func TestPreviewNamesAllThatAptWouldDo(t *testing.T) {
 	l.expect("app=1 base=1 lib=1")
 }
 
+// InstallObstacle reports why a replacement machine could not install the pool's packages. A pinned version that has left the
+// repository is such a reason, unless it came with the image, which means that it was installed before /etc/machine-id was written.
 func TestWithdrawnVersionIsAnObstacle(t *testing.T) {
 	l, s := newPinLab(t), pinnedPool("app=1")
 	hosttest.Write(t, l.host, machineIDPath, "")

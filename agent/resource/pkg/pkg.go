@@ -52,7 +52,8 @@ type manager interface {
 	triggers() []converge.Trigger
 }
 
-// New returns the resource for all packages of the pool and those that other resources need, and one for the daemons in them.
+// New returns the resource that manages all packages, followed by the auxiliary resources that start the packages' daemons, install the
+// locale's packages first, enable the units of a prebuilt image, and reinstall damaged packages.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	all := newPackages(s, localized(h, s.Pool.GetLocale()), defaultLimits)
 	return slices.Concat([]converge.Resource{all, newDaemons(s, h)}, newLocalePackages(s, all), newImageUnits(h), newReinstaller(s, all))
@@ -61,7 +62,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 	p := &packages{
 		host: h, want: wanted(s), implied: implied.Packages(s.Machine, s.Pool), pool: starts.Of(s, h), locale: s.Pool.GetLocale(),
-		repositories: make(map[string]*agentv1.Repository), ledger: ledger{host: h},
+		repositories: make(map[string]*agentv1.Repository), ledger: notesCache{host: h},
 		listsChrony: slices.ContainsFunc(s.Pool.GetPackages(), func(p *agentv1.Package) bool { return p.Name == chrony }),
 	}
 	p.showsConsequences = s.Consequences && s.Pool.GetPackageLock() == nil // The difference from a lock includes dependencies.
@@ -111,7 +112,7 @@ type packages struct {
 
 	// mu guards the caches, because proofs and the runner may call Check concurrently.
 	mu     sync.Mutex
-	ledger ledger
+	ledger notesCache
 }
 
 // Name implements converge.Resource.
@@ -161,17 +162,17 @@ func (p *packages) state(ctx context.Context) (*installed, *packageNotes, error)
 
 // Apply implements converge.Resource.
 func (p *packages) Apply(ctx context.Context) error {
-	return p.apply(ctx, whole)
+	return p.apply(ctx, wholeChange)
 }
 
-// FetchFailed implements converge.Fetching. Package managers download everything before they install, so a failure is treated as a
-// download failure if nothing is half installed and the disk is not full.
+// FetchFailed reports whether an error of Apply left the installed software untouched. Package managers download everything before they
+// install, so a failure is treated as a download failure if nothing is half installed and the disk is not full.
 func (p *packages) FetchFailed(ctx context.Context, failure error) bool {
 	c, err := p.compare(ctx)
 	return err == nil && !c.repair && !errs.Is(failure, errs.Exhausted)
 }
 
-func whole(c *change) *change { return c }
+func wholeChange(c *change) *change { return c }
 
 // apply applies the portion of the required change that part selects.
 func (p *packages) apply(ctx context.Context, part func(*change) *change) error {

@@ -38,9 +38,8 @@ Version: 1
 `
 
 func TestDiff(t *testing.T) {
-	pkg := func(name, version string, absent bool) *agentv1.Package {
-		return &agentv1.Package{Name: name, Version: version, Absent: absent}
-	}
+	// lines is the expected diff, and targets has the expected arguments of apt-get install.
+	type pkg = agentv1.Package
 	for _, c := range []struct {
 		name        string
 		status      string
@@ -49,18 +48,21 @@ func TestDiff(t *testing.T) {
 		lines       string
 		targets     string
 	}{
-		{"installed", statusFile, false, pkg("nano", "", false), "", ""},
-		{"same version", statusFile, false, pkg("nano", "7.2-1", false), "", ""},
-		{"other version", statusFile, false, pkg("nano", "7.2-2", false), "-nano 7.2-1\n+nano 7.2-2", "nano=7.2-2"},
-		{"missing", statusFile, false, pkg("vim", "", false), "+vim", "vim"},
-		{"missing, with version", statusFile, false, pkg("vim", "9", false), "+vim 9", "vim=9"},
-		{"virtual", statusFile, false, pkg("time-daemon", "", false), "", ""},
-		{"remove", statusFile, false, pkg("nano", "", true), "-nano 7.2-1", "nano-"},
-		{"removed", statusFile, false, pkg("oldconf", "", true), "", ""},
-		{"only its configuration", statusFile, false, pkg("oldconf", "", false), "+oldconf", "oldconf"},
-		{"interrupted", statusFile, true, pkg("nano", "", false), "dpkg was interrupted", ""},
-		{"half configured", "Package: nano\nStatus: install ok half-configured\nVersion: 1\n", false, pkg("nano", "", false), "nano is half-configured\n+nano", "nano"},
-		{"triggers", "Package: nano\nStatus: install ok triggers-pending\nVersion: 1\n", false, pkg("nano", "1", false), "nano is in triggers-pending", ""},
+		{name: "installed", status: statusFile, want: &pkg{Name: "nano"}},
+		{name: "same version", status: statusFile, want: &pkg{Name: "nano", Version: "7.2-1"}},
+		{name: "other version", status: statusFile, want: &pkg{Name: "nano", Version: "7.2-2"},
+			lines: "-nano 7.2-1\n+nano 7.2-2", targets: "nano=7.2-2"},
+		{name: "missing", status: statusFile, want: &pkg{Name: "vim"}, lines: "+vim", targets: "vim"},
+		{name: "missing, with version", status: statusFile, want: &pkg{Name: "vim", Version: "9"}, lines: "+vim 9", targets: "vim=9"},
+		{name: "provided by chrony", status: statusFile, want: &pkg{Name: "time-daemon"}},
+		{name: "remove", status: statusFile, want: &pkg{Name: "nano", Absent: true}, lines: "-nano 7.2-1", targets: "nano-"},
+		{name: "removed", status: statusFile, want: &pkg{Name: "oldconf", Absent: true}},
+		{name: "only its configuration", status: statusFile, want: &pkg{Name: "oldconf"}, lines: "+oldconf", targets: "oldconf"},
+		{name: "interrupted", status: statusFile, interrupted: true, want: &pkg{Name: "nano"}, lines: "dpkg was interrupted"},
+		{name: "half configured", status: "Package: nano\nStatus: install ok half-configured\nVersion: 1\n",
+			want: &pkg{Name: "nano"}, lines: "nano is half-configured\n+nano", targets: "nano"},
+		{name: "triggers", status: "Package: nano\nStatus: install ok triggers-pending\nVersion: 1\n",
+			want: &pkg{Name: "nano", Version: "1"}, lines: "nano is in triggers-pending"},
 	} {
 		p := newPackages(&desired.State{Pool: &agentv1.PoolComponent{}}, &host.Host{}, defaultLimits)
 		p.want = []*agentv1.Package{c.want}
@@ -103,6 +105,8 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
+// The agent adds the packages that other settings need: nftables for the firewall, and sudo for an administrator. The manifest's own
+// entry for chrony keeps its version.
 func TestImplied(t *testing.T) {
 	s := &desired.State{Pool: &agentv1.PoolComponent{
 		Packages: []*agentv1.Package{{Name: "chrony", Version: "4.3-2"}},
@@ -173,8 +177,8 @@ func (m *machine) resource(names ...string) *packages {
 	return New(s, &m.host)[0].(*packages)
 }
 
-// verbs returns the apt-get commands that were run, without options.
-func (m *machine) verbs() []string {
+// commandsRun returns the apt-get commands that were run, without options.
+func (m *machine) commandsRun() []string {
 	var list []string
 	for _, line := range m.commands.Lines() {
 		for _, verb := range []string{"update", "install", "--configure"} {
@@ -198,7 +202,7 @@ func TestOneTransaction(t *testing.T) {
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
-	if diff := cmp.Diff([]string{"install vim curl"}, m.verbs()); diff != "" {
+	if diff := cmp.Diff([]string{"install vim curl"}, m.commandsRun()); diff != "" {
 		t.Error(diff)
 	}
 	if hasStalePolicy(&m.host) {
@@ -239,7 +243,7 @@ func TestUpdateOnlyWhenNeeded(t *testing.T) {
 		if err := m.resource("vim").Apply(t.Context()); err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
-		if diff := cmp.Diff(c.want, m.verbs()); diff != "" {
+		if diff := cmp.Diff(c.want, m.commandsRun()); diff != "" {
 			t.Errorf("%s: %s", c.name, diff)
 		}
 	}
@@ -259,7 +263,7 @@ func TestWhatIsImpliedComesAlone(t *testing.T) {
 	if err := New(s, &m.host)[0].Apply(t.Context()); !errs.Is(err, errs.NotFound) {
 		t.Errorf("Apply = %v, want NotFound", err)
 	}
-	if got := m.verbs(); got[len(got)-1] != "install nftables" {
+	if got := m.commandsRun(); got[len(got)-1] != "install nftables" {
 		t.Errorf("ran %q, want install nftables last", got)
 	}
 }
@@ -312,7 +316,7 @@ func TestAfterACrash(t *testing.T) {
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
-	if diff := cmp.Diff([]string{"--configure -a"}, m.verbs()); diff != "" {
+	if diff := cmp.Diff([]string{"--configure -a"}, m.commandsRun()); diff != "" {
 		t.Error(diff)
 	}
 	if !strings.Contains(m.read(policyPath), "of the admin") {

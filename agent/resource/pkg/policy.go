@@ -24,10 +24,13 @@ const (
 	policyMarker = "# provisionr-agent: services stay down during a package transaction"
 )
 
-// policy denies (exit 101) starting a unit that was not running; a unit that a package stops for its upgrade may start again. See
-// /usr/share/doc/init-system-helpers/README.policy-rc.d.gz. If one of several units is denied, deb-systemd-invoke skips them all. The
-// script therefore reads the units from its parent's or grandparent's command line, records those to start, and restarts those that are
-// running.
+// policy is the policy-rc.d script that the agent installs during a package transaction, so that new services do not start before they
+// are configured. Debian's maintainer scripts call it with a unit and an action, and exit status 101 denies the action (see
+// /usr/share/doc/init-system-helpers/README.policy-rc.d.gz). It denies starting a unit that was not running. A unit that a package
+// stops for its upgrade may start again.
+//
+// If one of several units is denied, deb-systemd-invoke skips them all. The script therefore reads all the units from its parent's or
+// grandparent's command line. It records the units that were to be started, and restarts the running units itself.
 const policy = `#!/bin/sh
 ` + policyMarker + `
 ran=` + ranDir + `

@@ -14,8 +14,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// TestPolicy runs the agent's policy-rc.d script, with a fake systemctl for which only running.service is active. Exit code 101 denies
-// an action.
+// TestPolicy runs the agent's policy-rc.d script, which keeps packages from starting services during their installation. It must deny
+// (exit code 101) starting or restarting a unit that was not running, and allow everything else. For the fake systemctl, only
+// running.service is active.
 func TestPolicy(t *testing.T) {
 	dir := t.TempDir()
 	script := strings.NewReplacer(ranDir, filepath.Join(dir, "ran"), deniedDir, filepath.Join(dir, "denied")).Replace(policy)

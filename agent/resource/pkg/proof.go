@@ -12,6 +12,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// proofs registers the check that confirms that the machine has the desired packages. It combines the package resources' own checks
+// with an independent reading of dpkg's database.
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_PACKAGES, Covers: []string{"package", "reinstall"}, Waits: true,
 	Judge: func(_ context.Context, p *prove.Round) prove.Verdict {
@@ -37,7 +39,7 @@ func observe(p *prove.Round) prove.Verdict {
 	}
 	const expected = "packages as desired"
 	if err != nil {
-		return prove.Blind(expected, err)
+		return prove.CannotObserve(expected, err)
 	}
 	found, provided := dpkgEntries(content)
 	var wrong []string

@@ -48,10 +48,11 @@ func (r *reinstaller) Name() string { return "reinstall/packages" }
 // After implements converge.Ordered.
 func (r *reinstaller) After() []string { return []string{"package"} }
 
-// Triggers implements converge.Triggered. The full check finds changed files, which are too many to watch for events.
+// Triggers requests a check when dpkg's database changes. The packages' own files are too many to watch, so changes to them are found
+// by the agent's periodic full check.
 func (r *reinstaller) Triggers() []converge.Trigger { return r.apt.triggers() }
 
-// Baseline implements converge.Baselined.
+// Baseline makes later comparisons save their results. The agent calls it before it applies a desired state, but a preview does not.
 func (r *reinstaller) Baseline() error {
 	r.watch.Save()
 	return nil
@@ -88,8 +89,8 @@ func (r *reinstaller) Check(ctx context.Context) (converge.Diff, error) {
 func reinstallation(damage []shipped.Damage) *change {
 	c := &change{reinstall: true}
 	for _, d := range damage {
-		if !slices.Contains(c.blocked, d.Package) {
-			c.blocked = append(c.blocked, d.Package)
+		if !slices.Contains(c.heldToChange, d.Package) {
+			c.heldToChange = append(c.heldToChange, d.Package)
 			c.install = append(c.install, target{name: d.Package, version: d.Version, have: d.Version})
 		}
 	}
@@ -122,17 +123,19 @@ func (r *reinstaller) checkAvailable(ctx context.Context, damage []shipped.Damag
 		WithHint("give the package a version that is on offer, or keep the change with `dpkg-divert --no-rename %s`", damage[0].Path)
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts describes the reinstallation if services are running, because a package's scripts may restart them. Otherwise it returns
+// "".
 func (r *reinstaller) Interrupts(ctx context.Context) (string, error) {
 	damage, err := r.damage(ctx)
 	if err != nil || len(damage) == 0 {
 		return "", err
 	}
-	return r.all.pool.Under(ctx, "reinstall "+text.Few(reinstallation(damage).blocked), damage[0].String())
+	return r.all.pool.DescribeInterruption(ctx, "reinstall "+text.Few(reinstallation(damage).heldToChange), damage[0].String())
 }
 
-// Apply implements converge.Resource. The files that must stay are diverted meanwhile, so that they are in place even when the
-// package's script restarts a service.
+// Apply reinstalls the damaged packages. Other modified files of those packages, such as files that the manifest manages, must not be
+// overwritten. They are protected with dpkg-divert meanwhile, so that they are in place even when a package's script restarts a
+// service.
 func (r *reinstaller) Apply(ctx context.Context) error {
 	return r.all.inTransaction(ctx, func() (err error) {
 		if err := r.endDiversions(ctx); err != nil {

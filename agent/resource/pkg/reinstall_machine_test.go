@@ -45,6 +45,7 @@ func (m *watchedApp) sh(script string) string {
 	return run(m.t, "chroot", m.host.Root, "sh", "-ec", "cd /lib/app; "+script)
 }
 
+// startAgent creates a new reinstaller, the resource that restores edited or deleted files of packages, and checks its first diff.
 func (m *watchedApp) startAgent(wantDiff string) {
 	m.t.Helper()
 	m.reinstaller = newReinstaller(m.state, newPackages(m.state, &m.host, defaultLimits))[0].(*reinstaller)
@@ -77,11 +78,13 @@ func (m *watchedApp) expectUnrepaired(want string) {
 	}
 }
 
+// A repair restores the installed version 1 although version 2 is available, and is reported as an interruption of services.
 func TestReinstallRestoresTheSameVersionInATurn(t *testing.T) {
 	m := newWatchedApp(t)
 	m.startAgent("")
 	m.archive.Add("main", "app", "2", "", nil)
 	m.archive.Publish()
+	// Edit main without changing its size or mtime, only touch the file named command, and delete /opt/app.
 	m.sh("apt-get update; cp -p main /was; printf 'changed ' >main; touch -r /was main command; rm /opt/app")
 	m.startAgent("/lib/app/main of app was edited\n/opt/app of app was removed")
 	if what, err := m.Interrupts(t.Context()); err != nil || !strings.HasPrefix(what, "reinstall app under") {
@@ -93,6 +96,8 @@ func TestReinstallRestoresTheSameVersionInATurn(t *testing.T) {
 	}
 }
 
+// Only main is restored. Each other file is named after the reason why its change stays: it was made by a command that the agent ran,
+// or before the agent started, or the file is a conffile, data, diverted or managed by the manifest.
 func TestReinstallKeepsIntendedAndEarlierChanges(t *testing.T) {
 	m := newWatchedApp(t)
 	m.state.Pool.Files = []*agentv1.File{{Path: "/usr/lib/app/manifest"}}

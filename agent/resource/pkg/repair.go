@@ -49,8 +49,8 @@ func (a *apt) repair(ctx context.Context) error {
 	return a.endUnsynced()
 }
 
-// damaged returns the packages that dpkg did not finish unpacking and, after a power cut, all that the transaction unpacked. Held
-// ones keep their version.
+// damaged returns the packages to reinstall: the packages that dpkg did not finish unpacking and, after a power cut, every package that
+// the transaction unpacked. A package with an apt hold keeps its version, unless the pool's package lock sets the versions.
 func (a *apt) damaged(ctx context.Context, note *unsyncedNote, powerCut bool) ([]target, error) {
 	answer, err := a.commandOutput(ctx, "list the packages", "dpkg-query", "--show", "--showformat",
 		`${Package}\t${binary:Package}\t${Version}\t${db:Status-Want}\t${db:Status-Status}\t${Conffiles}\r`)
@@ -66,7 +66,7 @@ func (a *apt) damaged(ctx context.Context, note *unsyncedNote, powerCut bool) ([
 		name, qualified, version, selection, state, conffiles := f[0], f[1], f[2], f[3], f[4], f[5]
 		present := state != "not-installed" && state != "config-files"
 		mayBeDamaged := powerCut && present && note.Had[name] != version
-		// The journals of older agents lack Had, so file times decide.
+		// note.Had has the versions from before the transaction. Older agents did not record it, so then file times decide.
 		unpacked := mayBeDamaged && (note.Had != nil || a.unpackedSince(qualified, note.Began))
 		if unpacked {
 			if err := a.removeEmptied(conffiles); err != nil {
@@ -110,7 +110,7 @@ func (a *apt) reinstall(ctx context.Context, targets []target) error {
 	}
 	c := &change{install: targets}
 	options := slices.Concat(synced, []string{"--reinstall", "--fix-broken", "--allow-change-held-packages", "-o", "Dpkg::Options::=--force-confmiss"})
-	if err := a.get(ctx, c, options...); err == nil {
+	if err := a.runAptGet(ctx, c, options...); err == nil {
 		return nil
 	}
 	for _, t := range targets {
@@ -122,7 +122,7 @@ func (a *apt) reinstall(ctx context.Context, targets []target) error {
 	if err := a.update(ctx); err != nil {
 		return err
 	}
-	return a.get(ctx, c, options...)
+	return a.runAptGet(ctx, c, options...)
 }
 
 // removeAll removes the files of a directory that match a pattern.

@@ -42,11 +42,11 @@ func TestPowerCut(t *testing.T) {
 
 	run(t, "chroot", h.Root, "dpkg", "--unpack", archivesDir+"/"+firstDeb(t, h, "tree"))
 	run(t, "rm", h.Root+cloudinit.FirstBootPath)
-	put(t, h, "/usr/bin/tree", nil)
-	put(t, h, "/usr/bin/jq", make([]byte, 1000))
-	put(t, h, "/etc/init.d/rsync", nil)
-	put(t, h, "/usr/share/doc/libonig5/copyright", nil) // of a dependency
-	put(t, h, unsyncedPath, bytes.Replace(note, []byte(`"boot":"`), []byte(`"boot":"another`), 1))
+	overwrite(t, h, "/usr/bin/tree", nil)
+	overwrite(t, h, "/usr/bin/jq", make([]byte, 1000))
+	overwrite(t, h, "/etc/init.d/rsync", nil)
+	overwrite(t, h, "/usr/share/doc/libonig5/copyright", nil) // of a dependency
+	overwrite(t, h, unsyncedPath, bytes.Replace(note, []byte(`"boot":"`), []byte(`"boot":"another`), 1))
 	apply(t, h, s)
 	if diff := cmp.Diff(want, packageState(t, h)); diff != "" {
 		t.Errorf("-before +after: %s", diff)
@@ -71,20 +71,20 @@ func TestTornDatabase(t *testing.T) {
 	want := packageState(t, first)
 
 	for name, tear := range map[string]func(t *testing.T, h *host.Host){
-		"status emptied": func(t *testing.T, h *host.Host) { put(t, h, statusPath, nil) },
+		"status emptied": func(t *testing.T, h *host.Host) { overwrite(t, h, statusPath, nil) },
 		"status cut": func(t *testing.T, h *host.Host) {
 			content := read(t, h, statusPath)
-			put(t, h, statusPath, content[:len(content)/2/4096*4096])
+			overwrite(t, h, statusPath, content[:len(content)/2/4096*4096])
 		},
-		"status older than the files": func(t *testing.T, h *host.Host) { put(t, h, statusPath, status) },
+		"status older than the files": func(t *testing.T, h *host.Host) { overwrite(t, h, statusPath, status) },
 		"files of packages torn": func(t *testing.T, h *host.Host) {
-			put(t, h, infoDir+"/jq.list", nil)
-			put(t, h, infoDir+"/libonig5:amd64.list", []byte("/.\n/usr/li"))
-			put(t, h, infoDir+"/rsync.postinst", make([]byte, 100))
-			put(t, h, triggersDir+"/File", nil)
+			overwrite(t, h, infoDir+"/jq.list", nil)
+			overwrite(t, h, infoDir+"/libonig5:amd64.list", []byte("/.\n/usr/li"))
+			overwrite(t, h, infoDir+"/rsync.postinst", make([]byte, 100))
+			overwrite(t, h, triggersDir+"/File", nil)
 		},
-		"an update of the status zeroed": func(t *testing.T, h *host.Host) { put(t, h, updatesPath+"/0000", make([]byte, 300)) },
-		"nothing but a file":             func(t *testing.T, h *host.Host) { put(t, h, "/usr/bin/jq", nil) },
+		"an update of the status zeroed": func(t *testing.T, h *host.Host) { overwrite(t, h, updatesPath+"/0000", make([]byte, 300)) },
+		"nothing but a file":             func(t *testing.T, h *host.Host) { overwrite(t, h, "/usr/bin/jq", nil) },
 	} {
 		// Each case installs ten packages, so -short runs only the case with the most damage.
 		if testing.Short() && name != "files of packages torn" {
@@ -93,10 +93,10 @@ func TestTornDatabase(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := cloneHost(t, first)
 			tear(t, h)
-			put(t, h, "/etc/init.d/rsync", nil)
-			put(t, h, "/usr/bin/htop", make([]byte, 1000))
+			overwrite(t, h, "/etc/init.d/rsync", nil)
+			overwrite(t, h, "/usr/bin/htop", make([]byte, 1000))
 			hosttest.Write(t, *h, unsyncedPath, string(interrupted))
-			put(t, h, statesPath, marks)
+			overwrite(t, h, statesPath, marks)
 			apply(t, h, s)
 			if diff := cmp.Diff(want, packageState(t, h)); diff != "" {
 				t.Errorf("-before +after: %s", diff)
@@ -108,7 +108,7 @@ func TestTornDatabase(t *testing.T) {
 	}
 }
 
-func put(t *testing.T, h *host.Host, name string, content []byte) {
+func overwrite(t *testing.T, h *host.Host, name string, content []byte) {
 	t.Helper()
 	if err := os.WriteFile(h.Root+name, content, 0o644); err != nil {
 		t.Fatal(err)

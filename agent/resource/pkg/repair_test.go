@@ -24,8 +24,10 @@ const other = "\nPackage: other\nStatus: install ok installed\nVersion: 1\n"
 func TestPowerCutJournal(t *testing.T) {
 	const had = `"had":{"nano":"7.2-1","upgraded":"1"}`
 	for note, want := range map[string]string{
-		`{"boot":"before",` + had + `}`:                    "--configure -a; install upgraded new held=1 half",
-		`{"boot":"now",` + had + `}`:                       "--configure -a; install half",
+		`{"boot":"before",` + had + `}`: "--configure -a; install upgraded new held=1 half",
+		`{"boot":"now",` + had + `}`:    "--configure -a; install half",
+		// Older agents recorded the start time instead of the previous versions ("had"). Packages unpacked after that time are
+		// reinstalled.
 		`{"boot":"before","began":"2020-01-01T00:00:00Z"}`: "--configure -a; install nano upgraded new held=1 half",
 		`{"boot":"before","began":"2100-01-01T00:00:00Z"}`: "--configure -a; install half",
 	} {
@@ -52,12 +54,13 @@ func TestPowerCutJournal(t *testing.T) {
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
 			t.Errorf("%s: Check after Apply = %q, %v, want no diff", note, d.Text, err)
 		}
-		if got := strings.Join(m.verbs(), "; "); got != want {
+		if got := strings.Join(m.commandsRun(), "; "); got != want {
 			t.Errorf("%s: ran %q, want %q", note, got, want)
 		}
 	}
 }
 
+// An older agent turned off man-db's indexing during a transaction, and left the marker manDBSaved. Apply turns it back on.
 func TestManIndexThatAnEarlierAgentPutOffReturns(t *testing.T) {
 	m := newMachine(t)
 	m.write(manDBSaved, "")
@@ -116,6 +119,7 @@ func TestTorn(t *testing.T) {
 		rolledBack          bool
 	}{
 		{"intact", "", "", true},
+		// Somebody has used the database since the power cut, so restoring the saved copy would lose their changes.
 		{"a package installed since", statusPath, statusFile + added + other, false},
 		{"a package upgraded since", statusPath, strings.Replace(statusFile, "7.2-1", "7.2-2", 1) + added, false},
 		{"status emptied", statusPath, "", true},
@@ -177,7 +181,7 @@ func TestTorn(t *testing.T) {
 		if err := m.resource("vim").Apply(t.Context()); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		if got := strings.Join(m.verbs(), "; "); got != map[bool]string{true: "install vim; --configure -a", false: "--configure -a"}[c.rolledBack] {
+		if got := strings.Join(m.commandsRun(), "; "); got != map[bool]string{true: "install vim; --configure -a", false: "--configure -a"}[c.rolledBack] {
 			t.Errorf("%s: ran %q, want a rollback: %t", c.name, got, c.rolledBack)
 		}
 		if d, err := m.resource("vim").Check(t.Context()); err != nil || !d.Empty() {

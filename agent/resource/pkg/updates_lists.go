@@ -25,7 +25,9 @@ const (
 // without ever having fetched a package list.
 func (u *Updates) SetLocked(locked bool) { u.locked.Store(locked) }
 
-// checkAptLists returns why apt could not read a repository, or "". On a locked machine it first fetches the lists if that is due.
+// checkAptLists returns the reason why apt could not read a repository, or "". Pending updates are computed from apt's package lists,
+// so this reason tells the user that they may be incomplete. On a machine with a package lock, it first runs apt-get update if the last
+// attempt was over a day ago.
 func (u *Updates) checkAptLists(ctx context.Context) string {
 	if last, err := packager.LastUpdate(u.host); err == nil && u.locked.Load() && time.Since(last.At) > refetchAfter {
 		if err := packager.Update(ctx, u.host, fetchListsTimeout); err != nil {
@@ -46,5 +48,6 @@ func failedAptUpdate(h *host.Host) string {
 	if time.Since(last.At) > retriedWithin && !slices.ContainsFunc(statAll(h, remoteReleases), unchecked) {
 		return ""
 	}
+	// Refusal is set if apt rejected a source, and Outage if it could not reach one.
 	return cmp.Or(last.Refusal, last.Outage)
 }

@@ -20,7 +20,9 @@ func (a *aptWithExpiredKey) Run(context.Context, host.Command) (host.Result, err
 	return host.Result{Exit: 100, Stderr: []byte("E: EXPKEYSIG 0123")}, nil
 }
 
-// checkAptLists runs apt-get update only on a machine with a package lock, and remembers the failure instead of running it again.
+// checkAptLists returns the reason why apt cannot read a repository. A machine with a package lock installs from the Provisionr servers
+// and may never have fetched apt's lists, so only there does it run apt-get update itself. It remembers a failure instead of running
+// the command again.
 func TestOnlyALockedMachineFetchesListsForAnAnswer(t *testing.T) {
 	apt := &aptWithExpiredKey{}
 	u := NewUpdates(&host.Host{Root: t.TempDir(), Commands: apt})
@@ -35,14 +37,15 @@ func TestOnlyALockedMachineFetchesListsForAnAnswer(t *testing.T) {
 	}
 }
 
-// Newer package lists clear the error of a failed update only once that failure is old.
+// The agent's last apt-get update failed, and another program has refreshed the lists since. The failure is still reported while the
+// agent is going to retry (retriedWithin), and is dropped afterwards.
 func TestOnlyAnOldFailureEndsWithNewerLists(t *testing.T) {
-	const answer = conffile.StateDir + "/apt-answer"
+	const lastErrorPath = conffile.StateDir + "/apt-answer"
 	h := &host.Host{Root: t.TempDir()}
-	writeBelowRoot(t, h, answer, "refused")
+	writeBelowRoot(t, h, lastErrorPath, "refused")
 	writeBelowRoot(t, h, packager.ListsDir+"/mirror_InRelease", "")
 	for age, want := range map[time.Duration]string{time.Minute: "refused", 2 * retriedWithin: ""} {
-		if err := os.Chtimes(h.Root+answer, time.Time{}, time.Now().Add(-age)); err != nil {
+		if err := os.Chtimes(h.Root+lastErrorPath, time.Time{}, time.Now().Add(-age)); err != nil {
 			t.Fatal(err)
 		}
 		if got := NewUpdates(h).checkAptLists(t.Context()); got != want {

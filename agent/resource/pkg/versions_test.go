@@ -21,6 +21,8 @@ func writeBelowRoot(t *testing.T, h *host.Host, name, content string) {
 	}
 }
 
+// The servers compare a digest of package versions between machines. It must cover app, which the pool lists, and its dependency lib,
+// but not other.
 func TestDigestCoversOnlyListedPackagesAndDependencies(t *testing.T) {
 	const status = "Package: app\nVersion: 1\nDepends: lib\n\nPackage: lib\nVersion: %s\n\nPackage: other\nVersion: %s\n"
 	h, v := &host.Host{Root: t.TempDir()}, &Versions{}
@@ -42,6 +44,8 @@ func TestDigestCoversOnlyListedPackagesAndDependencies(t *testing.T) {
 	}
 }
 
+// The columns are name, version, requirements, provided names and files. app needs zlib through a library, python3 through a file, and
+// perl-B through an "or" expression.
 func TestRPMDependencies(t *testing.T) {
 	all := parseRPMDependencies("app\t1-1\tlibz.so.1()(64bit) /usr/bin/python3 (none or perl(B)) \t\t\n" +
 		"zlib\t1-1\t\tlibz.so.1()(64bit) \t\npython3\t1-1\t\t\t/usr/bin/python3 \nperl-B\t1-1\t\tperl(B) \t\nother\t1-1\tapp \t\t\n")
