@@ -29,8 +29,9 @@ func (j *job) listed(name string) *agentv1.Package {
 	return nil
 }
 
-// wanted returns the packages that every machine of the pool has.
-func (j *job) wanted() (names []string) {
+// namesForAllMachines returns the packages that every machine of the pool has: the manifest's packages, and the packages that the agent
+// itself needs even in a container.
+func (j *job) namesForAllMachines() (names []string) {
 	for _, p := range j.pool.Packages {
 		if !p.Absent {
 			names = append(names, p.Name)
@@ -39,21 +40,22 @@ func (j *job) wanted() (names []string) {
 	return append(names, j.unlisted(implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs(), SharedKernel: true}, j.pool))...)
 }
 
-// needed returns the wanted packages, plus the packages that only some machines need: machines with their own kernel, and machines that
-// copy a disk when they move.
-func (j *job) needed() []string {
+// namesForAnyMachine returns namesForAllMachines plus the packages that only some machines need: machines with their own kernel, and
+// machines that copy a disk to their replacement.
+func (j *job) namesForAnyMachine() []string {
 	some := implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs()}, j.pool)
 	if len(j.pool.Filesystems) > 0 {
 		some = append(some, "rsync")
 	}
-	return append(j.wanted(), j.unlisted(some)...)
+	return append(j.namesForAllMachines(), j.unlisted(some)...)
 }
 
 func (j *job) unlisted(names []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return j.listed(name) != nil })
 }
 
-// readPrevious fetches the index of the previous lock. It leaves out the files that the request no longer names.
+// readPrevious fills j.previous from the index of the pool's previous package lock (its list of exact package versions), which it
+// fetches from the servers. It skips the entries whose digest is not in the request's copy of that lock.
 func (j *job) readPrevious(ctx context.Context) error {
 	j.previous = set{}
 	lock := j.request.GetPrevious()
@@ -112,12 +114,14 @@ func (j *job) writeBase() error {
 	if err != nil {
 		return fmt.Errorf("cannot read the installed packages: %w", err)
 	}
+	// Start with the previously locked packages that are required or installed, as far as the pool still needs them.
 	inUse := maps.Clone(j.previous)
 	maps.DeleteFunc(inUse, func(name string, _ *version) bool {
 		return !j.lockedBefore(name).GetRequired() && installed[name] == nil
 	})
-	j.base = inUse.closure(j.needed())
-	further := slices.DeleteFunc(slices.Concat(j.needed(), slices.Collect(maps.Keys(installed))), j.base.has)
+	j.base = inUse.closure(j.namesForAnyMachine())
+	// Add the remaining needed and installed packages, preferably in their previously locked versions.
+	further := slices.DeleteFunc(slices.Concat(j.namesForAnyMachine(), slices.Collect(maps.Keys(installed))), j.base.has)
 	for _, v := range slices.Concat(j.previous.closure(further).sorted(), installed.sorted()) {
 		if j.base[v.Name] == nil && (len(j.previous) == 0 || !j.base.excludes(v)) {
 			j.base[v.Name] = v

@@ -18,8 +18,9 @@ import (
 // targets holds the arguments of apt-get install, by package name.
 type targets map[string]string
 
-// choose selects the versions for the new package lock by simulating apt-get install, starting from the packages in j.base. It fails
-// unless every needed package and dependency has a .deb file, in a repository or in the previous lock.
+// choose selects the versions for a new package lock, the list of exact versions that all machines of a pool install. It simulates
+// apt-get install on j.base, the packages that this machine would have under the previous lock, and repeats with more arguments until
+// nothing is missing. It fails unless every needed package and dependency has a .deb file, in a repository or in the previous lock.
 func (j *job) choose(ctx context.Context) (set, error) {
 	requested, err := j.upgradeTargets(ctx)
 	if err != nil {
@@ -68,7 +69,7 @@ func (j *job) addListed(requested targets) error {
 
 // addMissing requests the needed packages that chosen lacks, and another version of each package whose chosen version has no file.
 func (j *job) addMissing(requested targets, chosen set) {
-	for _, name := range j.needed() {
+	for _, name := range j.namesForAnyMachine() {
 		if requested[name] == "" && !chosen.has(name) {
 			requested[name] = name
 			if v := j.findAvailable(name, j.lockedBefore(name).GetVersion()); v != nil && j.base[name] == nil {
@@ -76,7 +77,7 @@ func (j *job) addMissing(requested targets, chosen set) {
 			}
 		}
 	}
-	for name, v := range chosen.closure(j.needed()) {
+	for name, v := range chosen.closure(j.namesForAnyMachine()) {
 		switch offers := j.offers[name]; {
 		case v.SHA256 != "" || requested[name] != "" || len(offers) == 0:
 		case debindex.Compare(offers[0].Version, v.Version) > 0:
@@ -90,7 +91,7 @@ func (j *job) addMissing(requested targets, chosen set) {
 }
 
 func (j *job) checkFiles(chosen set) error {
-	for _, v := range chosen.closure(j.needed()).sorted() {
+	for _, v := range chosen.closure(j.namesForAnyMachine()).sorted() {
 		if v.SHA256 == "" {
 			return errs.New(errs.NotFound, "cannot lock %s %s: it is installed, but no repository offers that version", v.Name, v.Version).
 				WithHint("add its repository under repositories, or list the package with a version that `apt-cache policy %s` shows", v.Name)
@@ -118,7 +119,8 @@ func (j *job) fromRepository(p *agentv1.Package) (*version, error) {
 		WithHint("correct the package's name, version or repository")
 }
 
-// permittedOffers returns the offers of a package, within its repository if the manifest names one.
+// permittedOffers returns the versions of a package in the repositories, newest first. If the manifest ties the package to a
+// repository, only that repository is considered.
 func (j *job) permittedOffers(name string) []*version {
 	for _, r := range j.pool.Repositories {
 		if r.Name == j.listed(name).GetRepository() {

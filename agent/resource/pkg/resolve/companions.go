@@ -11,8 +11,11 @@ import (
 )
 
 const (
+	// A package lock, the list of exact versions that a pool installs, also includes "companions": packages that another image may have
+	// and that must match the version of a locked package (see addCompanions). These limits, in bytes, keep the lock small.
+	//
 	// A companion that is not part of a standard system is left out if it is larger than maxCompanion, or larger than maxWithSiblings
-	// together with what it needs from its own source. Debian's vim and gnupg fit, and its compilers do not.
+	// together with its dependencies from the same source package. Debian's vim and gnupg fit, and its compilers do not.
 	maxCompanion, maxWithSiblings = 2 << 20, 10 << 20
 	// maxCompanions bounds all new companions together.
 	maxCompanions = 64 << 20

@@ -11,11 +11,14 @@ import (
 // bootSource matches the source packages of kernels, firmware and boot loaders. They are large, and differ between images.
 var bootSource = regexp.MustCompile(`^(linux|grub2?|shim|firmware)(-|$)`)
 
-// lockContents returns all packages of the new package lock: the packages chosen for this machine, and optional packages that machines
-// with other images may have. If the request names packages, as it always does for adopted machines, this machine's unrelated packages
-// are omitted.
+// lockContents returns all packages of a new package lock, the list of exact versions that a pool's machines install. The lock is
+// computed on one machine but must suit machines with other images too. So besides the packages chosen for this machine, it has
+// optional packages, whose versions apply only where they are installed.
+//
+// If the server's request names particular packages, as it always does for existing machines that were adopted into a pool, this
+// machine's unrelated packages are omitted.
 func (j *job) lockContents(chosen set) set {
-	locked, needed := maps.Clone(chosen), chosen.closure(j.needed())
+	locked, needed := maps.Clone(chosen), chosen.closure(j.namesForAnyMachine())
 	for name, v := range chosen {
 		switch {
 		case needed[name] != nil || j.differsFromBase(v) || j.previous[name] != nil:
@@ -44,8 +47,9 @@ func (j *job) mayAdd(v *version, locked set) bool {
 	return !slices.ContainsFunc(locked.unmet(v), needsOtherVersion) && !locked.excludes(v)
 }
 
-// addPrevious keeps the previous lock's other packages, with the security fixes that were requested. Packages that depend on one
-// another change together, because dependencies are added first.
+// addPrevious adds to locked the compatible packages of the previous lock that it lacks. For each it prefers a requested security fix,
+// then the previous version, and then a version that matches the locked packages. It handles dependencies first, so that packages that
+// depend on one another change together.
 func (j *job) addPrevious(locked set) {
 	seen := map[string]bool{}
 	var add func(old *version)

@@ -53,7 +53,8 @@ type job struct {
 	possessions [][]byte
 }
 
-// Resolve answers a server's request.
+// Resolve chooses the package versions for the pool in q, and uploads the files that the servers lack, with the signed indexes that let
+// the servers verify them. It changes no installed package.
 func (r *Resolver) Resolve(ctx context.Context, m *agentv1.MachineComponent, q *agentv1.ResolvePackages) (_ *agentv1.Resolution, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -96,7 +97,7 @@ func (j *job) resolve(ctx context.Context, keys [][]byte) (*agentv1.Resolution, 
 	if err != nil {
 		return nil, err
 	}
-	required, locked := chosen.closure(j.wanted()), j.lockContents(chosen)
+	required, locked := chosen.closure(j.namesForAllMachines()), j.lockContents(chosen)
 	out := &agentv1.Resolution{Architecture: architecture}
 	for _, v := range locked.sorted() {
 		out.Packages = append(out.Packages, &agentv1.ResolvedPackage{

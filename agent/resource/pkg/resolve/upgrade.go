@@ -13,8 +13,9 @@ func (j *job) upgradeRequested() bool {
 	return j.request.GetUpgrade() != agentv1.ResolvePackages_UPGRADE_UNSPECIFIED
 }
 
-// upgradeTargets returns the apt-get targets for the upgrades that the server requested. It includes only upgrades that neither change
-// a package with an apt hold nor remove a package that the pool needs.
+// upgradeTargets returns the arguments of apt-get install for the upgrades that the server requested for the pool's package lock (its
+// list of exact versions). It finds them by simulating an upgrade of j.base, the packages under the previous lock. It includes only
+// upgrades that neither change a package with an apt hold nor remove a package that the pool needs.
 func (j *job) upgradeTargets(ctx context.Context) (targets, error) {
 	asked := targets{}
 	if !j.upgradeRequested() {
@@ -28,7 +29,7 @@ func (j *job) upgradeTargets(ctx context.Context) (targets, error) {
 			return nil, err
 		}
 		upgraded = j.applySimulation(string(r.Stdout))
-		if !slices.ContainsFunc(j.needed(), func(name string) bool { return j.base.has(name) && !upgraded.has(name) }) {
+		if !slices.ContainsFunc(j.namesForAnyMachine(), func(name string) bool { return j.base.has(name) && !upgraded.has(name) }) {
 			break
 		}
 	}
@@ -50,7 +51,7 @@ func (j *job) isRequestedUpgrade(v *version) bool {
 	return j.request.GetUpgrade() == agentv1.ResolvePackages_UPGRADE_ALL || j.isSecurityFix(v)
 }
 
-// versionBefore returns the version that a package had so far. For a new package, it is v's own.
+// versionBefore returns the version that v's package had before this upgrade, or v.Version if the package is new.
 func (j *job) versionBefore(v *version) string {
 	return cmp.Or(j.base[v.Name], j.previous[v.Name], v).Version
 }

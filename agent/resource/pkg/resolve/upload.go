@@ -30,11 +30,12 @@ import (
 // maxDownload is the size of the largest file that the servers keep.
 const maxDownload = 1 << 30
 
-// upload sends a file to the servers unless they have it, and returns its SHA-256. It also records a proof of possession: an HMAC of
-// the content, keyed with the pool's name.
-func (j *job) upload(ctx context.Context, content io.ReadSeeker) ([]byte, error) {
+// uploadWithProof sends a file to the servers, which store the files of a pool's package lock (its exact package versions), and returns
+// the file's SHA-256. It skips the transfer if they have the file. Either way it records a proof of possession, an HMAC of the content
+// keyed with the pool's name, so that a pool cannot obtain another pool's private file just by knowing its digest.
+func (j *job) uploadWithProof(ctx context.Context, content io.ReadSeeker) ([]byte, error) {
 	possession := hmac.New(sha256.New, []byte(j.pool.GetName()))
-	digest, err := j.send(ctx, content, possession)
+	digest, err := j.uploadIfMissing(ctx, content, possession)
 	if err != nil {
 		return nil, err
 	}
@@ -44,8 +45,8 @@ func (j *job) upload(ctx context.Context, content io.ReadSeeker) ([]byte, error)
 	return digest, nil
 }
 
-// send gives the servers a file unless they have it, and returns its SHA-256. Either way it writes the content to seen.
-func (j *job) send(ctx context.Context, content io.ReadSeeker, seen io.Writer) ([]byte, error) {
+// uploadIfMissing gives the servers a file unless they have it, and returns its SHA-256. Either way it writes the content to seen.
+func (j *job) uploadIfMissing(ctx context.Context, content io.ReadSeeker, seen io.Writer) ([]byte, error) {
 	sum := sha256.New()
 	size, err := io.Copy(io.MultiWriter(sum, seen), content)
 	if err != nil {
@@ -67,7 +68,7 @@ func (j *job) uploadFile(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return j.upload(ctx, f)
+	return j.uploadWithProof(ctx, f)
 }
 
 // uploadPackage is like uploadFile, but skips the proof of possession if the pool has no repositories of its own, because the
@@ -81,7 +82,7 @@ func (j *job) uploadPackage(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return j.send(ctx, f, io.Discard)
+	return j.uploadIfMissing(ctx, f, io.Discard)
 }
 
 // uploadPackages downloads the locked packages that the servers lack, and uploads them. It keeps the files that this machine is about
@@ -181,7 +182,7 @@ func (j *job) uploadEvidence(ctx context.Context, locked set, keys [][]byte) (*a
 	}
 	evidence := &agentv1.PackageEvidence{}
 	for _, key := range keys {
-		digest, err := j.upload(ctx, bytes.NewReader(key))
+		digest, err := j.uploadWithProof(ctx, bytes.NewReader(key))
 		if err != nil {
 			return nil, err
 		}
@@ -226,7 +227,7 @@ func (j *job) uploadIndex(ctx context.Context, x *index) (_ *agentv1.SignedIndex
 	if err != nil {
 		return nil, err
 	}
-	signed.Packages, err = j.upload(ctx, bytes.NewReader(packed.Bytes()))
+	signed.Packages, err = j.uploadWithProof(ctx, bytes.NewReader(packed.Bytes()))
 	return signed, err
 }
 
