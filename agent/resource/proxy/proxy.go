@@ -36,7 +36,7 @@ func validate(s *desired.State, v *desired.Validator) {
 	address := s.Machine.HttpProxy
 	isSafe := desired.IsWord(address) && !strings.ContainsAny(address, `";`)
 	v.Require(address == "" || isSafe, "proxy address")
-	v.Each("host without proxy", desired.Made(".:/*-"), s.Machine.NoProxy...)
+	v.Each("host without proxy", desired.AlphanumericOr(".:/*-"), s.Machine.NoProxy...)
 }
 
 // New returns the resource for the machine's proxy.
