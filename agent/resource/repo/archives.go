@@ -27,33 +27,34 @@ const (
 	retryDue  = "apt could not reach every source at its last update"
 )
 
-// archives updates apt's lists after a source changes and about once a day. Nothing depends on it, because the package resource
-// fetches lists when it needs them.
-type archives struct {
+// listUpdater is the resource that runs apt-get update after a source changes and about once a day, so that a broken repository is
+// noticed. No resource depends on it, because the package resource fetches lists when it needs them.
+type listUpdater struct {
 	host  *host.Host
 	every time.Duration
 }
 
-func newArchives(s *desired.State, h *host.Host) *archives {
+func newListUpdater(s *desired.State, h *host.Host) *listUpdater {
 	sum := fnv.New64a()
 	sum.Write([]byte(s.Machine.GetMachineId()))
-	return &archives{host: h, every: updateInterval + time.Duration(sum.Sum64()%uint64(updateJitter))}
+	return &listUpdater{host: h, every: updateInterval + time.Duration(sum.Sum64()%uint64(updateJitter))}
 }
 
 // Name implements converge.Resource.
-func (a *archives) Name() string { return "archives/apt" }
+func (a *listUpdater) Name() string { return "archives/apt" }
 
 // After implements converge.Ordered: the package resource may have fetched all lists already.
-func (a *archives) After() []string { return []string{"proxy", "repository", "package"} }
+func (a *listUpdater) After() []string { return []string{"proxy", "repository", "package"} }
 
 // Check implements converge.Resource.
-func (a *archives) Check(context.Context) (converge.Diff, error) {
+func (a *listUpdater) Check(context.Context) (converge.Diff, error) {
 	why, _, err := a.updateReason()
 	return converge.Diff{Text: why, Routine: why == rereadDue || why == retryDue}, err
 }
 
-// updateReason returns why an update is needed, or "", and the result of the last one.
-func (a *archives) updateReason() (string, packager.UpdateResult, error) {
+// updateReason returns why an update is needed, or "", and the result of the last update. In that result, Refusal is set if apt
+// rejected a source, and Outage if it could not reach one.
+func (a *listUpdater) updateReason() (string, packager.UpdateResult, error) {
 	last, err := packager.LastUpdate(a.host)
 	if err != nil {
 		return "", last, err
@@ -77,7 +78,7 @@ func (a *archives) updateReason() (string, packager.UpdateResult, error) {
 }
 
 // Apply implements converge.Resource. A temporarily unreachable archive is only a warning if its lists were fetched before.
-func (a *archives) Apply(ctx context.Context) error {
+func (a *listUpdater) Apply(ctx context.Context) error {
 	why, last, err := a.updateReason()
 	if err != nil || why == "" {
 		return err

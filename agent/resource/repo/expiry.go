@@ -29,7 +29,8 @@ func expiries(p *prove.Round) []prove.Expiry {
 	return all
 }
 
-// deadlines returns a deadline for each suite whose signatures apt has kept, or else one for the whole keyring.
+// deadlines returns when a repository's signatures will stop being valid because its keys expire. There is one deadline for each signed
+// Release file in apt's lists directory or, if there are none, one for the whole keyring.
 func deadlines(p *prove.Round, r *agentv1.Repository) []expiry.Deadline {
 	var ring keyfile.Keyring
 	for _, ending := range []string{".asc", ".gpg"} {

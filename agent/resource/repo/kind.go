@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 )
 
-// Kind registers the package with the agent.
+// Kind registers the package with the agent. When a machine leaves its cluster, mirrors are reverted but the pool's repositories stay.
 var Kind = resource.Kind{Name: "repository", Field: "repositories", New: New, Leave: resource.Unlist(onlyMirrors), Validate: validate, Proofs: proofs}
 
 func validate(s *desired.State, v *desired.Validator) {

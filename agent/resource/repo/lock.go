@@ -28,19 +28,19 @@ func (r *sources) fetchKey(ctx context.Context, repo *agentv1.Repository) ([]byt
 	return r.client.Bytes(ctx, []string{repo.SignedByUrl}, repo.SignedBySha256, maxKey)
 }
 
-// backgroundArchives is the resource that updates apt's lists if the pool has a package lock, which means that it installs pinned
+// backgroundListUpdater is the resource that updates apt's lists if the pool has a package lock, which means that it installs pinned
 // packages from the Provisionr servers. Only `provisionr updates` then reads the lists, so they are fetched in the background, where an
 // unresponsive archive delays nothing.
-type backgroundArchives struct {
-	*archives
+type backgroundListUpdater struct {
+	*listUpdater
 
 	mu sync.Mutex
 	// next is the earliest time for another update. It is zero in previews and on machines that build an image, which fetch nothing.
 	next time.Time
 }
 
-// Baseline implements converge.Baselined, which only the running agent calls.
-func (a *backgroundArchives) Baseline() error {
+// Baseline enables the background updates. The agent calls it before it applies a desired state, but a preview does not.
+func (a *backgroundListUpdater) Baseline() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.next = time.Now()
@@ -48,7 +48,7 @@ func (a *backgroundArchives) Baseline() error {
 }
 
 // Check implements converge.Resource. It starts an update if one is due, and never finds a difference.
-func (a *backgroundArchives) Check(ctx context.Context) (converge.Diff, error) {
+func (a *backgroundListUpdater) Check(ctx context.Context) (converge.Diff, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.next.IsZero() || time.Now().Before(a.next) || conffile.Exists(a.host, cloudinit.FirstBootPath) {
@@ -64,7 +64,7 @@ func (a *backgroundArchives) Check(ctx context.Context) (converge.Diff, error) {
 }
 
 // machineIsNew reports whether the machine got its ID, at its first boot, less than startupTime ago.
-func (a *backgroundArchives) machineIsNew() bool {
+func (a *backgroundListUpdater) machineIsNew() bool {
 	created, err := packager.Newest(a.host, "/etc/machine-id")
 	return err == nil && time.Since(created).Abs() < startupTime
 }

@@ -15,7 +15,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// With a package lock, the repository's key comes from the Provisionr servers, and the repository gets no request.
+// A pool with a package lock installs pinned packages that the Provisionr servers store, so it must work while its repositories are
+// down. The source file is written with a key from the servers (store), and the vendor's site gets no request.
 func TestLockedRepositoryIsConfiguredWithoutAskingIt(t *testing.T) {
 	b, store := newAptMachine(t), &hosttest.Store{}
 	b.Stored = store
@@ -25,6 +26,7 @@ func TestLockedRepositoryIsConfiguredWithoutAskingIt(t *testing.T) {
 		Name: "vendor", Uris: []string{vendor.URL}, Suites: []string{"stable"}, Components: []string{"main"},
 		SignedByUrl: vendor.URL + "/key", SignedBySha256: store.Add([]byte(b.archive.Key)),
 	}}}
+	// Unlist returns a function that checks each resource and applies it if it differs.
 	applyDifferences := resource.Unlist(repo.New)
 	if _, err := applyDifferences(t.Context(), &desired.State{Pool: pool}, &b.Host); err != nil {
 		t.Fatal(err)

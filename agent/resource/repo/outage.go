@@ -7,7 +7,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// warnOfOutage adds a warning to the result of a successful proof if apt's last update could not reach an archive.
+// warnOfOutage returns v, the result of checking the machine's repositories, with a warning attached if the check passed but the last
+// apt-get update could not reach a repository. Setting v.Failure without changing v.State makes it a warning: the check still passes,
+// because the installed packages keep working.
 func warnOfOutage(p *prove.Round, v prove.Verdict) prove.Verdict {
 	last, err := packager.LastUpdate(p.Host)
 	if err != nil || last.Outage == "" || v.State != agentv1.ProofState_PROOF_STATE_PROVEN {

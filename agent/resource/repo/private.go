@@ -13,7 +13,8 @@ import (
 )
 
 // WriteAptSources writes the files that sources.list.d would contain under a desired state to dir, without changing the machine's own
-// sources. It returns the repositories' keys, exactly as the manifest gives them.
+// sources. That lets apt resolve package versions for a manifest that the machine has not applied yet. It returns the repositories'
+// signing keys, exactly as the manifest gives them.
 func WriteAptSources(ctx context.Context, s *desired.State, h *host.Host, dir string) (keys [][]byte, err error) {
 	client, err := fetch.New(s.Machine)
 	if err != nil {

@@ -19,8 +19,10 @@ type part struct {
 	signedBy string
 }
 
-// renderApt renders a repository's source without the parts that other sources cover. It reuses the key of the first source for the same
-// archive and suite, because apt rejects all sources if the keys differ.
+// renderApt sets the content of w's .sources file, leaving out the components that the machine's other sources already list. It reuses
+// the key of the first source for the same archive and suite, because apt rejects all sources if the keys differ. For example, if the
+// system has "bookworm main" and the manifest has "bookworm main contrib" at the same URI, the file lists only contrib, with the
+// system's Signed-By.
 func (r *sources) renderApt(w *wantedRepo, others []aptsources.Entry) {
 	if len(w.repo.Uris) == 0 || len(w.repo.Suites) == 0 {
 		w.err = errs.New(errs.Invalid, "apt needs both uris and suites").WithHint("add them to the repository, for example suites: [bookworm]")
@@ -99,7 +101,7 @@ func uncoveredComponents(repo *agentv1.Repository, p *part, others []aptsources.
 	})
 }
 
-// covered reports whether other sources read a whole suite.
+// covered reports whether another source lists the binary packages of p's URI and suite, with any components.
 func covered(p *part, others []aptsources.Entry) bool {
 	return slices.ContainsFunc(others, func(o aptsources.Entry) bool { return o.HasAllBinaryPackages() && o.Has(p.uri, p.suite) })
 }

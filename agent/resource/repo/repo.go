@@ -65,9 +65,9 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	list := []converge.Resource{r, m}
 	r.locked = s.Pool.GetPackageLock().GetId() != ""
 	if r.locked && !s.Pool.GetAudit() {
-		list = append(list, &backgroundArchives{archives: newArchives(s, h)})
+		list = append(list, &backgroundListUpdater{listUpdater: newListUpdater(s, h)})
 	} else if len(r.repos) > 0 && l == aptLayout {
-		list = append(list, newArchives(s, h))
+		list = append(list, newListUpdater(s, h))
 	}
 	return list
 }
@@ -87,7 +87,8 @@ type sources struct {
 	mirrors   *mirrors
 	client    *fetch.Client
 	clientErr error
-	// locked means that the repositories were read when the pool's package lock was resolved, and may be gone by now.
+	// locked means that the pool installs pinned packages from the Provisionr servers (a package lock). Its repositories are then
+	// configured without being tested, because they were read when the lock was made and may have disappeared since.
 	locked bool
 	// keys caches keys by repository. Those given by URL are absent until read from disk or fetched.
 	keys map[string][]byte
@@ -170,8 +171,8 @@ func (r *sources) Apply(ctx context.Context) error {
 	return errors.Join(append(failed, r.installReadable(ctx))...)
 }
 
-// FetchFailed implements converge.Fetching. A conflict with another source is not a download failure, because removing that file may
-// fix it.
+// FetchFailed reports whether an error of Apply is a download failure, which leaves the installed software usable. A conflict with
+// another source is not, because removing that file may fix it.
 func (r *sources) FetchFailed(_ context.Context, err error) bool { return !errs.Is(err, errs.Conflict) }
 
 // keyPath returns the path of a key. apt infers from the extension whether it is armoured (sources.list(5), Signed-By).

@@ -72,7 +72,7 @@ func (b *aptMachine) expectPackages(step string, names ...string) {
 	}
 }
 
-func component(name, key string, components ...string) *agentv1.Repository {
+func repository(name, key string, components ...string) *agentv1.Repository {
 	return &agentv1.Repository{Name: name, Uris: []string{"file:/archive"}, Suites: []string{"stable"}, Components: components, SignedBy: key}
 }
 
@@ -91,17 +91,17 @@ func TestAFurtherComponent(t *testing.T) {
 			hosttest.Write(t, b.Host, "/etc/apt/trusted.gpg.d/any.asc", b.archive.Key)
 			hosttest.Write(t, b.Host, c.path, c.source)
 			defer os.Remove(b.Root + c.path)
-			if err := b.apply(component("more", b.archive.Key, "main", "contrib")); err != nil {
+			if err := b.apply(repository("more", b.archive.Key, "main", "contrib")); err != nil {
 				t.Fatal(err)
 			}
 			b.expectPackages("added", "one", "two")
-			if err := b.apply(component("more", b.archive.Key, "contrib"), component("same", b.archive.Key, "contrib", "main")); err != nil {
+			if err := b.apply(repository("more", b.archive.Key, "contrib"), repository("same", b.archive.Key, "contrib", "main")); err != nil {
 				t.Fatal(err)
 			}
 			b.expectPackages("twice", "one", "two")
 			// The agent's source names another key than the system's source for the same archive. Applying fixes it.
 			hosttest.Write(t, b.Host, "/etc/apt/sources.list.d/more.sources", "# Managed by provisionr-agent.\n"+strings.Replace(deb822, "main", "contrib", 1)+"Signed-By: /etc/apt/keyrings/provisionr-more.asc\n")
-			if err := b.apply(component("more", b.archive.Key, "contrib")); err != nil {
+			if err := b.apply(repository("more", b.archive.Key, "contrib")); err != nil {
 				t.Fatal(err)
 			}
 			b.expectPackages("mended", "one", "two")
@@ -125,9 +125,10 @@ func TestRefusedSources(t *testing.T) {
 		kind        errs.Kind
 		wantMessage string
 	}{
-		{"another archive's key", []*agentv1.Repository{component("bad", other.Key, "contrib")}, errs.Denied, systemSource},
-		{"a component that is none", []*agentv1.Repository{component("bad", b.archive.Key, "contirb")}, errs.NotFound, "contirb"},
-		{"two keys for one archive", []*agentv1.Repository{component("good", b.archive.Key, "contrib"), component("bad", other.Key, "contrib")}, errs.Denied, "NO_PUBKEY"},
+		{"another archive's key", []*agentv1.Repository{repository("bad", other.Key, "contrib")}, errs.Denied, systemSource},
+		{"a component that is none", []*agentv1.Repository{repository("bad", b.archive.Key, "contirb")}, errs.NotFound, "contirb"},
+		{"two keys for one archive", []*agentv1.Repository{repository("good", b.archive.Key, "contrib"), repository("bad", other.Key, "contrib")},
+			errs.Denied, "NO_PUBKEY"},
 	} {
 		if err := b.apply(c.repos...); !errs.Is(err, c.kind) || !strings.Contains(err.Error(), c.wantMessage) ||
 			!strings.Contains(err.Error(), "repository bad") {
@@ -139,8 +140,9 @@ func TestRefusedSources(t *testing.T) {
 	}
 	b.expectPackages("all refused but one", "one", "two")
 
+	// apt rejects two sources for one archive that disagree about the option Trusted.
 	hosttest.Write(t, b.Host, systemSource, deb822+"Trusted: yes\nSigned-By: "+systemKey+"\n")
-	err := b.apply(component("clash", b.archive.Key, "contrib"))
+	err := b.apply(repository("clash", b.archive.Key, "contrib"))
 	if !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), systemSource) || !strings.Contains(err.Error(), "clash.sources") {
 		t.Errorf("another option: kind %s: %v, want a Conflict that names both sources", errs.KindOf(err), err)
 	}
@@ -165,14 +167,15 @@ func TestAMirrorThatWouldBlindApt(t *testing.T) {
 func TestArchivesAreProven(t *testing.T) {
 	b := newAptMachine(t)
 	hosttest.Write(t, b.Host, systemSource, deb822+"Signed-By: "+systemKey+"\n")
-	if err := b.apply(component("more", b.archive.Key, "contrib")); err != nil {
+	if err := b.apply(repository("more", b.archive.Key, "contrib")); err != nil {
 		t.Fatal(err)
 	}
 	hosttest.Write(t, b.Host, systemSource, strings.Replace(deb822, "stable", "gone", 1)+"Signed-By: "+systemKey+"\n")
-	if err := b.apply(component("more", b.archive.Key, "contrib")); !errs.Is(err, errs.NotFound) || !strings.Contains(err.Error(), "gone") {
+	if err := b.apply(repository("more", b.archive.Key, "contrib")); !errs.Is(err, errs.NotFound) || !strings.Contains(err.Error(), "gone") {
 		t.Errorf("kind %s: %v, want NotFound for the missing suite", errs.KindOf(err), err)
 	}
-	all := repo.New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Repositories: []*agentv1.Repository{component("more", b.archive.Key, "contrib")}}}, &b.Host)
+	all := repo.New(&desired.State{Machine: &agentv1.MachineComponent{},
+		Pool: &agentv1.PoolComponent{Repositories: []*agentv1.Repository{repository("more", b.archive.Key, "contrib")}}}, &b.Host)
 	if d, err := all[2].Check(t.Context()); err != nil || !strings.Contains(d.Text, "gone") {
 		t.Errorf("Check = %q, %v, want the missing suite", d.Text, err)
 	}

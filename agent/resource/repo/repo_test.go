@@ -97,6 +97,7 @@ func TestConverge(t *testing.T) {
 	}
 }
 
+// A repository named debian would overwrite the system's debian.sources, so it is rejected.
 func TestASourceOfTheSystemIsKept(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	path := filepath.Join(h.Root, "etc/apt/sources.list.d/debian.sources")
@@ -180,7 +181,7 @@ func TestDnf(t *testing.T) {
 
 // A dnf repository that signs only its packages, as most do, is accepted. A repository with a bad metadata signature is rejected.
 func TestMetadataWithoutASignature(t *testing.T) {
-	for says, want := range map[string]string{
+	for dnfError, want := range map[string]string{
 		"GPG verification is enabled, but GPG signature is not available.": "repo_gpgcheck=0",
 		"repomd.xml GPG signature verification error: Bad GPG signature":   "",
 	} {
@@ -188,7 +189,7 @@ func TestMetadataWithoutASignature(t *testing.T) {
 		commands.On("dnf", func(hosttest.Call) (host.Result, error) {
 			source, err := os.ReadFile(filepath.Join(h.Root, "var/cache/dnf/provisionr/a.repo"))
 			if strings.Contains(string(source), "repo_gpgcheck=1") {
-				return host.Result{Exit: 1, Stderr: []byte("Error: Failed to download metadata for repo 'a': " + says)}, err
+				return host.Result{Exit: 1, Stderr: []byte("Error: Failed to download metadata for repo 'a': " + dnfError)}, err
 			}
 			return host.Result{}, err
 		})
@@ -197,32 +198,32 @@ func TestMetadataWithoutASignature(t *testing.T) {
 			Pool:    &agentv1.PoolComponent{Repositories: []*agentv1.Repository{{Name: "a", Uris: []string{"https://a.example/rpm"}, SignedBy: "key"}}},
 		}
 		if err := repo.New(s, &h)[0].Apply(t.Context()); (err == nil) != (want != "") {
-			t.Errorf("%s: %v", says, err)
+			t.Errorf("%s: %v", dnfError, err)
 		}
 		got, _ := os.ReadFile(filepath.Join(h.Root, "etc/yum.repos.d/a.repo"))
 		if want == "" && len(got) > 0 || !strings.Contains(string(got), want) {
-			t.Errorf("%s: got %q, want %q", says, got, want)
+			t.Errorf("%s: got %q, want %q", dnfError, got, want)
 		}
 		if d, err := repo.New(s, &h)[0].Check(t.Context()); err != nil || d.Empty() != (want != "") {
-			t.Errorf("%s: after: %q, %v", says, d.Text, err)
+			t.Errorf("%s: after: %q, %v", dnfError, d.Text, err)
 		}
 	}
 }
 
 // TestUnreadable shows that a repository that the package manager cannot read leaves the machine as it was.
 func TestUnreadable(t *testing.T) {
-	for _, c := range []struct{ distribution, program, says, source string }{
+	for _, c := range []struct{ distribution, program, stderr, source string }{
 		{"debian", "apt-get", "E: The repository 'https://a.example x Release' does not have a Release file.", "etc/apt/sources.list.d/a.sources"},
 		{"fedora", "dnf", "Error: Failed to download metadata for repo 'a'", "etc/yum.repos.d/a.repo"},
 	} {
 		h, commands, _ := hosttest.New(t)
-		commands.Fail(c.program, 1, c.says)
+		commands.Fail(c.program, 1, c.stderr)
 		r := repo.New(&desired.State{
 			Machine: &agentv1.MachineComponent{Os: &agentv1.OperatingSystem{Distribution: c.distribution}},
 			Pool:    &agentv1.PoolComponent{Repositories: []*agentv1.Repository{{Name: "a", Uris: []string{"https://a.example"}, Suites: []string{"x"}, Components: []string{"main"}, SignedBy: "key"}}},
 		}, &h)[0]
-		if err := r.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, want %q", c.distribution, err, c.says)
+		if err := r.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), c.stderr) {
+			t.Errorf("%s: %v, want %q", c.distribution, err, c.stderr)
 		}
 		if _, err := os.Stat(filepath.Join(h.Root, c.source)); err == nil {
 			t.Errorf("%s: the unreadable source was installed", c.distribution)

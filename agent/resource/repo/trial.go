@@ -27,7 +27,9 @@ const (
 
 type file = conffile.File
 
-// installReadable installs the repositories that the package manager can read, and leaves the others unchanged.
+// installReadable writes the source and key files of the pool's repositories, and deletes obsolete files. One bad source can break the
+// package manager, so it first tests each repository in a scratch directory, and then all sources together. A repository that fails its
+// test keeps its current files, and is named in the error.
 func (r *sources) installReadable(ctx context.Context) error {
 	var failed []error
 	var files []file
@@ -52,7 +54,7 @@ func (r *sources) installReadable(ctx context.Context) error {
 			files = append(files, f)
 		}
 	}
-	if err := r.testTogether(ctx, files); err != nil {
+	if err := r.checkCompatible(ctx, files); err != nil {
 		return errors.Join(append(failed, err)...)
 	}
 	// Order the writes so that every source has its key, and an old source is removed before its replacement appears.
@@ -146,8 +148,8 @@ func (r *sources) isInstalled(w *wantedRepo) (bool, error) {
 	return true, nil
 }
 
-// testTogether tests whether apt would accept its sources with our files in place.
-func (r *sources) testTogether(ctx context.Context, files []file) error {
+// checkCompatible calls testTogether, and adds the sources that share an archive to its error.
+func (r *sources) checkCompatible(ctx context.Context, files []file) error {
 	err := testTogether(ctx, r.host, r.layout, files)
 	if err == nil {
 		return nil
