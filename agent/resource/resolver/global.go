@@ -11,8 +11,9 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// earlierSettings returns what systemd-resolved reads before the agent's drop-in (resolved.conf(5), "Configuration Directories and
-// Precedence"). It is empty if a part cannot be read, so that no unknown server is displaced.
+// earlierSettings returns the concatenated configuration files that systemd-resolved reads before the agent's drop-in
+// (resolved.conf(5), "Configuration Directories and Precedence"). It returns "" if any file is unreadable, so that the agent does not
+// replace a list of DNS servers that it knows only in part.
 func (r *resolver) earlierSettings() (settings string) {
 	byName := map[string]string{"": "/etc/systemd/resolved.conf"}
 	for _, top := range []string{"/usr/lib", "/usr/local/lib", "/run", "/etc"} {
@@ -37,11 +38,11 @@ func (r *resolver) earlierSettings() (settings string) {
 	return settings
 }
 
-// displaced returns the global DNS servers in systemd-resolved's settings that the stub (the agent's DNS server on loopback) replaces
+// serversToReplace returns the global DNS servers in systemd-resolved's settings that the stub (the agent's DNS server on loopback) replaces
 // and forwards to. They must be replaced because resolved sticks to one server for as long as it responds, so it would never query a
 // stub listed after them. The result is nil if the stub cannot query them as resolved does: over TLS, at another port or through one
 // interface.
-func displaced(settings string) (servers []netip.Addr) {
+func serversToReplace(settings string) (servers []netip.Addr) {
 	var words []string
 	encrypted := false
 	for line := range strings.Lines(settings) {

@@ -14,7 +14,7 @@ import (
 // configuration of every supported resolver, because the machine may have switched between them.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
 	r := &resolver{host: h}
-	f, err := r.facts(ctx)
+	f, err := r.readFacts(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -35,7 +35,7 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 	if err != nil {
 		return "", err // The machine may still need the relay.
 	}
-	after, err := r.facts(ctx)
+	after, err := r.readFacts(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -51,13 +51,15 @@ func lostSearchNote(before, after string) string {
 	return "another program writes " + confPath + " again: add these search domains to its settings: " + strings.Join(lost, " ")
 }
 
-// restoreConf restores resolv.conf. If the machine was given other servers meanwhile, as by DHCP, it gets those instead of the original's.
-// Changes to the search list and the options stay too.
+// restoreConf restores /etc/resolv.conf from the agent's backup (conffile.GiveBack), or only discards the backup (conffile.Forget) if
+// another program has rewritten the file. If the machine has received other name servers since the backup, for example by DHCP, the
+// file lists the new servers. Edits to the search list and the options are preserved too.
 func (r *resolver) restoreConf(f facts) error {
-	hasBackup := conffile.Kept(r.host, confPath)
+	hasBackup := conffile.HasBackup(r.host, confPath)
 	if f.target == stubLink && hasBackup && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
 		return conffile.GiveBack(r.host, confPath)
 	}
+	// plainConf("") is the header with which the agent's own resolv.conf begins.
 	rest, ours := strings.CutPrefix(f.conf, string(plainConf("")))
 	if !ours {
 		return conffile.Forget(r.host, confPath)
@@ -104,5 +106,5 @@ func (r *resolver) removeLines(ctx context.Context, f facts) error {
 			files = append(files, conffile.File{Path: edit.path, Content: []byte(before + after)})
 		}
 	}
-	return conffile.NewSet(r.host, "leave-resolvconf", files...).Apply(func() error { return r.update(ctx) })
+	return conffile.NewSet(r.host, "leave-resolvconf", files...).Apply(func() error { return r.runResolvconf(ctx) })
 }

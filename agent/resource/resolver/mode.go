@@ -27,7 +27,7 @@ const (
 	openresolv
 )
 
-// facts holds the inputs of detect.
+// facts describes the machine's DNS configuration. It determines the mode, and so how the agent routes queries to the stub.
 type facts struct {
 	// resolvedRuns says that systemd-resolved is active, managerRuns that NetworkManager is.
 	resolvedRuns, managerRuns bool
@@ -37,7 +37,8 @@ type facts struct {
 	conf string
 	// uplinks is the content of /run/systemd/resolve/resolv.conf.
 	uplinks string
-	// displaced are the global servers that the drop-in takes out of systemd-resolved, and so out of uplinks.
+	// displaced are systemd-resolved's global DNS servers that the agent replaces with the stub. They are therefore missing from
+	// uplinks.
 	displaced []netip.Addr
 	// manager is NetworkManager's private copy of resolv.conf. unmanaged means that the agent stopped it writing the real one.
 	manager   string
@@ -83,7 +84,7 @@ func isResolvedAddress(a netip.Addr) bool {
 	return a == netip.AddrFrom4([4]byte{127, 0, 0, 53}) || a == netip.AddrFrom4([4]byte{127, 0, 0, 54})
 }
 
-// upstreams returns the servers that the machine asks for other names, in order.
+// upstreams returns the DNS servers to which the stub forwards queries for names outside the cluster, in order.
 func upstreams(f facts, m mode) []netip.Addr {
 	from := map[mode]string{
 		plain: f.conf, resolved: f.uplinks, resolvedBypassed: f.uplinks, networkManager: f.manager, debianResolvconf: f.interfaces,

@@ -25,7 +25,7 @@ const (
 	relayService = "provisionr-names.service"
 
 	agentProgram = programs.Dir + "/provisionr-agent"
-	// relayProgram is a hard link to an agent that has worked. It is unaffected by a broken upgrade, or a return to an earlier release.
+	// relayProgram is a hard link to an agent binary that is known to work. It is unaffected by a broken upgrade or a downgrade.
 	relayProgram = programs.Dir + "/provisionr-names"
 )
 
@@ -111,8 +111,8 @@ func UpgradeRelay(ctx context.Context, h *host.Host) error {
 	return h.Units.Restart(ctx, relayService)
 }
 
-// adopt starts the relay on a machine whose older agent served port 53 itself. This cannot be left to the resource, which is not
-// applied while the machine is on hold or in audit mode, so the machine would have no DNS.
+// adopt starts the relay after an upgrade from an agent that served port 53 itself. It cannot wait for Apply, which does not run while
+// an operator has suspended changes to the machine (a hold or audit mode), so the machine would have no DNS.
 func adopt(_ *desired.State, h *host.Host) error {
 	if conffile.Exists(h, systemdunit.Dir+RelaySocket) {
 		return nil
@@ -128,7 +128,7 @@ func adopt(_ *desired.State, h *host.Host) error {
 
 // usesStub reports whether the machine already sends queries to the stub.
 func (r *resolver) usesStub(ctx context.Context) (bool, error) {
-	f, err := r.facts(ctx)
+	f, err := r.readFacts(ctx)
 	return slices.Contains(nameservers(f.conf), stub) || conffile.Exists(r.host, dropInPath), err
 }
 

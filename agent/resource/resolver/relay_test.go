@@ -14,7 +14,8 @@ import (
 
 const siteConf = "nameserver 10.0.0.1\n"
 
-// withoutRelay returns a machine on which nothing listens.
+// withoutRelay returns a fake host with the given resolv.conf, on which the relay has not been started. The relay is the agent's DNS
+// process, which serves the cluster's names on port 53 of a loopback address (the stub).
 func withoutRelay(t *testing.T, conf string) (*host.Host, *hosttest.Units) {
 	h, _, units := hosttest.New(t)
 	for name, content := range map[string]string{confPath: conf, agentProgram: "first", "/proc/net/tcp": "", "/proc/net/udp": ""} {
@@ -35,6 +36,7 @@ func TestResolverStaysIfTheRelayDoesNotStart(t *testing.T) {
 	}
 }
 
+// Older agents served port 53 themselves. After an upgrade, adopt must start the relay if resolv.conf already points at the stub.
 func TestUpgradeStartsTheRelayOnlyWhereTheStubIsUsed(t *testing.T) {
 	for conf, want := range map[string]bool{siteConf: false, string(plainConf("")): true} {
 		h, units := withoutRelay(t, conf)
@@ -44,6 +46,7 @@ func TestUpgradeStartsTheRelayOnlyWhereTheStubIsUsed(t *testing.T) {
 	}
 }
 
+// Replacing the agent's binary must not affect the relay until UpgradeRelay is called, so that a broken upgrade cannot break DNS.
 func TestRelayKeepsItsProgramUntilItIsUpgraded(t *testing.T) {
 	h, units := withoutRelay(t, siteConf)
 	mustConverge(t, h)
@@ -79,6 +82,7 @@ func TestAnotherServerKeepsItsPort(t *testing.T) {
 	mustConverge(t, h)
 }
 
+// An enabled dnsmasq will need port 53 when it starts, so losses warns the operator before the agent changes the machine.
 func TestStoppedDnsmasqIsNamedBeforeEnforcing(t *testing.T) {
 	for file, want := range map[string]int{"enabled": 1, "disabled": 0} {
 		h, units := withoutRelay(t, siteConf)

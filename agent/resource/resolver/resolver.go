@@ -95,7 +95,7 @@ type plan struct {
 }
 
 func (r *resolver) plan(ctx context.Context) (*plan, error) {
-	f, err := r.facts(ctx)
+	f, err := r.readFacts(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -122,10 +122,10 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	case debianResolvconf:
 		configure(headPath, conffile.WithLine(f.head, headLine))
-		p.reload = r.update
+		p.reload = r.runResolvconf
 	case openresolv:
 		configure(settingsPath, conffile.WithLine(f.settings, settingsLine))
-		p.reload = r.update
+		p.reload = r.runResolvconf
 	default:
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	}
@@ -138,8 +138,8 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 	return p, nil
 }
 
-// update runs resolvconf to regenerate resolv.conf.
-func (r *resolver) update(ctx context.Context) error {
+// runResolvconf runs resolvconf to regenerate resolv.conf.
+func (r *resolver) runResolvconf(ctx context.Context) error {
 	_, err := command.Run(ctx, r.host, host.Command{Path: "resolvconf", Args: []string{"-u"}})
 	return err
 }
@@ -180,7 +180,8 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale, relay)...)}, err
 }
 
-// Interrupts implements converge.Interrupting. Only a restart for a new zone is an interruption. The initial setup and repairs are not.
+// Interrupts describes the restart of systemd-resolved that a new zone needs, or returns "". The agent defers that restart until the
+// servers permit an interruption. The initial setup and repairs are not deferred.
 func (r *resolver) Interrupts(ctx context.Context) (string, error) {
 	p, err := r.plan(ctx)
 	if err != nil || p.neededZone == "" {
@@ -189,7 +190,7 @@ func (r *resolver) Interrupts(ctx context.Context) (string, error) {
 	return "restart " + resolvedUnit + ": this machine now uses the zone " + p.neededZone, nil
 }
 
-// ApplyRest implements converge.Divisible.
+// ApplyRest applies everything except the restart that Interrupts reports.
 func (r *resolver) ApplyRest(ctx context.Context) error { return r.apply(ctx, false) }
 
 // Apply implements converge.Resource.
@@ -240,7 +241,7 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 	return nil
 }
 
-func (r *resolver) facts(ctx context.Context) (facts, error) {
+func (r *resolver) readFacts(ctx context.Context) (facts, error) {
 	var f facts
 	for name, runs := range map[string]*bool{resolvedUnit: &f.resolvedRuns, managerUnit: &f.managerRuns} {
 		if name == managerUnit && !conffile.Exists(r.host, managerDir) {
@@ -253,7 +254,7 @@ func (r *resolver) facts(ctx context.Context) (facts, error) {
 		*runs = u.Runs()
 	}
 	if f.resolvedRuns {
-		f.displaced = displaced(r.earlierSettings())
+		f.displaced = serversToReplace(r.earlierSettings())
 	}
 	dir, base, err := conffile.Parent(r.host, confPath, false)
 	if err != nil {

@@ -17,6 +17,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Each case describes a machine's DNS configuration (target is the link target of resolv.conf, conf its content, and uplinks
+// systemd-resolved's servers), and gives the expected mechanism and upstream servers. The agent's own DNS server (the stub, 127.0.0.62)
+// and systemd-resolved (127.0.0.53) are never upstreams.
 func TestDetect(t *testing.T) {
 	for _, c := range []struct {
 		name      string

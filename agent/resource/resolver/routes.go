@@ -119,8 +119,9 @@ func enclosing(domains []string, name string) string {
 	return ""
 }
 
-// usedNames returns the forward and reverse names that this machine uses, sorted. Its own name and the reverse zones of its network stand
-// for its neighbours, so that the result stays the same as they come and go. Only members in another domain or network add to it.
+// usedNames returns the sorted forward and reverse DNS names that this machine must be able to resolve. Machines in the same domain and
+// network are covered by this machine's own name and by the network's reverse zones, so adding or removing them does not change the
+// result. Only machines in another domain or network add names.
 func usedNames(s *desired.State) []string {
 	names := []string{s.Machine.GetFqdn()}
 	network, err := netip.ParsePrefix(s.Machine.GetCidr())

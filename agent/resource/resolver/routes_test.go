@@ -23,7 +23,8 @@ func routedMachine(t *testing.T) (*host.Host, *hosttest.Units) {
 	return h, units
 }
 
-// withZones returns the resource of a machine that refers to a peer, in a cluster with further zones.
+// withZones returns the resolver resource of the machine web-1, which uses another machine at the address peer. The cluster has the
+// given DNS zones in addition to example.internal and its reverse zone.
 func withZones(h *host.Host, peer string, zones ...string) *resolver {
 	return New(&desired.State{
 		Machine: &agentv1.MachineComponent{
@@ -42,6 +43,7 @@ func converged(t *testing.T, r *resolver) bool {
 	return d.Empty()
 }
 
+// Zones that the machine does not use are written to systemd-resolved's drop-in for the next boot, but cause no restart.
 func TestZonesComeAndGoWithoutARestart(t *testing.T) {
 	h, units := routedMachine(t)
 	for _, zones := range [][]string{nil, {"1.0.10.in-addr.arpa"}, {"1.0.10.in-addr.arpa", "other.internal"}, {"other.internal"}, nil} {
@@ -58,7 +60,8 @@ func TestZonesComeAndGoWithoutARestart(t *testing.T) {
 	}
 }
 
-// A new zone that the machine uses needs a restart of systemd-resolved, which waits for the machine's turn to interrupt services.
+// A new zone needs a restart of systemd-resolved if it contains a peer's address or is below the search domain. ApplyRest, which runs
+// until the machine has permission to interrupt services (its turn), must not restart it, and Apply must.
 func TestZoneInUseIsRoutedInTheMachinesTurn(t *testing.T) {
 	for zone, peer := range map[string]string{"1.0.10.in-addr.arpa": "10.0.1.3", "lab.corp.example": "10.0.0.3"} {
 		h, units := routedMachine(t)
@@ -80,6 +83,7 @@ func TestBootRoutesEveryZone(t *testing.T) {
 	if err := withZones(h, "10.0.0.3", "1.0.10.in-addr.arpa").Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	// Simulate a reboot, which clears /run and makes systemd-resolved load all zones.
 	if err := os.RemoveAll(filepath.Join(h.Root, filepath.Dir(unroutedPath))); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +105,8 @@ func TestNeighboursDoNotDecideWhichZonesAreUsed(t *testing.T) {
 	}
 }
 
-// An earlier agent has added its stub to the list that Hetzner's first boot wrote.
+// Hetzner configures global DNS servers, and an older agent appended its own DNS server (the stub, 127.0.0.62) to that list. The stub
+// must become the only global server, and keep forwarding to the server that it replaces.
 func TestGlobalServersStayUpstreamsBehindTheStub(t *testing.T) {
 	h, units, write := newHost(t, "active")
 	write("etc/resolv.conf", "nameserver 127.0.0.53\n")
@@ -122,6 +127,8 @@ func TestGlobalServersStayUpstreamsBehindTheStub(t *testing.T) {
 	}
 }
 
+// Each case maps resolved.conf settings to the servers that the stub replaces. None is replaced if any needs another port, a particular
+// interface or TLS, because the stub could not forward to it.
 func TestOnlyServersThatTheStubCanAskAreDisplaced(t *testing.T) {
 	for settings, want := range map[string]string{
 		"#DNS=192.0.2.1\nFallbackDNS=192.0.2.2":   "[]",
@@ -134,7 +141,7 @@ func TestOnlyServersThatTheStubCanAskAreDisplaced(t *testing.T) {
 		"DNS=192.0.2.1\nDNSOverTLS=opportunistic": "[]",
 		"DNS=192.0.2.1\nDNSOverTLS=no":            "[192.0.2.1]",
 	} {
-		if got := fmt.Sprint(displaced(settings)); got != want {
+		if got := fmt.Sprint(serversToReplace(settings)); got != want {
 			t.Errorf("%q displaces %s, want %s", settings, got, want)
 		}
 	}
