@@ -52,11 +52,11 @@ func (r *rig) expectRestartInTurn(jobs string) {
 	if run, err := converge.Check(r.t.Context(), r.resources()); err != nil || !slices.ContainsFunc(run.Outcomes, restarts) {
 		r.t.Errorf("the preview names no restart: %+v, %v", run, err)
 	}
-	r.awaitsTurn = true
-	r.runExpecting("")
-	r.awaitsTurn = false
-	r.runExpecting(jobs)
-	r.runExpecting("")
+	r.restartsForbidden = true
+	r.convergeExpectingJobs("")
+	r.restartsForbidden = false
+	r.convergeExpectingJobs(jobs)
+	r.convergeExpectingJobs("")
 }
 
 func TestNewHomeRestartsInATurn(t *testing.T) {
@@ -66,6 +66,8 @@ func TestNewHomeRestartsInATurn(t *testing.T) {
 	r.expectRestartInTurn("stop front, stop web, start web, start front")
 }
 
+// usermod fails to change the home directory. If the account's process belongs to web, the agent stops web and front and starts them
+// again (4 jobs), but not a second time on the retry. If it belongs to a login session, no service is touched.
 func TestFailedMoveLeavesTheServiceRunning(t *testing.T) {
 	for cgroup, want := range map[string]int{"/system.slice/web.service": 4, "/user.slice/session-1.scope": 0} {
 		r, app := runningAsApp(t)
@@ -89,16 +91,18 @@ func TestGroupsRestartInATurnButTheirRepairDoesNot(t *testing.T) {
 	r.fakeCommandWrites("gpasswd", "/etc/group", "adm:x:4:\n")
 	app.Groups = []string{"adm"}
 	r.expectRestartInTurn("restart web")
+	// The running process has group adm (4), so restoring a membership that someone removed from /etc/group needs no restart.
 	r.fakeProcess("/system.slice/web.service", "4 900")
 	hosttest.Write(t, r.host, "/etc/group", "adm:x:4:\n")
-	r.runExpecting("")
+	r.convergeExpectingJobs("")
 	app.Groups = nil
 	r.expectRestartInTurn("restart web")
 }
 
+// The service started an hour ago, so /etc/site is reported only if it was written since then.
 func TestProofNamesSettingsThatARunningServiceLacks(t *testing.T) {
 	r := newWebRig(t)
-	run := r.runExpecting("")
+	run := r.convergeExpectingJobs("")
 	round := &prove.Round{
 		Prover: &prove.Prover{Config: prove.Config{Host: &r.host}}, State: &desired.State{Pool: r.pool},
 		Run: func() (*converge.Run, error) { return run, nil },
@@ -116,14 +120,15 @@ func TestProofNamesSettingsThatARunningServiceLacks(t *testing.T) {
 	}
 }
 
+// A reload has failed with the current /etc/site (Suspects), so web might not start again if it were stopped for usermod.
 func TestNewHomeDoesNotStopAServiceWithRejectedFiles(t *testing.T) {
 	r, app := runningAsApp(t)
-	app.Home, r.awaitsTurn = "/new", false
+	app.Home, r.restartsForbidden = "/new", false
 	trial := starts.Trial{Suspects: map[string]string{"/etc/site": starts.Sum([]byte("a"))}}
 	if err := trial.Save(&r.host, "web.service"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.runExpecting("").Err(); !errs.Is(err, errs.Conflict) {
+	if err := r.convergeExpectingJobs("").Err(); !errs.Is(err, errs.Conflict) {
 		t.Errorf("got %v, want a conflict", err)
 	}
 }

@@ -10,7 +10,8 @@ const (
 
 // situation contains the facts from which decide chooses the actions for a systemd unit that should be running.
 type situation struct {
-	// down means that it needs a start, and partsDown that one of its parts does.
+	// down means that the unit needs a start. partsDown means that a unit that it wraps does, as postgresql.service wraps its
+	// instances.
 	down, partsDown bool
 	// serves means that stopping the unit would interrupt a working service, and turn that the machine has permission to do so.
 	serves, turn bool
@@ -18,7 +19,7 @@ type situation struct {
 	outdated, needsReload bool
 	// suspect means that a reload has failed with one of the files that are in place.
 	suspect bool
-	// fails means that its start or reload has just failed, or that it is in a crash loop.
+	// fails means that the unit's start or reload has just failed, or that the unit is in a crash loop.
 	fails bool
 	// onTrial means that the unit worked until its files changed a moment ago, and that the change can be rolled back.
 	onTrial bool

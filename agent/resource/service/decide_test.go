@@ -2,7 +2,9 @@ package service
 
 import "testing"
 
-// everySituation yields every combination of the inputs of decide.
+// everySituation yields every combination of the inputs of decide, which chooses the steps to take for a systemd unit. Among the
+// inputs, serves means that the unit is working, turn that the machine may interrupt it, outdated that it needs a restart to pick up a
+// change, and suspect that a reload has failed with its current files.
 func everySituation(yield func(situation) bool) {
 	for bits := range 1 << 11 {
 		var u situation
@@ -41,6 +43,8 @@ func TestDownUnitsAreAlwaysStartedOrRolledBack(t *testing.T) {
 	}
 }
 
+// If a unit is active but its daemon seems to be gone, it is restarted up to maxGuesses times in a row. After that it is left alone
+// (refrain) until guessPause has passed or its files change.
 func TestRestartsForAMissingDaemonBackOff(t *testing.T) {
 	for u, want := range map[situation]steps{
 		{daemonGone: true, guesses: maxGuesses - 1}:                restart | startParts,

@@ -4,14 +4,14 @@
 // Services are applied last, after their packages, files, accounts, names, time and firewall. A unit is restarted when the
 // content of its unit files or restartOn files differs from what it was started with. The hashes are stored on disk, so a
 // change made while the agent was down counts, and rewriting identical content does not. A unit is also restarted when its
-// executable or one of its libraries has been replaced, for example by a package upgrade. Parts of a unit that are down
-// are started too. Package vitals finds them, explains a failed start, and judges a unit that systemd is starting or restarting.
+// executable or one of its libraries has been replaced, for example by a package upgrade. Units that it wraps (its parts)
+// are started too if they are down. Package vitals finds them, diagnoses a failed start, and monitors a unit that systemd is (re)starting.
 //
 // A unit is reloaded when its reloadOn files have changed or were rewritten, unless it is restarted anyway. It is never restarted
 // instead. Units start, restart and reload in the order of their After= and Before=; [decide] says which of these is due.
 //
-// A unit that served and rejects a change of its files gets the previous ones back. The change then counts as refused, and the unit is
-// kept running as it was, until the pool changes or a retry is asked for.
+// If a working unit fails after a change to its files, the previous files are restored. The change is reported as rejected, and is not
+// tried again until the pool changes or an operator requests a retry.
 //
 // A oneshot unit runs once, and again when its files change. A unit listed as stopped is not interrupted when a timer, path
 // or socket has activated it. For a template only the files are managed; its instances are separate services, which restart

@@ -22,8 +22,11 @@ import (
 // Prune deletes the rollback copies of files that no service needs any more. Call it only when the machine has converged.
 func Prune(h *host.Host) error { return starts.PruneTrials(h) }
 
-// withTrial returns a copy of the service with its trial loaded. A trial is the rollback record of the latest change to the unit's
-// files. If that change was rolled back and is still rejected, the copy watches the files that the unit had before the change.
+// withTrial returns a copy of the service with its trial loaded. A trial is the stored rollback record of the latest change to the
+// unit's files. For example, before nginx.conf changes, the working ("accepted") version is saved in the trial. If nginx then fails to
+// start or reload, fallBack restores that version and marks the change as rejected.
+//
+// While the change stays rejected, the copy has fellBack set, and watches the files that the unit had before the change.
 func (s *service) withTrial() (*service, error) {
 	trial, err := starts.TrialOf(s.host, s.want.Name)
 	effective := *s
@@ -37,6 +40,7 @@ func (s *service) withTrial() (*service, error) {
 
 func (s *service) saveTrial() error { return s.trial.Save(s.host, s.want.Name) }
 
+// onTrial reports whether the unit's files have a recent change that can still be rolled back.
 func (s *service) onTrial() bool { return s.trial.Open() && len(s.trial.Replaced(s.host)) > 0 }
 
 // earlyCrashWindow is the time after a unit gets new files in which a single crash causes a rollback.
@@ -100,13 +104,13 @@ func (s *service) recordFilesLoaded() error {
 // fallBack rolls back the change on trial, and runs the unit with its previous files.
 func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error {
 	status, err := s.vitals.Look(ctx, s.want.Name)
-	// With its earlier records, the unit is not outdated when the change is undone.
+	// Restore the hashes of the files that the unit ran with, so that reverting the manifest does not cause another restart.
 	err = errors.Join(err, s.starts.Put(s.want.Name, s.trial.Started), starts.PutLoaded(s.host, s.want.Name, s.trial.Loaded))
 	if err != nil {
 		return err
 	}
 	why := *failure
-	why.Kind = agentv1.FailureKind_FAILURE_KIND_UNIT // As for validate, servers then leave the machine in service.
+	why.Kind = agentv1.FailureKind_FAILURE_KIND_UNIT // The servers then leave the machine in service.
 	why.Next = "the service has its last accepted files back; correct the pool or undo the change, or try it again with " +
 		"`provisionr rollout resume " + s.machine.GetPool() + "`"
 	s.pool.Reject(&s.trial, why)

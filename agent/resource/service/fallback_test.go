@@ -59,14 +59,14 @@ func (r *rig) read(path string) string {
 // fails with invalid files.
 func newValidatingRig(t *testing.T) *rig {
 	r := newWebRig(t)
-	r.host.Units, r.awaitsTurn = validatingUnits{r.units, r}, false
+	r.host.Units, r.restartsForbidden = validatingUnits{r.units, r}, false
 	return r
 }
 
 // expectRollback converges once, and expects the given systemd jobs, a rolled-back change, and the original file contents.
 func (r *rig) expectRollback(jobs string) {
 	r.t.Helper()
-	run := r.runExpecting(jobs)
+	run := r.convergeExpectingJobs(jobs)
 	if !run.Outcomes[len(run.Outcomes)-1].TakenBack() {
 		r.t.Errorf("the run says %v, want a change that was taken back", run.Err())
 	}
@@ -77,7 +77,7 @@ func (r *rig) expectRollback(jobs string) {
 
 func (r *rig) expectSuccess(jobs string) {
 	r.t.Helper()
-	if err := r.runExpecting(jobs).Err(); err != nil {
+	if err := r.convergeExpectingJobs(jobs).Err(); err != nil {
 		r.t.Error(err)
 	}
 }
@@ -88,6 +88,7 @@ func TestRejectedChangeIsTakenBack(t *testing.T) {
 		change func(*rig)
 		jobs   string
 	}{
+		// Each job runs twice: it fails with the new files, and is repeated with the restored files.
 		"reload":  {func(r *rig) { r.setFiles("/etc/site", "typo", "/etc/port", "80") }, "reload web, reload web"},
 		"restart": {func(r *rig) { r.setFiles("/etc/site", "b", "/etc/port", "typo") }, "restart web, restart web"},
 		"unit":    {func(r *rig) { r.pool.Services[0].Override = new("typo") }, "restart web, restart web"},
@@ -117,7 +118,7 @@ func TestRejectedLineIsTakenBackWithItsRecord(t *testing.T) {
 	for _, step := range [][2]string{{"first", "start web"}, {"typo", "reload web, reload web"}, {"second", "reload web"}} {
 		parts := &agentv1.Parts{Parts: []*agentv1.Part{{Line: step[0]}}}
 		r.pool.Files = []*agentv1.File{{Path: "/etc/site", Source: &agentv1.File_Parts{Parts: parts}}}
-		r.runExpecting(step[1])
+		r.convergeExpectingJobs(step[1])
 	}
 	if got := r.read("/etc/site"); got != "packaged\nsecond\n" {
 		t.Errorf("got %q, want only the newest line added", got)
@@ -128,6 +129,7 @@ func TestNoRestartIntoAFileThatAReloadRejected(t *testing.T) {
 	r := newValidatingRig(t)
 	r.setFiles("/etc/site", "typo", "/etc/port", "80")
 	r.expectRollback("reload web, reload web")
+	// The new port needs a restart, but a reload first shows that /etc/site is still invalid, so the working service is not stopped.
 	r.setFiles("/etc/site", "typo", "/etc/port", "81")
 	r.expectRollback("reload web, reload web")
 	r.setFiles("/etc/site", "b", "/etc/port", "81")
@@ -148,11 +150,12 @@ func TestNoFallBackPastACommand(t *testing.T) {
 	r.pool.Commands = []*agentv1.Command{{Name: "migrate", Before: []string{"web.service"}}}
 	hosttest.Write(t, r.host, "var/lib/provisionr-agent/commands/migrate.ran", "1")
 	r.setFiles("/etc/site", "a", "/etc/port", "typo")
-	if r.runExpecting("restart web"); r.read("/etc/port") != "typo" {
+	if r.convergeExpectingJobs("restart web"); r.read("/etc/port") != "typo" {
 		t.Error("the earlier file is back, although the data may have changed")
 	}
 }
 
+// A crash loop one second after the port changed rolls it back to 80. A crash loop after 130 seconds does not.
 func TestOnlyAnEarlyCrashLoopIsBlamedOnTheFiles(t *testing.T) {
 	for ran, want := range map[time.Duration]string{time.Second: "80", 130 * time.Second: "81"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -169,6 +172,7 @@ func TestOnlyAnEarlyCrashLoopIsBlamedOnTheFiles(t *testing.T) {
 	}
 }
 
+// The rollback copies still exist one minute after a successful change, and are deleted after two.
 func TestEarlierFilesAreNotKeptForLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWebRig(t)
@@ -197,7 +201,7 @@ func TestReloadThatIsNotConfirmedIsTakenBack(t *testing.T) {
 		r.host.Commands, r.pool.Services[0].Confirm = failingCommands{}, "ask"
 		r.setFiles("/etc/site", "b", "/etc/port", "80")
 		r.expectRollback("reload web, reload web")
-		if err := r.runExpecting("").Err(); !strings.HasSuffix(err.Error(), "has not taken its new files: bind() failed") {
+		if err := r.convergeExpectingJobs("").Err(); !strings.HasSuffix(err.Error(), "has not taken its new files: bind() failed") {
 			t.Errorf("got %v, want the command's output", err)
 		}
 	})
@@ -214,11 +218,11 @@ func TestProofSaysThatNothingConfirmsAReload(t *testing.T) {
 			}
 			return strings.Contains(service.Kind(nil).Proofs[0].Judge(t.Context(), round).Remedy, "`confirm`")
 		}
-		got := []bool{noted(r.runExpecting(""))}
+		got := []bool{noted(r.convergeExpectingJobs(""))}
 		r.setFiles("/etc/site", "b", "/etc/port", "80")
-		got = append(got, noted(r.runExpecting("reload web")))
+		got = append(got, noted(r.convergeExpectingJobs("reload web")))
 		r.pool.Services[0].Confirm = "ask"
-		if got = append(got, noted(r.runExpecting("reload web"))); !slices.Equal(got, []bool{false, true, false}) {
+		if got = append(got, noted(r.convergeExpectingJobs("reload web"))); !slices.Equal(got, []bool{false, true, false}) {
 			t.Errorf("advice after a start, a reload and a confirmed reload = %v, want false, true, false", got)
 		}
 	})

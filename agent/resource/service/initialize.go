@@ -50,7 +50,9 @@ func (s *service) startupPending(ctx context.Context) bool {
 	})
 }
 
-// initializer creates a service's data. It never runs its command on existing data, and never deletes any.
+// initializer is the resource that runs a service's initialize command, such as formatting a database, before the service first starts.
+// The command runs on every machine (PerMachine) or only on the pool's first machine, and only if the path in Creates has no data. The
+// initializer never deletes data.
 type initializer struct {
 	service *service
 	want    *agentv1.Initializer
@@ -64,7 +66,8 @@ func (r *initializer) Name() string { return "startup/" + r.service.want.Name + 
 // After implements converge.Ordered.
 func (r *initializer) After() []string { return r.after }
 
-// New implements converge.Newcomer: a path may look empty only because its file system is waiting to be mounted.
+// New always reports true, which makes the agent defer the initializer while any resource before it is deferred. Otherwise a path could
+// look empty only because its file system is waiting to be mounted.
 func (r *initializer) New(context.Context) (bool, error) { return true, nil }
 
 // Check implements converge.Resource.
@@ -87,7 +90,7 @@ func (r *initializer) Apply(ctx context.Context) error {
 		return err
 	case hasData && note == once.Unfinished:
 		return errs.New(errs.Conflict, "%s failed or was interrupted, and left data in %s: empty that to try again, or remove %s to use the data",
-			r.want.Command[0], r.want.Creates, r.note().Path)
+			r.want.Command[0], r.want.Creates, r.progressFile().Path)
 	case !hasData && note == once.Misplaced+r.want.Creates:
 		return r.misplacedError()
 	case !hasData:
@@ -95,10 +98,10 @@ func (r *initializer) Apply(ctx context.Context) error {
 			return fmt.Errorf("cannot create the data in %s: %w", r.want.Creates, err)
 		}
 	}
-	if err := r.commit(ctx, true); err != nil {
+	if err := r.coordinateWithServers(ctx, true); err != nil {
 		return fmt.Errorf("cannot record that %s has data: %w", r.want.Creates, err)
 	}
-	return r.note().Write(r.completedText())
+	return r.progressFile().Write(r.completedText())
 }
 
 func (r *initializer) create(ctx context.Context) error {
@@ -111,7 +114,7 @@ func (r *initializer) create(ctx context.Context) error {
 		return errs.New(errs.Conflict, "%s is running, so its data may be elsewhere: correct initialize.creates, or stop the service",
 			r.service.want.Name)
 	}
-	if err := r.commit(ctx, false); err != nil {
+	if err := r.coordinateWithServers(ctx, false); err != nil {
 		return err
 	}
 	argv := r.want.Command
@@ -122,22 +125,22 @@ func (r *initializer) create(ctx context.Context) error {
 		_, err := command.Run(ctx, h, host.Command{Path: argv[0], Args: argv[1:], Timeout: r.want.Timeout.AsDuration()})
 		return err
 	}
-	switch hasData, err := r.note().Attempt("", r.want.Creates, run, r.hasData); {
+	switch hasData, err := r.progressFile().Attempt("", r.want.Creates, run, r.hasData); {
 	case err != nil:
 		return err
 	case !hasData:
 		return r.misplacedError()
 	}
-	return r.note().Remove()
+	return r.progressFile().Remove()
 }
 
 func (r *initializer) misplacedError() error {
 	return errs.New(errs.Invalid, "%s succeeded but left %s empty: correct initialize.creates, or remove %s to try again",
-		r.want.Command[0], r.want.Creates, r.note().Path)
+		r.want.Command[0], r.want.Creates, r.progressFile().Path)
 }
 
-// commit asks the servers for permission or reports completion, if the data is created once per pool.
-func (r *initializer) commit(ctx context.Context, completed bool) error {
+// coordinateWithServers asks the servers for permission or reports completion, if the data is created once per pool.
+func (r *initializer) coordinateWithServers(ctx context.Context, completed bool) error {
 	switch {
 	case r.want.PerMachine:
 		return nil
@@ -147,7 +150,7 @@ func (r *initializer) commit(ctx context.Context, completed bool) error {
 	return r.servers.Initialize(ctx, &agentv1.InitializeRequest{Service: r.service.want.Name, Epoch: r.want.Epoch, Completed: completed})
 }
 
-func (r *initializer) note() once.Note {
+func (r *initializer) progressFile() once.Note {
 	return once.Note{Host: r.service.host, Path: initializedDir + r.service.want.Name}
 }
 
@@ -161,7 +164,7 @@ func (r *initializer) completedText() string {
 }
 
 func (r *initializer) inspect() (hasData bool, note string, err error) {
-	if note, err = r.note().Read(); err != nil {
+	if note, err = r.progressFile().Read(); err != nil {
 		return false, "", err
 	}
 	hasData, err = r.hasData()

@@ -11,7 +11,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 )
 
-// Interrupts implements converge.Interrupting. A new service waits for pending stops and restarts, since it may need their ports.
+// Interrupts describes the stop or restart that Apply would cause, such as "restart web.service: changed since its start:
+// /etc/web.conf", or returns "". The agent defers such a change until the servers permit it. A service that has never run reports the
+// pending stops and restarts of other services instead, so that it waits for them, since it may need their ports.
 func (s *service) Interrupts(ctx context.Context) (string, error) {
 	fresh, err := s.New(ctx)
 	if err != nil || !fresh {
@@ -27,7 +29,7 @@ func (s *service) Interrupts(ctx context.Context) (string, error) {
 	return what, err
 }
 
-// peers holds the resources of all listed and unlisted services.
+// peers gives each service access to the pool's other services, and to the resource that cleans up after removed services.
 type peers struct {
 	unlisted *unlisted
 	services []*service
@@ -140,7 +142,7 @@ func (s *service) hashAfter() (map[string]string, error) {
 		return nil, err
 	}
 	for _, unit := range s.units {
-		files, err := s.unitFiles(unit)
+		files, err := s.unrejectedUnitFiles(unit)
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +155,7 @@ func (s *service) hashAfter() (map[string]string, error) {
 	return now, nil
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts names the running units that Apply would stop because they have left the manifest, or returns "".
 func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
 	found, err := l.find()
 	if err != nil {

@@ -22,6 +22,8 @@ func interrupts(t *testing.T, r converge.Resource) string {
 	return what
 }
 
+// Interrupts must report a stop or restart only for a unit that is running. The unit is first started with "one" in its restartOn file.
+// Each case then gives the new manifest entry, the unit's state and the file's content.
 func TestWhatAServiceInterrupts(t *testing.T) {
 	running := &agentv1.Service{Name: unit, Running: true, Enabled: true, RestartOn: []string{"/etc/f"}, Override: proto.String("[Service]\n")}
 	changed := proto.CloneOf(running)
@@ -75,8 +77,8 @@ func TestANewServiceWaitsForRemovedServices(t *testing.T) {
 	pool := func() []converge.Resource {
 		return service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: unit, Running: true, Enabled: true}}}}, &h)
 	}
-	const says = "stop old.service: no longer listed"
-	if list := pool(); interrupts(t, list[0]) != says || interrupts(t, list[1]) != says {
+	const wantStop = "stop old.service: no longer listed"
+	if list := pool(); interrupts(t, list[0]) != wantStop || interrupts(t, list[1]) != wantStop {
 		t.Errorf("Interrupts = %q and %q, want the stop of old.service for both", interrupts(t, list[0]), interrupts(t, list[1]))
 	}
 	if err := pool()[1].Apply(t.Context()); err != nil {

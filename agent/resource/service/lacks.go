@@ -14,8 +14,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// adviseUnappliedSettings adds advice to the result of a proof about settings that running services have not picked up, and that
-// trigger no restart: files written since a unit started, and the resource limits of its account.
+// adviseUnappliedSettings adds advice to v, the result of checking the pool's services, about settings that are not in effect and that
+// the agent will not fix with a restart. It names the running units that started before a file that they depend on was written, such as
+// /etc/localtime. It also names the units whose account has limits in limits.d, which systemd does not apply to services.
 func adviseUnappliedSettings(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdict {
 	var stale, unlimited []string
 	listed := map[string]bool{}

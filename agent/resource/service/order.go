@@ -14,6 +14,7 @@ import (
 // stampDir has a file NAME.ran for each command, which gets new content with each successful run.
 const stampDir = conffile.StateDir + "/commands/"
 
+// isStamp reports whether a path is a stamp: a file that the agent changes to trigger a restart after a command or an account change.
 func isStamp(path string) bool {
 	return strings.HasPrefix(path, stampDir) || strings.HasPrefix(path, starts.AccountStamps)
 }
@@ -33,7 +34,7 @@ func (s *service) followCommands(commands []*agentv1.Command) {
 	}
 }
 
-// Baseline implements converge.Baselined.
+// Baseline records the state of the unit's files and program before a desired state is applied, so that later changes can be detected.
 func (s *service) Baseline() error { return errors.Join(s.starts.Baseline(s.want), s.code.Baseline()) }
 
 // Follows implements converge.Following. It returns the listed services that systemd's After= and Before= put before this one.
@@ -61,8 +62,8 @@ func (s *service) Follows(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Regardless implements converge.Protecting. Reinstallations and upgrades replace code, so the service comes after them and restarts in
-// the same interruption. Their failure must not keep it from starting.
+// Regardless returns the kinds of resources that come before the service, but whose failure must not keep it from starting.
+// Reinstallations and upgrades come first because they replace code, so that the service restarts in the same interruption.
 func (s *service) Regardless() []string { return []string{"reinstall", "upgrade"} }
 
 // After implements converge.Ordered.

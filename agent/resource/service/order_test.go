@@ -23,11 +23,13 @@ func TestUnitsStartInTheirDeclaredOrder(t *testing.T) {
 		"start b, start a": {unitWith("a.service", "After=x.service \\\n  b.service"), unitWith("b.service", "")},
 		"start c, start b, start a": {unitWith("a.service", "After=b.service"), unitWith("b.service", ""),
 			unitWith("c.service", "Before=b.service")},
-		"start b@1, start a@1":   {{Name: "a@1.service"}, unitWith("a@.service", "After=b@%i.service"), {Name: "b@1.service"}},
-		"start y, start x":       {unitWith("x.service", "After=y.service"), unitWith("y.service", "After=x.service")},
+		"start b@1, start a@1": {{Name: "a@1.service"}, unitWith("a@.service", "After=b@%i.service"), {Name: "b@1.service"}},
+		// A cycle must not keep either unit from starting.
+		"start y, start x": {unitWith("x.service", "After=y.service"), unitWith("y.service", "After=x.service")},
+		// A timer always comes after its service, despite Before=.
 		"start a, start a.timer": {unitWith("a.timer", "Before=a.service"), unitWith("a.service", "")},
 	} {
-		if err := newRig(t, services...).runExpecting(want).Err(); err != nil {
+		if err := newRig(t, services...).convergeExpectingJobs(want).Err(); err != nil {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
@@ -39,17 +41,18 @@ func TestPackagedUnitsRestartInOrderThroughUnlistedOnesAndAliases(t *testing.T) 
 	r.editUnit("app.service", func(d *host.Detail) { d.After = []string{"data.target"} })
 	r.editUnit("data.target", func(d *host.Detail) { d.After = []string{"mariadb.service"} })
 	r.editUnit("mysql.service", func(d *host.Detail) { d.ID = "mariadb.service" })
-	r.runExpecting("start mysql, start app")
+	r.convergeExpectingJobs("start mysql, start app")
 	r.setFiles("/etc/f", "new")
-	r.runExpecting("restart mysql, restart app")
+	r.convergeExpectingJobs("restart mysql, restart app")
 }
 
 func TestEarlierUnitThatFailsBlocksNothing(t *testing.T) {
 	r := newRig(t, unitWith("a.service", "After=b.service"), unitWith("b.service", ""))
 	r.units.Fail("start b.service", errors.New("failed"))
-	r.runExpecting("start b, start a")
+	r.convergeExpectingJobs("start b, start a")
 }
 
+// A service waits for the manifest's commands, except for a command that runs after some service and does not name this one in Before.
 func TestServiceComesAfterCommands(t *testing.T) {
 	r := newRig(t, &agentv1.Service{Name: "app.service"})
 	db := []string{"db.service"}
@@ -62,14 +65,16 @@ func TestServiceComesAfterCommands(t *testing.T) {
 	}
 }
 
+// A command that lists the service in Before restarts it, but only after the command has run, which writes build.ran, and only once the
+// machine may interrupt its services.
 func TestCommandThatHasRunRestartsByTurn(t *testing.T) {
 	r := newRig(t, &agentv1.Service{Name: "app.service"})
-	r.runExpecting("start app")
+	r.convergeExpectingJobs("start app")
 	r.pool.Commands = []*agentv1.Command{{Name: "build", Before: []string{"app.service"}}}
-	r.runExpecting("")
+	r.convergeExpectingJobs("")
 	hosttest.Write(t, r.host, "var/lib/provisionr-agent/commands/build.ran", "1")
-	r.awaitsTurn = true
-	r.runExpecting("")
-	r.awaitsTurn = false
-	r.runExpecting("restart app")
+	r.restartsForbidden = true
+	r.convergeExpectingJobs("")
+	r.restartsForbidden = false
+	r.convergeExpectingJobs("restart app")
 }

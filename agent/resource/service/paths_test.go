@@ -9,8 +9,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// An upgraded agent may start to watch a path (AlsoRestartOn, AlsoReloadOn). That alone restarts nothing, but changing or removing the
-// link does.
+// A newer release may watch paths that an older one did not, and lists them in AlsoRestartOn and AlsoReloadOn. Starting to watch the
+// link /etc/on must not restart the service, but changing or removing the link must. It points to a file or to a directory.
 func TestNewlyCoveredLinkRestartsOnlyWhenItChanges(t *testing.T) {
 	for _, targets := range [][2]string{{"../v1/site", "../v2/site"}, {"../v1", "../v2"}} {
 		r := newWebRig(t)
@@ -21,18 +21,21 @@ func TestNewlyCoveredLinkRestartsOnlyWhenItChanges(t *testing.T) {
 		}
 		expectJobsOncePermitted := func(want string) {
 			t.Helper()
-			r.awaitsTurn = true
-			r.runExpecting("")
-			r.awaitsTurn = false
-			r.runExpecting(want)
+			r.restartsForbidden = true
+			r.convergeExpectingJobs("")
+			r.restartsForbidden = false
+			r.convergeExpectingJobs(want)
 		}
+		// Start to watch the existing link.
 		link, web := &agentv1.File_Link{Link: targets[0]}, r.pool.Services[0]
 		r.pool.Files = append(r.pool.Files, &agentv1.File{Path: "/etc/on", Source: link})
 		web.RestartOn, web.AlsoRestartOn = []string{"/etc/port", "/etc/on"}, []string{"/etc/on"}
 		web.ReloadOn, web.AlsoReloadOn = []string{"/etc/site", "/v1/site"}, []string{"/v1/site"}
 		expectJobsOncePermitted("")
+		// Change its target.
 		link.Link = targets[1]
 		expectJobsOncePermitted("restart web")
+		// Remove it from the manifest.
 		r.pool.Files, web.RestartOn, web.AlsoRestartOn = r.pool.Files[:2], web.RestartOn[:1], nil
 		expectJobsOncePermitted("restart web")
 	}
@@ -45,11 +48,11 @@ func TestValidateGuardsDownloads(t *testing.T) {
 	r.host.Scratch = func(f func() error) error { return f() }
 	validateResult := host.Result{Exit: 1}
 	r.commands.On("sh", func(hosttest.Call) (host.Result, error) { return validateResult, nil })
-	r.runExpecting("start web")
+	r.convergeExpectingJobs("start web")
 	hosttest.Write(t, r.host, "/jar", "2")
-	if run := r.runExpecting(""); !run.Outcomes[0].Refused() {
+	if run := r.convergeExpectingJobs(""); !run.Outcomes[0].Refused() {
 		t.Errorf("got %v, want a refusal", run.Err())
 	}
 	validateResult.Exit = 0
-	r.runExpecting("restart web")
+	r.convergeExpectingJobs("restart web")
 }

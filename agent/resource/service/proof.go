@@ -24,7 +24,8 @@ var proofs = []prove.Proof{{
 	},
 }}
 
-// judge checks that the pool's services are in the desired state and stay up. It reports the most severe failure.
+// judge checks that the pool's services are in the desired state and stay up. It combines the outcome of the agent's last attempt to
+// apply the desired state (p.Run) with each unit's current health, and reports the most severe failure.
 func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 	v := p.Resources("services", "service", "daemon", "timer")
 	last, err := p.Run()
@@ -54,7 +55,8 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		if status.Failure == nil {
 			continue
 		}
-		// A change that only waits for permission to restart is excused later, so it must not hide a real failure of a unit.
+		// v may have failed only because a change is waiting for permission to restart a unit. Package prove disregards such a failure
+		// (see Proof.Waits), so a real failure of a unit must replace it.
 		noFailureYet := v.Failure == nil && !prove.Failing(last, "service")
 		if noFailureYet || vitals.MoreSevere(status.Failure.Kind, v.Failure.GetKind()) {
 			v = prove.FailedWith(v.Expected, status.Failure.Of(resource))

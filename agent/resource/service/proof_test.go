@@ -13,8 +13,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// The proof of services depends on the unit's current state, and on the error of the last convergence run. ErrTurn means that the run
-// waited for permission to interrupt services.
+// judge checks the pool's services. Each case gives a unit's current state and the error of the agent's last attempt to apply it,
+// followed by the expected result and kind of failure. ErrTurn means that the attempt is waiting for permission to interrupt services.
+// That wait has no kind of failure itself, and must not hide a unit that has really failed.
 func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 	const (
 		proven   = agentv1.ProofState_PROOF_STATE_PROVEN
@@ -22,6 +23,7 @@ func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 		step     = agentv1.FailureKind_FAILURE_KIND_STEP
 		unit     = agentv1.FailureKind_FAILURE_KIND_UNIT
 		starting = agentv1.FailureKind_FAILURE_KIND_STARTING
+		noKind   = agentv1.FailureKind(0)
 	)
 	for _, c := range []struct {
 		name  string
@@ -30,14 +32,14 @@ func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 		state agentv1.ProofState
 		kind  agentv1.FailureKind
 	}{
-		{"runs", host.Unit{Active: "active"}, nil, proven, 0},
+		{"runs", host.Unit{Active: "active"}, nil, proven, noKind},
 		{"is stopped", host.Unit{Active: "inactive"}, nil, failed, starting},
 		{"starts slowly", host.Unit{Active: "activating"}, nil, failed, starting},
-		{"has done its work", host.Unit{Active: "inactive", Oneshot: true}, nil, proven, 0},
-		{"is at work", host.Unit{Active: "activating", Oneshot: true}, nil, proven, 0},
+		{"has done its work", host.Unit{Active: "inactive", Oneshot: true}, nil, proven, noKind},
+		{"is at work", host.Unit{Active: "activating", Oneshot: true}, nil, proven, noKind},
 		{"could not do its work", host.Unit{Active: "failed", Oneshot: true}, nil, failed, step},
 		{"cannot be started", host.Unit{Active: "failed"}, &converge.Failure{Kind: unit}, failed, unit},
-		{"is new and waits for a turn", host.Unit{Active: "inactive"}, converge.ErrTurn, failed, 0},
+		{"is new and waits for a turn", host.Unit{Active: "inactive"}, converge.ErrTurn, failed, noKind},
 		{"has failed and waits for a turn", host.Unit{Active: "failed"}, converge.ErrTurn, failed, step},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -49,6 +51,7 @@ func TestServicesAreJudgedAsTheyAreNow(t *testing.T) {
 				return &converge.Run{Outcomes: []converge.Outcome{{Resource: "service/a.service", Err: c.err}}}, nil
 			}
 			p := &prove.Round{Prover: &prove.Prover{Config: prove.Config{Host: &h}}, State: s, Run: run}
+			// Check twice, a minute apart, so that a running unit has been up long enough to be considered stable.
 			judge(t.Context(), p)
 			time.Sleep(time.Minute)
 			if v := judge(t.Context(), p); v.State != c.state || v.Failure.GetKind() != c.kind {

@@ -22,7 +22,9 @@ func OnlyReloads(diff string) bool {
 	return strings.HasPrefix(diff, reloadDue) && !strings.Contains(diff, "\n")
 }
 
-// pendingReload returns why the unit must be reloaded, or "". It returns "" while systemd is starting or stopping the unit.
+// pendingReload returns why the unit must be reloaded, or "": a file in the manifest's reloadOn has changed, a rollback (recorded in
+// s.trial) has restored earlier files, or the confirm command has not verified the last reload. It returns "" while systemd is starting
+// or stopping the unit.
 func (s *service) pendingReload(ctx context.Context, u host.Unit) (string, error) {
 	if u.Changing() {
 		return "", nil
@@ -58,7 +60,7 @@ func (s *service) changedSinceLoad() (map[string]string, error) {
 	return now, err
 }
 
-// Reloads implements converge.Reloading.
+// Reloads describes the reload that Apply would perform, for display in a preview, or returns "".
 func (s *service) Reloads(ctx context.Context) (string, error) {
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	if err != nil || !u.Runs() || !s.want.Running {
@@ -146,7 +148,8 @@ func (s *service) reloadUnit(ctx context.Context, unit string) error {
 	return nil
 }
 
-// forgetRestarts keeps files that have moved from restartOn to reloadOn from restarting the unit when they leave the manifest.
+// forgetRestarts removes the given reloadOn files from the record of files that the unit was started with. Otherwise a file that was
+// moved from restartOn to reloadOn would still restart the unit when it leaves the manifest.
 func (s *service) forgetRestarts(files map[string]string) error {
 	known, err := s.starts.Units()
 	if err != nil || known[s.want.Name] == nil {

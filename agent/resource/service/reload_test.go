@@ -18,52 +18,55 @@ import (
 func newWebRig(t *testing.T) *rig {
 	r := newRig(t, &agentv1.Service{Name: "web.service", ReloadOn: []string{"/etc/site"}, RestartOn: []string{"/etc/port"}})
 	r.setFiles("/etc/site", "a", "/etc/port", "80")
-	r.runExpecting("start web")
-	r.awaitsTurn = true
+	r.convergeExpectingJobs("start web")
+	r.restartsForbidden = true
 	return r
 }
 
 func TestReloadNeedsNoTurn(t *testing.T) {
 	r := newWebRig(t)
 	r.setFiles("/etc/site", "b", "/etc/port", "80")
-	r.runExpecting("reload web")
-	r.runExpecting("")
+	r.convergeExpectingJobs("reload web")
+	r.convergeExpectingJobs("")
 }
 
 func TestPendingReloadSurvivesAnAgentRestart(t *testing.T) {
 	r := newWebRig(t)
 	r.setFiles("/etc/site", "b", "/etc/port", "80")
+	// Apply only the file's resource, as if the agent stopped before it could reload the service.
 	if err := r.resources()[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.runExpecting("reload web")
+	r.convergeExpectingJobs("reload web")
 }
 
+// If both files change, even the reloadOn file is not written until the restart is permitted, and the restart replaces the reload.
 func TestRestartSubsumesTheReloadAndItsFilesWait(t *testing.T) {
 	r := newWebRig(t)
 	r.setFiles("/etc/site", "b", "/etc/port", "81")
-	r.runExpecting("")
+	r.convergeExpectingJobs("")
 	if got, _ := r.host.ReadFile("/etc/site"); string(got) != "a" {
 		t.Errorf("before the turn: got %q, want a", got)
 	}
-	r.awaitsTurn = false
-	r.runExpecting("restart web")
-	r.runExpecting("")
+	r.restartsForbidden = false
+	r.convergeExpectingJobs("restart web")
+	r.convergeExpectingJobs("")
 }
 
 func TestRepairReloads(t *testing.T) {
 	r := newWebRig(t)
 	hosttest.Write(t, r.host, "etc/site", "by hand")
-	r.runExpecting("reload web")
+	r.convergeExpectingJobs("reload web")
 }
 
+// Dropping a file from reloadOn changes nothing, but removing it from the manifest causes one last reload.
 func TestRemovalReloads(t *testing.T) {
 	r := newWebRig(t)
 	r.pool.Services[0].ReloadOn = nil
-	r.runExpecting("")
+	r.convergeExpectingJobs("")
 	r.setFiles("/etc/port", "80")
-	r.runExpecting("reload web")
-	r.runExpecting("")
+	r.convergeExpectingJobs("reload web")
+	r.convergeExpectingJobs("")
 }
 
 func TestRemovalOfALinkOutOfItsDirectoryReloads(t *testing.T) {
@@ -73,7 +76,7 @@ func TestRemovalOfALinkOutOfItsDirectoryReloads(t *testing.T) {
 	}
 	r.pool.Services[0].ReloadOn = []string{"/etc/site", "/etc/default"}
 	r.pool.Files = append(r.pool.Files, &agentv1.File{Path: "/etc/default", Source: &agentv1.File_Absent{Absent: true}})
-	r.runExpecting("reload web")
+	r.convergeExpectingJobs("reload web")
 }
 
 // Safeguard: A unit that cannot reload is never restarted instead.
@@ -82,7 +85,7 @@ func TestUnitThatCannotReloadFailsAndIsNotRestarted(t *testing.T) {
 	r.editUnit("web.service", func(d *host.Detail) { d.CanReload = false })
 	r.setFiles("/etc/site", "a")
 	for _, jobs := range []string{"start web", ""} {
-		if f, _ := errors.AsType[*converge.Failure](r.runExpecting(jobs).Err()); f == nil || !strings.Contains(f.Next, "restartOn") {
+		if f, _ := errors.AsType[*converge.Failure](r.convergeExpectingJobs(jobs).Err()); f == nil || !strings.Contains(f.Next, "restartOn") {
 			t.Errorf("got %+v, want a failure with a remedy", f)
 		}
 	}
@@ -96,11 +99,11 @@ func TestFailedReloadOfAPartIsExplainedAndTriedAgain(t *testing.T) {
 	r.units.Fail("reload part.service", errors.New("the job failed"))
 	r.commands.Answer("journalctl", `{"MESSAGE":"unknown directive","_PID":"7"}`)
 	r.setFiles("/etc/site", "typo", "/etc/port", "80")
-	f, _ := errors.AsType[*converge.Failure](r.runExpecting("reload web, reload part, reload web, reload part").Err())
+	f, _ := errors.AsType[*converge.Failure](r.convergeExpectingJobs("reload web, reload part, reload web, reload part").Err())
 	if want := "cannot reload part.service: unknown directive"; f == nil || f.Cause != want || f.Kind != agentv1.FailureKind_FAILURE_KIND_UNIT {
 		t.Errorf("got %+v, want %s", f, want)
 	}
-	r.runExpecting("reload web, reload part")
+	r.convergeExpectingJobs("reload web, reload part")
 }
 
 func TestPreviewNamesTheReload(t *testing.T) {

@@ -23,13 +23,13 @@ func TestFailedDownloadLeavesTheOldVersionInService(t *testing.T) {
 		r.pool.Services[0].Content = new("[Service]\nExecStart=/opt/" + name + "\n")
 	}
 	release("app-1")
-	r.runExpecting("start app")
+	r.convergeExpectingJobs("start app")
 
 	// The next release cannot be downloaded, and the service stops. It must be started again with the old release.
 	site.Close()
 	release("app-2")
 	r.editUnit("app.service", func(d *host.Detail) { d.Active = "inactive" })
-	r.runExpecting("start app")
+	r.convergeExpectingJobs("start app")
 	for _, path := range []string{"/opt/app-1", "/opt/app", "/etc/systemd/system/app.service"} {
 		if got, err := r.host.ReadFile(path); !strings.Contains(string(got), "app-1") {
 			t.Errorf("%s is no longer that of the old version: %q, %v", path, got, err)

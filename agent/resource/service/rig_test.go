@@ -26,12 +26,13 @@ type rig struct {
 	commands *hosttest.Commands
 	units    *hosttest.Units
 	pool     *agentv1.PoolComponent
-	// awaitsTurn means that the machine does not have its turn, so it may not interrupt services.
-	awaitsTurn bool
-	retries    uint32
+	// restartsForbidden means that the servers have not given the machine its turn, the permission to interrupt services.
+	restartsForbidden bool
+	// retries counts an operator's requests to retry a change that was rolled back.
+	retries uint32
 	// fetches means that the runs also apply the downloads.
 	fetches bool
-	// monitor, if set, outlasts the runs.
+	// monitor, if set, is shared by all runs, so that it remembers the units' crashes.
 	monitor *vitals.Monitor
 }
 
@@ -76,8 +77,8 @@ func (r *rig) resources() []converge.Resource {
 	return append(all, service.New(s, &r.host, "download", "file", "user")...)
 }
 
-// runExpecting converges once, and checks the systemd jobs, such as "stop web, start web". It ignores daemon-reload.
-func (r *rig) runExpecting(want string) *converge.Run {
+// convergeExpectingJobs converges once, and checks the systemd jobs, such as "stop web, start web". It ignores daemon-reload.
+func (r *rig) convergeExpectingJobs(want string) *converge.Run {
 	r.t.Helper()
 	before := len(r.units.Log())
 	ctx, stop := context.WithCancel(r.t.Context())
@@ -90,7 +91,7 @@ func (r *rig) runExpecting(want string) *converge.Run {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	if err := runner.Set(converge.Plan{Resources: r.resources(), Wait: r.awaitsTurn}); err != nil {
+	if err := runner.Set(converge.Plan{Resources: r.resources(), Wait: r.restartsForbidden}); err != nil {
 		r.t.Fatal(err)
 	}
 	if err := runner.Run(ctx); err != nil {

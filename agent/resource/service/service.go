@@ -30,7 +30,7 @@ func Kind(others []resource.Kind) resource.Kind {
 func validate(s *desired.State, v *desired.Validator) {
 	for _, u := range s.Pool.Services {
 		_, ending := splitName(u.Name)
-		v.Require(desired.Made(`:_.@\-`)(u.Name) && slices.Contains(unitTypes, ending), "service %q", u.Name)
+		v.Require(desired.AlphanumericOr(`:_.@\-`)(u.Name) && slices.Contains(unitTypes, ending), "service %q", u.Name)
 		v.Each("path that "+u.Name+" depends on", desired.IsPath, slices.Concat(u.RestartOn, u.ReloadOn)...)
 		v.Require(!strings.ContainsRune(u.GetContent()+u.GetOverride(), 0), "content of service %s", u.Name)
 		if i := u.Initialize; i != nil {
@@ -318,7 +318,8 @@ func (s *service) Apply(ctx context.Context) error {
 	return s.apply(ctx, true)
 }
 
-// Resume implements converge.Resumable.
+// Resume starts the service as it is installed, without writing new unit files. The agent calls it instead of Apply after a download
+// has failed, because the new unit files may refer to software that is missing.
 func (s *service) Resume(ctx context.Context) error {
 	s, err := s.withTrial()
 	if err != nil {
@@ -348,7 +349,7 @@ func (s *service) apply(ctx context.Context, mayInterrupt bool) error {
 	return cmp.Or(s.setState(ctx, mayInterrupt), s.trial.Refusal(s.want.Name))
 }
 
-// setState has the unit masked, enabled and running as desired.
+// setState masks, enables, starts or stops the unit as the manifest requires.
 func (s *service) setState(ctx context.Context, mayInterrupt bool) error {
 	u, err := s.find(ctx)
 	if err != nil {
@@ -365,7 +366,7 @@ func (s *service) setState(ctx context.Context, mayInterrupt bool) error {
 		}
 		if missing(u) {
 			// Claim the mask of a missing unit, so that it is removed with its manifest entry.
-			if err := conffile.Ours(s.host, contentPath(s.want.Name)); err != nil {
+			if err := conffile.MarkCreated(s.host, contentPath(s.want.Name)); err != nil {
 				return err
 			}
 		}

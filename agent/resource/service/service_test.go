@@ -23,6 +23,7 @@ func resource(h *host.Host, want *agentv1.Service) converge.Resource {
 	return service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{want}}}, h)[1]
 }
 
+// Each case gives the desired running and enabled settings, the unit's actual state, and the expected diff and systemd jobs.
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
 		name             string
@@ -31,17 +32,23 @@ func TestConverge(t *testing.T) {
 		diff             string
 		log              []string
 	}{
-		{"as wanted", true, true, host.Unit{Load: "loaded", Active: "active", File: "enabled"}, "", nil},
-		{"down", true, true, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"}, "is inactive, wanted running", []string{"start " + unit}},
-		{"failed", true, true, host.Unit{Load: "loaded", Active: "failed", File: "enabled"}, "is failed, wanted running", []string{"start " + unit}},
-		{"not at boot", true, true, host.Unit{Load: "loaded", Active: "active", File: "disabled"}, "is disabled, wanted enabled", []string{"enable " + unit}},
-		{"at the next boot no more", true, true, host.Unit{Load: "loaded", Active: "active", File: "enabled-runtime"}, "is enabled-runtime, wanted enabled", []string{"enable " + unit}},
-		{"both", true, true, host.Unit{Load: "loaded", Active: "inactive", File: "disabled"}, "is inactive, wanted running\nis disabled, wanted enabled", []string{"enable " + unit, "start " + unit}},
-		{"static", true, true, host.Unit{Load: "loaded", Active: "active", File: "static"}, "", nil},
-		{"to stop", false, false, host.Unit{Load: "loaded", Active: "active", File: "enabled"}, "is active, wanted stopped\nis enabled, wanted not enabled", []string{"stop " + unit, "disable " + unit}},
-		{"stopped", false, false, host.Unit{Load: "loaded", Active: "failed", File: "masked"}, "", nil},
-		{"stopped, but at boot", false, true, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"}, "", nil},
-		{"not there and not wanted", false, false, host.Unit{Load: "not-found", Active: "inactive"}, "", nil},
+		{name: "as wanted", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "enabled"}},
+		{name: "down", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "inactive", File: "enabled"},
+			diff: "is inactive, wanted running", log: []string{"start " + unit}},
+		{name: "failed", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "failed", File: "enabled"},
+			diff: "is failed, wanted running", log: []string{"start " + unit}},
+		{name: "disabled", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "disabled"},
+			diff: "is disabled, wanted enabled", log: []string{"enable " + unit}},
+		{name: "enabled until reboot", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "enabled-runtime"},
+			diff: "is enabled-runtime, wanted enabled", log: []string{"enable " + unit}},
+		{name: "down and disabled", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "inactive", File: "disabled"},
+			diff: "is inactive, wanted running\nis disabled, wanted enabled", log: []string{"enable " + unit, "start " + unit}},
+		{name: "static", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "static"}},
+		{name: "to stop", unit: host.Unit{Load: "loaded", Active: "active", File: "enabled"},
+			diff: "is active, wanted stopped\nis enabled, wanted not enabled", log: []string{"stop " + unit, "disable " + unit}},
+		{name: "stopped", unit: host.Unit{Load: "loaded", Active: "failed", File: "masked"}},
+		{name: "stopped, but at boot", enabled: true, unit: host.Unit{Load: "loaded", Active: "inactive", File: "enabled"}},
+		{name: "not there and not wanted", unit: host.Unit{Load: "not-found", Active: "inactive"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, _, u := hosttest.New(t)

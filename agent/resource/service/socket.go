@@ -30,8 +30,10 @@ func (s *service) sibling(own, other string) *service {
 	return nil
 }
 
-// rollBackActivatedService rolls back a bad change to the service that this socket activates, if necessary. The socket fails together
-// with its service and is applied first, so it would otherwise block the service's own resource. That resource reports the result.
+// rollBackActivatedService restores the previous files of the service that this socket activates, if the service is failing after a
+// change to them. For example, a bad configuration of web.service makes web.socket fail too. The socket is applied first, and its
+// failure would block the service's resource, which normally does the rollback. Errors are ignored here because that resource reports
+// them.
 func (s *service) rollBackActivatedService(ctx context.Context) {
 	activated := s.sibling(".socket", ".service")
 	if activated == nil {

@@ -26,7 +26,7 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 	if err != nil {
 		return err
 	}
-	if err := s.refresh(ctx, filesChanged); err != nil {
+	if err := s.daemonReloadIfNeeded(ctx, filesChanged); err != nil {
 		return err
 	}
 	all := maps.Clone(now)
@@ -54,7 +54,7 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 	if err != nil {
 		return errors.Join(failure, err)
 	}
-	if slices.Contains(status.Down, s.want.Name) || (failure != nil && !s.underway(ctx)) {
+	if slices.Contains(status.Down, s.want.Name) || (failure != nil && !s.systemdIsBusy(ctx)) {
 		return s.explain(ctx, append([]string{s.want.Name}, status.Down...), failure)
 	}
 	if filesChanged {
@@ -69,10 +69,10 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), s.code.Started(), s.recordFilesLoaded())
 }
 
-// refresh runs daemon-reload if needed, so that systemd sees the unit as it would at boot. A wrapper such as postgresql.service only
+// daemonReloadIfNeeded runs daemon-reload if needed, so that systemd sees the unit as it would at boot. A wrapper such as postgresql.service only
 // groups other units, its parts. They may come from a generator, which derives them from the wrapper's configuration files at each
 // daemon-reload (systemd.generator(7)).
-func (s *service) refresh(ctx context.Context, outdated bool) error {
+func (s *service) daemonReloadIfNeeded(ctx context.Context, outdated bool) error {
 	before, err := s.host.Units.Inspect(ctx, s.want.Name)
 	// The unit of a SysV script also has RemainAfterExit, but runs a daemon of its own.
 	script := !before.Oneshot && before.Populated && len(before.Parts) == 0
@@ -97,7 +97,7 @@ func (s *service) refresh(ctx context.Context, outdated bool) error {
 	return err
 }
 
-// launch has systemd start or restart the unit. changed says that its files are new to it.
+// launch has systemd start or restart the unit. changed means that the unit has not been tried with its current files.
 func (s *service) launch(ctx context.Context, u host.Unit, wantRestart, changed bool) error {
 	// Only a restart lifts the start limit that the previous files may have run into.
 	mayBeFixed := changed && u.Active == "failed" && strings.HasSuffix(s.want.Name, ".service")
@@ -107,8 +107,8 @@ func (s *service) launch(ctx context.Context, u host.Unit, wantRestart, changed 
 	return s.host.Units.Restart(ctx, s.want.Name)
 }
 
-// underway reports whether systemd is still busy with the unit, which may outlast the wait for its job.
-func (s *service) underway(ctx context.Context) bool {
+// systemdIsBusy reports whether systemd is still busy with the unit, which may outlast the wait for its job.
+func (s *service) systemdIsBusy(ctx context.Context) bool {
 	d, err := s.host.Units.Inspect(ctx, s.want.Name)
 	return err == nil && (d.Changing() || d.Queued)
 }
@@ -169,7 +169,7 @@ func (s *service) startUnit(ctx context.Context) error {
 // retryStart handles a failed start. The unit may require one that is listed later, so it is retried after the missing units are
 // written.
 func (s *service) retryStart(ctx context.Context, cause error) error {
-	if s.underway(ctx) {
+	if s.systemdIsBusy(ctx) {
 		return nil
 	}
 	wrote, err := s.peers.writeMissing(ctx)

@@ -72,6 +72,7 @@ func TestWhatSystemdIsStillStartingIsNoFailedStep(t *testing.T) {
 	}
 }
 
+// The unit only groups other units, its parts. If a part fails to start, Apply fails, and a retry restarts only that part.
 func TestFailedPartFailsTheStartAndIsRetriedAlone(t *testing.T) {
 	const part = "zookeeper@a.service"
 	h, _, u := hosttest.New(t)

@@ -46,6 +46,8 @@ func TestInitialize(t *testing.T) {
 		wantRuns                      int
 		wantErr                       string
 	}{
+		// Apply is called twice. existing is a file that is there beforehand, writes is a file that the command creates, and recorded
+		// means that the servers know the pool to be initialized. Only a failure that leaves no data is retried.
 		"no data":                 {writes: "/data/id", wantRuns: 1},
 		"a new file system":       {existing: "/data/lost+found", writes: "/data/id", wantRuns: 1},
 		"existing data":           {existing: "/data/.hidden"},
@@ -70,8 +72,8 @@ func TestInitialize(t *testing.T) {
 				}
 				return host.Result{Exit: c.exit}, nil
 			})
-			servers, want := &fakeServers{c.recorded}, &agentv1.Initializer{Command: []string{"format"}, User: "db", Creates: "/data",
-				PerMachine: c.perMachine}
+			servers := &fakeServers{completed: c.recorded}
+			want := &agentv1.Initializer{Command: []string{"format"}, User: "db", Creates: "/data", PerMachine: c.perMachine}
 			r := startupResources(&h, 1, servers, &agentv1.Service{Initialize: want})[0]
 			err := errors.Join(r.Apply(t.Context()), r.Apply(t.Context()))
 			if runs := len(commands.Calls()); runs != c.wantRuns || (err == nil) != (c.wantErr == "") ||
@@ -92,6 +94,8 @@ func TestOnlyTheFirstMachineInitializesForThePool(t *testing.T) {
 	}
 }
 
+// A service's first start waits until a port in the named pool accepts connections. A pool's first machine does not wait for its own
+// pool.
 func TestWaitFor(t *testing.T) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -104,11 +108,11 @@ func TestWaitFor(t *testing.T) {
 		pool, active string
 		waits        bool
 	}{
-		"an open port":            {2, open, "db", "inactive", false},
-		"a closed port":           {2, 0, "db", "inactive", true},
-		"the first of its pool":   {1, 0, "db", "inactive", false},
-		"a pool without machines": {1, open, "other", "inactive", true},
-		"already running":         {2, 0, "db", "active", false},
+		"an open port":            {index: 2, port: open, pool: "db", active: "inactive", waits: false},
+		"a closed port":           {index: 2, port: 0, pool: "db", active: "inactive", waits: true},
+		"the first of its pool":   {index: 1, port: 0, pool: "db", active: "inactive", waits: false},
+		"a pool without machines": {index: 1, port: open, pool: "other", active: "inactive", waits: true},
+		"already running":         {index: 2, port: 0, pool: "db", active: "active", waits: false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h, _, units := hosttest.New(t)

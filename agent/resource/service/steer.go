@@ -15,8 +15,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// assess gathers the inputs of [decide], assuming that the machine may not interrupt services. It also returns the unit's health
-// status, with Failure replaced by the result of [service.failure].
+// assess returns the facts from which [decide] chooses whether to start, reload, restart or roll back the unit. It leaves turn, the
+// permission to interrupt a working service, false. It also returns the unit's health status, whose Failure is set only if the unit is
+// in a crash loop or crashed right after its files changed.
 func (s *service) assess(ctx context.Context, u host.Unit) (situation, vitals.Status, error) {
 	up, upErr := s.up(u)
 	why, whyErr := s.outdated(ctx, u)
@@ -28,18 +29,22 @@ func (s *service) assess(ctx context.Context, u host.Unit) (situation, vitals.St
 	return situation{
 		down: !up, partsDown: len(s.partsOf(status.Down)) > 0, serves: status.Serves && starts.Serves(s.want.Name),
 		outdated: why != "", needsReload: unread != "", suspect: s.suspect(),
-		// A crash loop that began before the unit got the change is no reason for a rollback.
+		// onTrial means that a recent change of the unit's files can be rolled back. trial.Given is when the unit got those files: a
+		// crash loop that began before then is no reason for a rollback.
 		fails: status.Failure != nil, onTrial: s.onTrial() && !s.trial.Given.IsZero(),
 		daemonGone: status.Hollow, guesses: status.Crashes, age: time.Since(d.Since),
 	}, status, errors.Join(upErr, whyErr, unreadErr, detailErr, err)
 }
 
+// partsOf returns units without the service's own unit. That leaves its parts: the units that it wraps, such as the instances of
+// postgresql.service.
 func (s *service) partsOf(units []string) []string {
 	return slices.DeleteFunc(slices.Clone(units), func(unit string) bool { return unit == s.want.Name })
 }
 
-// ensureRunning starts, reloads, restarts or rolls back the unit, as [decide] determines. It leaves alone a unit that systemd is still
-// starting or will restart by itself, and the proof of services reports on it.
+// ensureRunning starts, reloads, restarts or rolls back the unit, as [decide] determines. If the start or reload fails because of
+// changed files, it restores the previous files. It leaves alone a unit that systemd is still starting or will restart by itself. Such
+// a unit is reported by the health check in proof.go.
 func (s *service) ensureRunning(ctx context.Context, u host.Unit, mayInterrupt bool) error {
 	current, status, err := s.assess(ctx, u)
 	if err != nil {

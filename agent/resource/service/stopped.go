@@ -11,10 +11,10 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
-// Down implements converge.Service.
+// Down reports whether the unit, or a unit that it wraps, should be running but is not.
 func (s *service) Down(ctx context.Context) bool { return s.firstDown(ctx) != "" }
 
-// firstDown returns the unit itself or a part of it that is known to need a start, or "".
+// firstDown returns the name of the unit if it is down, or else of the first unit that it wraps that is down, or "".
 func (s *service) firstDown(ctx context.Context) string {
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	if err != nil || !vitals.Followed(s.want) {
@@ -29,8 +29,9 @@ func (s *service) firstDown(ctx context.Context) string {
 	return ""
 }
 
-// Crashed implements converge.Service. A unit that was stopped looks like one whose program has ended, so the journal decides: systemd
-// logs every job, and its own restarts are not of type stop.
+// Crashed reports whether the unit is down although nobody has stopped it since the given time. systemd's state does not distinguish a
+// stopped unit from one whose program exited, so Crashed looks for a stop job in the journal. systemd's automatic restarts log no such
+// job.
 func (s *service) Crashed(ctx context.Context, since time.Time) bool {
 	unit := s.firstDown(ctx)
 	if unit == "" {
@@ -47,7 +48,8 @@ func (s *service) Crashed(ctx context.Context, since time.Time) bool {
 	return err != nil || r.Exit != 0 || len(bytes.TrimSpace(r.Stdout)) == 0
 }
 
-// Opponent implements converge.Opposed. It can only describe the cause vaguely, because systemd does not record who requested a stop.
+// Opponent describes the program that keeps stopping the unit after the agent starts it, for the report to the operator. The
+// description is vague because systemd does not record who requested a stop.
 func (s *service) Opponent(ctx context.Context) string {
 	if unit := s.firstDown(ctx); unit != "" {
 		return "something that stops " + unit

@@ -25,7 +25,7 @@ func (l unitsWithPIDs) Restart(ctx context.Context, name string) error {
 // dueForRestart returns a machine whose service runs as process 7. Process 8 would be its worker, and 9 another daemon.
 func dueForRestart(t *testing.T) *rig {
 	r := newWebRig(t)
-	r.awaitsTurn = false
+	r.restartsForbidden = false
 	r.editUnit("web.service", func(d *host.Detail) { d.Group = "/web" })
 	hosttest.Write(t, r.host, "/sys/fs/cgroup/web/cgroup.procs", "7")
 	for pid, parent := range map[string]string{"7": "1", "8": "7", "9": "1"} {
@@ -40,19 +40,21 @@ func dueForRestart(t *testing.T) *rig {
 func (r *rig) convergeWithPIDs(pids, jobs string, fails bool) {
 	r.t.Helper()
 	r.host.Units = unitsWithPIDs{r.units, r, pids}
-	if err := r.runExpecting(jobs).Err(); fails != (err != nil) || fails != strings.Contains(fmt.Sprint(err), "old processes") {
+	if err := r.convergeExpectingJobs(jobs).Err(); fails != (err != nil) || fails != strings.Contains(fmt.Sprint(err), "old processes") {
 		r.t.Errorf("with processes %q: got %v, want failure: %v", pids, err, fails)
 	}
 }
 
+// systemd can report a successful restart although the old daemon survived. The agent must fail and retry until there is a new daemon.
 func TestRestartIsOwedUntilAProcessIsNew(t *testing.T) {
 	r := dueForRestart(t)
-	r.convergeWithPIDs("7", "restart web", true)
-	r.convergeWithPIDs("7 8", "restart web", true)
-	r.convergeWithPIDs("9", "restart web", false)
+	r.convergeWithPIDs("7", "restart web", true)   // Fails, because the old daemon survived.
+	r.convergeWithPIDs("7 8", "restart web", true) // Fails, because 8 is only the old daemon's worker.
+	r.convergeWithPIDs("9", "restart web", false)  // Succeeds with a new daemon.
 	r.convergeWithPIDs("9", "", false)
 }
 
+// If an operator replaces the surviving daemon, the agent does not restart it again.
 func TestOwedRestartMayBeMadeByHand(t *testing.T) {
 	r := dueForRestart(t)
 	r.convergeWithPIDs("7", "restart web", true)
@@ -62,6 +64,7 @@ func TestOwedRestartMayBeMadeByHand(t *testing.T) {
 	r.convergeWithPIDs("9", "", false)
 }
 
+// A restart succeeds if there is a new process beside the old one, if no process is left, or if the unit is a oneshot.
 func TestRestartMayKeepOldChildren(t *testing.T) {
 	for pids, oneshot := range map[string]bool{"7 9": false, "": false, "7": true} {
 		r := dueForRestart(t)

@@ -33,7 +33,7 @@ func unitFiles(h *host.Host, want *agentv1.Service) ([]conffile.File, error) {
 	content := conffile.File{Path: contentPath(want.Name), Content: []byte(header + want.GetContent()), Absent: want.Content == nil || want.Masked, Keep: !want.Masked}
 	if content.Absent {
 		// The link that masks a unit is not ours.
-		ours, err := systemdunit.Begins(h, content.Path, header)
+		ours, err := systemdunit.FileStartsWith(h, content.Path, header)
 		if err != nil || !ours {
 			return files, err
 		}
@@ -41,7 +41,8 @@ func unitFiles(h *host.Host, want *agentv1.Service) ([]conffile.File, error) {
 	return append(files, content), nil
 }
 
-// watched returns the files whose change restarts the unit: restartOn, its account's stamp, its own and its template's.
+// watched returns the files whose change restarts the unit: the manifest's restartOn files, a marker file that the agent updates when
+// the unit's account changes, and the unit files and drop-ins of the unit and its template.
 func watched(want *agentv1.Service, units []*agentv1.Service) []string {
 	files := append(slices.Clone(want.RestartOn), starts.AccountStamps+want.Name)
 	for _, unit := range units {
@@ -70,9 +71,9 @@ func splitName(unit string) (base, ending string) {
 	return strings.TrimSuffix(unit, ext), strings.TrimPrefix(ext, ".")
 }
 
-// unitFiles returns the desired files of the unit or its template. It omits files whose change was rolled back because a unit failed
+// unrejectedUnitFiles returns the desired files of the unit or its template. It omits files whose change was rolled back because a unit failed
 // with it.
-func (s *service) unitFiles(of *agentv1.Service) ([]conffile.File, error) {
+func (s *service) unrejectedUnitFiles(of *agentv1.Service) ([]conffile.File, error) {
 	files, err := unitFiles(s.host, of)
 	return slices.DeleteFunc(files, func(f conffile.File) bool {
 		_, refused := errors.AsType[*converge.Refusal](s.pool.Refusal(f.Path))
@@ -88,7 +89,7 @@ func (s *service) snapshotUnitFiles(ctx context.Context) error {
 			users = append(users, other.want.Name)
 		}
 	}
-	files, err := s.unitFiles(s.want)
+	files, err := s.unrejectedUnitFiles(s.want)
 	for _, f := range files {
 		if diff, _ := conffile.Check(s.host, &f); diff != "" { // The write reports the error.
 			err = errors.Join(err, s.pool.Keep(ctx, f.Path, users...))
@@ -102,7 +103,7 @@ func (s *service) files() (*conffile.Set, error) {
 	if s.renderErr != nil {
 		return nil, s.renderErr
 	}
-	files, err := s.unitFiles(s.want)
+	files, err := s.unrejectedUnitFiles(s.want)
 	if err != nil {
 		return nil, err
 	}

@@ -97,8 +97,8 @@ func TestMasked(t *testing.T) {
 	if got := convergeUnit(t, &h, u, &agentv1.Service{Name: unit, Masked: true}); got != "stop "+unit+", mask "+unit {
 		t.Errorf("masked: %q, want stop and mask", got)
 	}
-	if got := convergeUnit(t, &h, u, &agentv1.Service{Name: unit, Running: true, Enabled: true}); got !=
-		"unmask "+unit+", enable "+unit+", start "+unit {
+	got := convergeUnit(t, &h, u, &agentv1.Service{Name: unit, Running: true, Enabled: true})
+	if got != "unmask "+unit+", enable "+unit+", start "+unit {
 		t.Errorf("unmasked: %q, want unmask, enable and start", got)
 	}
 }

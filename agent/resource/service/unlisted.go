@@ -26,8 +26,8 @@ const (
 // unitTypes lists the unit types that a manifest may use.
 var unitTypes = []string{"service", "socket", "timer", "target", "path", "mount", "automount", "swap", "slice"}
 
-// unlisted removes the agent's files for unlisted services. It stops units that only the agent defines. A packaged unit keeps running, and
-// loses the drop-in at its next start.
+// unlisted is the resource that cleans up after services that were removed from the manifest. It deletes the agent's unit files and
+// drop-ins, and stops the units that only the agent defined. A packaged unit keeps running, and loses the drop-in at its next start.
 type unlisted struct {
 	host   *host.Host
 	starts *starts.Record
@@ -44,12 +44,12 @@ func (l *leftovers) names() []string { return slices.Concat(l.instances, l.units
 // Name implements converge.Resource.
 func (l *unlisted) Name() string { return "service/left" }
 
-// Retires implements converge.Retiring.
+// Retires reports true, so that the agent skips this resource after a failed download, which may have been the services' replacement.
 func (l *unlisted) Retires() bool { return true }
 
 func (l *unlisted) find() (*leftovers, error) {
 	var found leftovers
-	names, err := systemdunit.Left(l.host, header, l.listed, unitTypes...)
+	names, err := systemdunit.Leftovers(l.host, header, l.listed, unitTypes...)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (l *unlisted) masks() ([]string, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
-		if l.listed[name] || !conffile.IsLink(l.host, unitDir+name) || conffile.Returns(l.host, unitDir+name) == "" {
+		if l.listed[name] || !conffile.IsLink(l.host, unitDir+name) || conffile.DescribeGiveBack(l.host, unitDir+name) == "" {
 			return true
 		}
 		now, err := conffile.Save(l.host, unitDir+name)
@@ -104,9 +104,9 @@ func (l *unlisted) masks() ([]string, error) {
 func (l *unlisted) isInternal(name string) (bool, error) {
 	switch path.Ext(name) {
 	case ".mount":
-		return systemdunit.Begins(l.host, unitDir+name, internalUnitHead+"File system"+internalUnitTail)
+		return systemdunit.FileStartsWith(l.host, unitDir+name, internalUnitHead+"File system"+internalUnitTail)
 	case ".swap":
-		return systemdunit.Begins(l.host, unitDir+name, internalUnitHead+"Swap file"+internalUnitTail)
+		return systemdunit.FileStartsWith(l.host, unitDir+name, internalUnitHead+"Swap file"+internalUnitTail)
 	}
 	return strings.HasPrefix(name, ownPrefix), nil
 }

@@ -27,11 +27,12 @@ func newPerlRig(t *testing.T) *rig {
 	} {
 		hosttest.Write(t, r.host, name, content)
 	}
-	r.runExpecting("start app")
+	r.convergeExpectingJobs("start app")
 	r.editUnit("app.service", func(d *host.Detail) { d.MainPID, d.Files = 7, []string{"/usr/lib/systemd/system/app.service"} })
 	return r
 }
 
+// upgradePackage simulates an upgrade by touching the package's files in dpkg's database.
 func (r *rig) upgradePackage(name string) {
 	for _, file := range []string{"info/" + name + ".list", "status"} {
 		if err := os.Chtimes(r.host.Root+"/var/lib/dpkg/"+file, time.Time{}, time.Now()); err != nil {
@@ -54,12 +55,12 @@ func TestUpgradedPackageRestartsItsServiceOnceInATurn(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newPerlRig(t)
 			r.upgradePackage(name)
-			r.awaitsTurn = true
-			r.runExpecting("")
+			r.restartsForbidden = true
+			r.convergeExpectingJobs("")
 			r.expectPendingRestart(want != "")
-			r.awaitsTurn = false
-			r.runExpecting(want)
-			r.runExpecting("")
+			r.restartsForbidden = false
+			r.convergeExpectingJobs(want)
+			r.convergeExpectingJobs("")
 			r.expectPendingRestart(false)
 		})
 	}
@@ -70,23 +71,26 @@ func TestRestartByThePackageIsEnough(t *testing.T) {
 	r.upgradePackage("libapp")
 	r.editUnit("app.service", func(d *host.Detail) { d.Since = time.Now() })
 	r.upgradePackage("other")
-	r.runExpecting("")
+	r.convergeExpectingJobs("")
 }
 
+// Without started-after.json, which older agents did not write, the need for a restart is reported but the agent does not restart.
 func TestUpgradeUnderAnEarlierAgentIsOnlyPending(t *testing.T) {
 	r := newPerlRig(t)
 	r.upgradePackage("libapp")
 	if err := r.host.Remove(conffile.StateDir + "/started-after.json"); err != nil {
 		t.Fatal(err)
 	}
-	r.runExpecting("")
+	r.convergeExpectingJobs("")
 	r.expectPendingRestart(true)
 }
 
+// A unit that belongs to no package has no known dependencies. An upgraded Perl module may affect it, so the need for a restart is
+// reported, but the agent does not restart.
 func TestModuleUnderAnUnpackagedUnitIsOnlyPending(t *testing.T) {
 	r := newPerlRig(t)
 	r.editUnit("app.service", func(d *host.Detail) { d.Files = []string{"/etc/systemd/system/app.service"} })
 	r.upgradePackage("other")
-	r.runExpecting("")
+	r.convergeExpectingJobs("")
 	r.expectPendingRestart(true)
 }

@@ -46,13 +46,14 @@ func (d *dependency) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: fmt.Sprintf("port %d of %s does not accept connections yet", d.want.Port, where)}, nil
 }
 
-// Apply implements converge.Resource.
+// Apply changes nothing. It returns converge.ErrPending, which blocks the service until a later Check finds the port open.
 func (d *dependency) Apply(context.Context) error {
 	_, where := d.targets()
 	return fmt.Errorf("%w for port %d of %s; see `provisionr verify %s`, and `provisionr reach %[4]s`", converge.ErrPending, d.want.Port, where, d.want.Pool)
 }
 
-// targets returns the machines to try and their description, which is empty if this machine is the one that starts first.
+// targets returns the machines to connect to, and their description. If the service waits for its own pool, the pool's first machine
+// has nothing to wait for, and gets an empty description.
 func (d *dependency) targets() ([]*agentv1.Member, string) {
 	members := d.state.Members[d.want.Pool]
 	if d.want.Pool != d.state.Machine.GetPool() {
