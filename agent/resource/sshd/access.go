@@ -62,8 +62,9 @@ func loadAccess(h *host.Host) (a *access) {
 	return a
 }
 
-// SetAccess makes sshd refuse revoked certificates and accept those of the pool's owners, from the next login on. It changes only
-// files of principals that exist. Earlier revocations stay until they expire, since servers forget some when they are restored.
+// SetAccess applies the servers' list of revoked SSH certificates, and the principal that lets the pool's owners log in. It rewrites
+// the top of each account's existing AuthorizedPrincipalsFile, which sshd reads at every login. Earlier revocations stay until they
+// expire, because servers that are restored from a backup may have forgotten some.
 func SetAccess(h *host.Host, message *agentv1.SshAccess) error {
 	principalsMu.Lock()
 	defer principalsMu.Unlock()
@@ -71,7 +72,7 @@ func SetAccess(h *host.Host, message *agentv1.SshAccess) error {
 	if stored == nil {
 		stored = &access{}
 	}
-	a, failed := stored.with(message)
+	a, failed := stored.merged(message)
 	if a.Owners != stored.Owners || !maps.Equal(a.Revoked, stored.Revoked) {
 		if err := conffile.SaveJSON(h, accessPath, a); err != nil {
 			// With an outdated record, the next converge run would undo the revocation.
@@ -85,9 +86,9 @@ func SetAccess(h *host.Host, message *agentv1.SshAccess) error {
 	return errors.Join(failed, err)
 }
 
-// with returns a copy of a with the message merged in and expired revocations removed. It omits invalid entries, and reports them as an
+// merged returns a copy of a with the message merged in and expired revocations removed. It omits invalid entries, and reports them as an
 // error.
-func (a *access) with(message *agentv1.SshAccess) (next *access, invalid error) {
+func (a *access) merged(message *agentv1.SshAccess) (next *access, invalid error) {
 	valid := func(name string) bool {
 		ok := validPrincipal.MatchString(name)
 		if !ok {
@@ -140,9 +141,13 @@ func (a *access) file(h *host.Host, account, body string) conffile.File {
 	return conffile.File{Path: path, Content: []byte(head + body)}
 }
 
-// head returns the lines that precede a body. They reject the revoked principals, then accept the revocable forms of the body's
-// principals and the owners, and then reject the names of revoked users. They have the body's format: a list of principals or, with
-// Google's OS Login, authorized_keys.
+// head returns the lines that go before body in a principals file. They have the body's format: a list of principals or, with Google's
+// OS Login, authorized_keys. For example, with the body "ops" and the user ann revoked:
+//
+//	from="!*" ssh/user/ann/u/1    rejects the revoked principal
+//	owner:web                     accepts the pool's owners
+//	revocable:ops                 accepts other revocable certificates for ops
+//	from="!*" ann                 rejects ann's certificates from older releases
 func (a *access) head(body string) string {
 	if len(a.Revoked) == 0 && a.Owners == "" {
 		return ""

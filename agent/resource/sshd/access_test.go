@@ -33,6 +33,8 @@ func (m *machine) setAccess(message *agentv1.SshAccess) {
 	}
 }
 
+// A revocation is stored twice: in the account's principals file, where from="!*" makes sshd reject a principal, and in the agent's
+// state file. Damage to either file must not lift it.
 func TestRevocationSurvivesTheDamageOfEitherFile(t *testing.T) {
 	const want = `from="!*" ssh/user/ann/u/1
 owner:web
@@ -70,6 +72,8 @@ func TestInvalidPrincipalIsNotWritten(t *testing.T) {
 	}
 }
 
+// Process 11 logged in with ann's certificate, and the journal has nothing about 13, so both are reported. Process 12 used a plain key,
+// and 14 is not the process that authenticates a connection.
 func TestOpenLoginsAreThoseOfCertificatesAndUnknownOnes(t *testing.T) {
 	m := newMachine(t)
 	const accepted = "Accepted publickey for ops from 192.0.2.7 port 4000 ssh2: "

@@ -44,7 +44,7 @@ func validate(s *desired.State, v *desired.Validator) {
 	for name, value := range s.Pool.Ssh.GetSettings() {
 		// Match and Include would change the meaning of the following lines.
 		opens := strings.EqualFold(name, "Match") || strings.EqualFold(name, "Include")
-		v.Require(desired.Made("")(name) && !opens && desired.IsLine(value), "sshd setting %q %q", name, value)
+		v.Require(desired.AlphanumericOr("")(name) && !opens && desired.IsLine(value), "sshd setting %q %q", name, value)
 	}
 }
 
@@ -121,7 +121,7 @@ func (c *config) Name() string { return "sshd/config" }
 // together with the drop-in.
 func (c *config) After() []string { return c.after }
 
-// Regardless implements converge.Protecting: sshd is hardened even if a package fails.
+// Regardless lets this resource run even if the package resource fails, so that sshd is hardened anyway.
 func (c *config) Regardless() []string { return []string{"package"} }
 
 // Triggers implements converge.Triggered.
@@ -291,7 +291,7 @@ func (c *config) restore(saved []converge.SavedFile) error {
 	return failed
 }
 
-// Guard implements converge.Guarded.
+// Guard names the port that must be reachable after Apply. The agent undoes the change otherwise, because it may lock everybody out.
 func (c *config) Guard() converge.Guard {
 	content, err := c.render()
 	if err != nil {
@@ -301,7 +301,7 @@ func (c *config) Guard() converge.Guard {
 	return converge.Guard{Fingerprint: hex.EncodeToString(sum[:]), Inbound: []uint16{c.port}}
 }
 
-// Undo implements converge.Guarded.
+// Undo returns the files and commands that would restore the current configuration. It is called before Apply, and changes nothing.
 func (c *config) Undo(ctx context.Context) (converge.Undo, error) {
 	saved, err := c.save()
 	if err != nil {

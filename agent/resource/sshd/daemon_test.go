@@ -11,6 +11,8 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
 
+// Each case gives sshd's systemd units, followed by the expected detection result, problem, jobs for a reload with a new listen
+// address, and commands for a rollback.
 func TestDetect(t *testing.T) {
 	none := host.Unit{Load: "not-found", Active: "inactive"}
 	idle := host.Unit{Load: "loaded", Active: "inactive", File: "disabled"}

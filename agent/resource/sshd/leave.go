@@ -15,6 +15,7 @@ import (
 // never removed.
 const includedPath = conffile.StateDir + "/sshd-included"
 
+// recordInclude creates includedPath if the agent is about to add the Include line.
 func recordInclude(h *host.Host) error {
 	main, err := conffile.ReadOptional(h, mainPath, maxMain)
 	if err != nil || main == nil || included(string(main)) {
@@ -36,7 +37,7 @@ func backUpCertificates(h *host.Host, keys []hostKey) (err error) {
 // leave removes the agent's settings and the cluster's certificates when the machine leaves its cluster. Open SSH sessions survive.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
 	c := &config{host: h}
-	files, err := unmanaged(h)
+	files, err := filesWithoutAgentSettings(h)
 	if err != nil {
 		return "", err
 	}
@@ -59,8 +60,8 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 	return "", errors.Join(conffile.RemoveAll(h, principalsDir), conffile.Remove(h, includedPath), conffile.Remove(h, issuedPath))
 }
 
-// unmanaged returns sshd's files without the agent's settings.
-func unmanaged(h *host.Host) ([]conffile.File, error) {
+// filesWithoutAgentSettings returns sshd's files without the agent's settings.
+func filesWithoutAgentSettings(h *host.Host) ([]conffile.File, error) {
 	files := append(socketFiles(nil), conffile.File{Path: dropInPath, Absent: true}, conffile.File{Path: authoritiesPath, Absent: true})
 	in, keys, err := (&certificates{host: h}).load()
 	if err != nil {
@@ -72,6 +73,7 @@ func unmanaged(h *host.Host) ([]conffile.File, error) {
 			return nil, err
 		}
 		if string(now) == in.Certs[k.line]+"\n" {
+			// With Keep, removing the cluster's certificate restores the backup of the original, if there is one.
 			files = append(files, conffile.File{Path: k.certPath(), Absent: true, Keep: true})
 		}
 	}

@@ -47,7 +47,8 @@ func (e effectiveConfig) lists(word string, names ...string) bool {
 	return false
 }
 
-// login is a local account that may be in use over SSH.
+// login is a local account that may be in use over SSH. Its methods predict whether new sshd settings would lock it out, so that the
+// operator can be warned before the agent changes an existing machine.
 type login struct {
 	accounts.User
 	groups   []string

@@ -12,11 +12,11 @@ import (
 // Safeguard: Ending audit mode names the logins that will be lost.
 func TestLostLogins(t *testing.T) {
 	const (
-		base      = "pubkeyauthentication yes\nusepam yes\nauthorizedkeysfile %h/keys\npermitrootlogin without-password\n"
-		keys      = base + "authenticationmethods any\n"
-		passwords = keys + "passwordauthentication yes\n"
-		two       = base + "authenticationmethods publickey,keyboard-interactive\n"
-		pam       = "kbdinteractiveauthentication yes\n"
+		base       = "pubkeyauthentication yes\nusepam yes\nauthorizedkeysfile %h/keys\npermitrootlogin without-password\n"
+		keys       = base + "authenticationmethods any\n"
+		passwords  = keys + "passwordauthentication yes\n"
+		twoFactors = base + "authenticationmethods publickey,keyboard-interactive\n"
+		pam        = "kbdinteractiveauthentication yes\n"
 	)
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, "/etc/passwd", "root:x:0:0::/root:/bin/sh\nann:x:1:1::/ann:/bin/sh\nbob:x:2:2::/bob:/bin/sh\n")
@@ -27,20 +27,27 @@ func TestLostLogins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const ann, bob, out = "account ann can no longer log in with its password", "account bob can no longer log in with ", ", and is locked out"
+	const (
+		annLosesPassword = "account ann can no longer log in with its password"
+		bobLoses         = "account bob can no longer log in with "
+		andLockedOut     = ", and is locked out"
+	)
 	for name, c := range map[string]struct {
 		before, after string
 		listed        *agentv1.User
 		want          string
 	}{
+		// before and after are sshd's settings, and listed is an account in the manifest. ann has only a password and is in the group
+		// staff, bob has only a key, and root may not use its password.
 		"passwords stay":     {keys + pam, passwords, nil, ""},
-		"passwords end":      {passwords, keys, nil, ann + out},
-		"the pool has a key": {passwords, keys, &agentv1.User{Name: "ann", SshKeys: []string{"k"}}, ann},
+		"passwords end":      {passwords, keys, nil, annLosesPassword + andLockedOut},
+		"the pool has a key": {passwords, keys, &agentv1.User{Name: "ann", SshKeys: []string{"k"}}, annLosesPassword},
 		"denied before":      {passwords + "denyusers a*\n", keys, nil, ""},
-		"second factor":      {two + pam, two, nil, bob + "its keys" + out},
-		"other group":        {passwords, passwords + "allowgroups staff\n", nil, bob + "its keys" + out},
-		"removed":            {keys, keys, &agentv1.User{Name: "bob", Absent: true}, bob + "its keys" + out},
-		"exclusive keys":     {keys, keys, &agentv1.User{Name: "bob", SshKeys: []string{"k"}, ExclusiveKeys: new(true)}, bob + "keys that the pool does not list"},
+		"second factor":      {twoFactors + pam, twoFactors, nil, bobLoses + "its keys" + andLockedOut},
+		"other group":        {passwords, passwords + "allowgroups staff\n", nil, bobLoses + "its keys" + andLockedOut},
+		"removed":            {keys, keys, &agentv1.User{Name: "bob", Absent: true}, bobLoses + "its keys" + andLockedOut},
+		"exclusive keys": {keys, keys, &agentv1.User{Name: "bob", SshKeys: []string{"k"}, ExclusiveKeys: new(true)},
+			bobLoses + "keys that the pool does not list"},
 	} {
 		var got string
 		for _, l := range logins {

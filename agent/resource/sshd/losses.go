@@ -19,11 +19,13 @@ import (
 // maxLogins bounds the accounts that sshd is asked about, twice each. Further ones are reported as unexamined.
 const maxLogins = 200
 
+// losses returns a warning for each SSH login method that the desired state would disable.
 func losses(ctx context.Context, s *desired.State, h *host.Host) ([]string, error) {
 	lost, err := lostLogins(ctx, s, h)
 	return slices.Sorted(maps.Keys(lost)), err
 }
 
+// lockouts returns only the warnings about users who would have no way to log in.
 func lockouts(ctx context.Context, s *desired.State, h *host.Host) ([]string, error) {
 	lost, err := lostLogins(ctx, s, h)
 	maps.DeleteFunc(lost, func(_ string, locksOut bool) bool { return !locksOut })

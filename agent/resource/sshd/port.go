@@ -60,8 +60,8 @@ func (l *listening) Check(ctx context.Context) (converge.Diff, error) {
 	return l.config.Check(ctx)
 }
 
-// Apply implements converge.Resource. It connects to the new port itself, because the firewall's sshFrom may block every host that
-// could confirm the change.
+// Apply adds the new port and connects to it locally. The usual confirmation from outside is not enough, because the manifest's
+// firewall (sshFrom) may block every host that could give it.
 func (l *listening) Apply(ctx context.Context) error {
 	wanted := sshport.Wanted(l.state)
 	if err := l.config.Apply(ctx); err != nil {
@@ -74,7 +74,7 @@ func (l *listening) Apply(ctx context.Context) error {
 	return nil
 }
 
-// Guard implements converge.Guarded.
+// Guard names both ports for the connectivity check after Apply. The agent undoes the change if that check fails.
 func (l *listening) Guard() converge.Guard {
 	g := l.config.Guard()
 	g.Inbound, g.Opens = l.ports, sshport.Wanted(l.state)

@@ -28,7 +28,11 @@ func TestSshdListensOnBothPortsWhileItMoves(t *testing.T) {
 	for _, c := range []struct {
 		to          uint32
 		both, after string
-	}{{2222, "Port 22\nPort 2222\n", "no\nPort 2222\n"}, {0, "Port 2222\nPort 22\n", "no\n"}} {
+	}{
+		// both and after are the end of the drop-in after each step. "no" is the end of the line before the ports.
+		{to: 2222, both: "Port 22\nPort 2222\n", after: "no\nPort 2222\n"},
+		{to: 0, both: "Port 2222\nPort 22\n", after: "no\n"}, // 0 returns to the default port.
+	} {
 		both, config := m.portChangeSteps(c.to, nil)
 		m.mustConverge(both)
 		if got := m.read(dropInPath); !strings.HasSuffix(got, c.both) {

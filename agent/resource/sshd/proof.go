@@ -59,7 +59,7 @@ func proveBanner(ctx context.Context, p *prove.Round) prove.Verdict {
 		return prove.Proven(expected, line)
 	case reply == prove.Connected:
 		return prove.Failed(expected, "something answers that is not sshd", remedy)
-	case reply == prove.Mute:
+	case reply == prove.NoGreeting:
 		return prove.Failed(expected, fmt.Sprintf("it accepts connections but sends nothing within %s", bannerTimeout), remedy+", and whether the machine is overloaded")
 	case reply == prove.Refused:
 		return prove.Failed(expected, "nothing listens", remedy)

@@ -107,7 +107,7 @@ func wireText(parts ...[]byte) []byte {
 	return append(binary.BigEndian.AppendUint32(nil, uint32(len(all))), all...)
 }
 
-// certificateLine is a line as ssh-keygen -h -s writes it.
+// certificateLine returns a certificate as ssh-keygen -s writes it. typ is 1 for a user and 2 for a host.
 func certificateLine(t testing.TB, authority ed25519.PrivateKey, typ uint32, after, before time.Time, principals ...string) string {
 	t.Helper()
 	host, _, err := ed25519.GenerateKey(rand.Reader)
@@ -186,6 +186,7 @@ func FuzzCertificate(f *testing.F) {
 	})
 }
 
+// sshd listens on port 2222. The check fails if the firewall has not opened that port, or if a rule drops traffic from all addresses.
 func TestSSHFailsWhileTheFirewallClosesItsPort(t *testing.T) {
 	const admitted = `{"sshPorts":[2222]}`
 	for _, c := range []struct {
@@ -205,6 +206,7 @@ func TestSSHFailsWhileTheFirewallClosesItsPort(t *testing.T) {
 	}
 }
 
+// The first connection fails and the second succeeds. The third round uses the cached banner instead of connecting.
 func TestRetriesConnectOnlyUntilSSHDHasAnswered(t *testing.T) {
 	w, connections := provetest.New(t, proofs...), 0
 	w.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {

@@ -19,8 +19,9 @@ const (
 	labelTimeout = 5 * time.Minute
 )
 
-// portLabel is the resource that lets sshd bind its new port under SELinux (semanage-port(8)). It is separate from the port change,
-// which is rolled back unless it is confirmed in time, because semanage rebuilds the whole policy and can take longer than that.
+// portLabel is the resource that lets sshd bind its new port under SELinux (semanage-port(8)). It runs as a separate step before the
+// port changes. The agent rolls a port change back unless it is confirmed within a deadline, and semanage, which rebuilds the whole
+// policy, could exceed that deadline.
 type portLabel struct {
 	host   *host.Host
 	number uint16

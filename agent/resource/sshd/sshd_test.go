@@ -76,6 +76,8 @@ func (c *certifier) CertifyHost(_ context.Context, keys []string) ([]string, tim
 	return certs, c.renewAt, nil
 }
 
+// state returns a desired state for New. The tests select New's resources by index: 0 manages the certificates, 1 the configuration,
+// and 2 reports the settings that sshd rejects.
 func (m *machine) state(ssh *agentv1.Ssh, c desired.HostCertifier, users ...*agentv1.User) *desired.State {
 	return &desired.State{
 		Machine:       &agentv1.MachineComponent{Name: "zk-1", Fqdn: "zk-1.x", Address: "10.0.0.1", SshAuthorities: []string{"ssh-ed25519 AAAAca"}},
@@ -313,6 +315,7 @@ func TestCertificates(t *testing.T) {
 	})
 }
 
+// The host has two supported keys. The responses have too few certificates, a certificate of two lines, and an empty certificate.
 func TestMalformedCertificatesAreRejected(t *testing.T) {
 	m := newMachine(t)
 	for _, c := range []desired.HostCertifier{fixedCertifier{}, fixedCertifier{"a\nb", "c"}, fixedCertifier{"", "c"}} {

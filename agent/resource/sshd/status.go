@@ -25,7 +25,8 @@ var (
 	acceptedLine    = regexp.MustCompile(`(?m)^Accepted \S+ for \S+ from (\S+) port (?:.* ID (?:user|server) (\S+) \(serial )?`)
 )
 
-// Status applies revocations as [SetAccess] does. It reports what keeps them from taking effect, and the open logins. s may be nil.
+// Status applies the SSH certificate revocations in message. It returns the open certificate logins, which a revocation does not end,
+// and any problem that keeps the revocations from taking effect. If s is nil, sshd's settings are not checked.
 func Status(ctx context.Context, s *desired.State, h *host.Host, message *agentv1.SshAccess) *agentv1.SshStatus {
 	problem := SetAccess(h, message)
 	if problem == nil && s != nil {
