@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 )
 
-// noSwap disables all swap.
+// noSwap is the resource for a swap size of 0. It deactivates every swap area, comments out the swap lines in /etc/fstab, and removes
+// the agent's swap files.
 type noSwap struct{ host *host.Host }
 
 // Name implements converge.Resource.
@@ -95,4 +96,4 @@ func (n *noSwap) Apply(ctx context.Context) error {
 }
 
 // cleanup returns the resource that removes the agent's swap files, without restoring fstab.
-func (n *noSwap) cleanup() *unlisted { return &unlisted{host: n.host, keepTable: true} }
+func (n *noSwap) cleanup() *unlisted { return &unlisted{host: n.host, keepFstab: true} }

@@ -101,6 +101,7 @@ type swap struct {
 
 // unitFile returns the swap unit (systemd.swap(5)).
 func (s *swap) unitFile() (*conffile.File, error) {
+	// If the file is on a file system that is mounted late, such as one with _netdev, early boot must not wait for the unit.
 	late, err := latemount.Above(s.host, s.filesystems, s.path)
 	if err != nil {
 		return nil, err

@@ -19,13 +19,14 @@ import (
 // unitHead begins our swap units.
 const unitHead = systemdunit.Header + "[Unit]\nDescription=Swap file of provisionr\n"
 
-// unlisted removes our swap files that are no longer wanted and restores the fstab entries that we disabled.
+// unlisted is the resource that cleans up after a change of the swap settings. It removes the agent's swap files that are no longer
+// wanted, and restores the fstab entries that the agent commented out to disable swap.
 type unlisted struct {
 	host *host.Host
 	// wanted are units that stay.
 	wanted map[string]bool
-	// keepTable leaves fstab as it is.
-	keepTable bool
+	// keepFstab leaves fstab as it is.
+	keepFstab bool
 }
 
 // Name implements converge.Resource.
@@ -54,12 +55,12 @@ func (l *unlisted) diff() (string, error) {
 }
 
 func (l *unlisted) units() ([]string, error) {
-	return systemdunit.Left(l.host, unitHead, l.wanted, "swap")
+	return systemdunit.Leftovers(l.host, unitHead, l.wanted, "swap")
 }
 
 // restoredFstab returns fstab with its disabled swap lines restored, or nil if there are none.
 func (l *unlisted) restoredFstab() ([]byte, error) {
-	if l.keepTable {
+	if l.keepFstab {
 		return nil, nil
 	}
 	now, err := conffile.ReadOptional(l.host, fstabPath, maxTable)
@@ -130,7 +131,7 @@ func (l *unlisted) remove(ctx context.Context, unit string) error {
 		if err == nil {
 			err = systemdunit.Remove(ctx, l.host, unit)
 		}
-		if err == nil && theirs && !l.keepTable {
+		if err == nil && theirs && !l.keepFstab {
 			err = l.swapOn(ctx)
 		}
 		return err
