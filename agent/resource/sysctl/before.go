@@ -21,7 +21,8 @@ type savedValue struct {
 	Set string `json:"set"`
 }
 
-// restore resets unlisted parameters to their original values, unless a reboot or another program has changed them since.
+// restore resets the kernel parameters that have left the manifest to their original values, and deletes them from saved. It does not
+// reset a value that a reboot or another program has changed since. Both maps are keyed by the path below /proc/sys.
 func (r *parameters) restore(saved map[string]savedValue, listed map[string]bool) error {
 	root, err := r.host.Open()
 	if err != nil {

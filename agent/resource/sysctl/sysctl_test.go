@@ -26,6 +26,7 @@ func machine(t *testing.T, live map[string]string) (*host.Host, *hosttest.Comman
 	return &h, c
 }
 
+// state returns a desired state with the given kernel parameters. sharedKernel is true for a container.
 func state(sharedKernel bool, want map[string]string) *desired.State {
 	return &desired.State{Machine: &agentv1.MachineComponent{SharedKernel: sharedKernel}, Pool: &agentv1.PoolComponent{Sysctl: want}}
 }
@@ -55,6 +56,7 @@ func TestConverge(t *testing.T) {
 		"vm/swappiness": "60\n", "net/ipv4/tcp_rmem": "4096\t131072\t6291456\n", "kernel/x": "16\n",
 		"net/ipv4/conf/eth0.5/rp_filter": "2\n", "net/ipv4/conf/all/rp_filter": "1\n",
 	})
+	// tcp_rmem and kernel.x differ only in notation. The exact name for eth0.5 overrides the pattern.
 	want := map[string]string{
 		"vm.swappiness": "1", "net.ipv4.tcp_rmem": "4096 131072 6291456", "kernel.x": "0x10", "net.ipv4.conf.*.rp_filter": "1",
 		"net.ipv4.conf.eth0/5.rp_filter": "0",
