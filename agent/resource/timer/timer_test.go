@@ -28,6 +28,8 @@ func converge(t *testing.T, h host.Host, timers ...*agentv1.Timer) {
 	}
 }
 
+// A new schedule must stop the timer and reset systemd's record of its last run, so that systemd does not catch up on runs that seem to
+// have been missed. A new script with the same schedule must not.
 func TestOnlyANewScheduleForgetsTheLastRun(t *testing.T) {
 	const stamp = "/var/lib/systemd/timers/stamp-timer-dump.timer"
 	h, _, units := hosttest.New(t)
