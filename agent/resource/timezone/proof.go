@@ -21,7 +21,7 @@ func observe(p *prove.Round) prove.Verdict {
 	zone := p.State.Pool.GetTimezone()
 	root, err := p.Host.Open()
 	if err != nil {
-		return prove.Blind(zone, err)
+		return prove.CannotObserve(zone, err)
 	}
 	defer root.Close()
 	target, err := root.Readlink("etc/localtime")

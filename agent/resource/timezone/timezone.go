@@ -25,14 +25,14 @@ var Kind = resource.Kind{
 }
 
 func validate(s *desired.State, v *desired.Validator) {
-	v.Optional("time zone", desired.Made("_+-/"), s.Pool.Timezone)
+	v.Optional("time zone", desired.AlphanumericOr("_+-/"), s.Pool.Timezone)
 }
 
 // New returns a resource that sets the time zone or restores the original.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	zone := s.Pool.GetTimezone()
 	if zone == "" {
-		return []converge.Resource{&unlisted{h}}
+		return []converge.Resource{&zoneRestorer{h}}
 	}
 	r := &timezone{host: h, zone: zone}
 	if distribution := s.Machine.GetOs().GetDistribution(); distribution == "debian" || distribution == "ubuntu" {

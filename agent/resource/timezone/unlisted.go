@@ -12,14 +12,14 @@ import (
 // savedZonePath stores the machine's original time zone.
 const savedZonePath = conffile.StateDir + "/timezone.json"
 
-// unlisted is the resource that restores the original time zone once the manifest sets none.
-type unlisted struct{ host *host.Host }
+// zoneRestorer is the resource that restores the original time zone once the manifest sets none.
+type zoneRestorer struct{ host *host.Host }
 
 // Name implements converge.Resource.
-func (l *unlisted) Name() string { return "timezone/" + linkPath }
+func (l *zoneRestorer) Name() string { return "timezone/" + linkPath }
 
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *zoneRestorer) Check(context.Context) (converge.Diff, error) {
 	was, err := conffile.Remembered(l.host, savedZonePath)
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
@@ -28,7 +28,7 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *unlisted) Apply(context.Context) error {
+func (l *zoneRestorer) Apply(context.Context) error {
 	was, err := conffile.Remembered(l.host, savedZonePath)
 	if err != nil {
 		return err
@@ -41,7 +41,8 @@ func (l *unlisted) Apply(context.Context) error {
 	return conffile.Remove(l.host, savedZonePath)
 }
 
-// Adopt records that the original time zone is unknown, if an earlier agent changed it without saving it.
+// Adopt handles an upgrade from an agent that set the time zone without saving the original. If the zone of s is already in effect, it
+// saves an empty list of originals, so that the agent's own setting is not later mistaken for the original.
 func Adopt(s *desired.State, h *host.Host) error {
 	if s == nil || s.Pool.GetTimezone() == "" {
 		return nil
