@@ -38,7 +38,8 @@ func (a *account) exclusive(known origin) bool {
 	return known.Made
 }
 
-// keysFile returns the desired authorized_keys(5), or nil if the file is not managed.
+// keysFile returns the desired authorized_keys(5), or nil if the file is not managed. known is the agent's record of the account:
+// whether the agent created it (Made), and which keys the agent wrote (Keys).
 func (a *account) keysFile(u accounts.User, known origin) (*conffile.File, error) {
 	exclusive := a.exclusive(known)
 	nothingToRevoke := !exclusive && len(known.Keys) == 0

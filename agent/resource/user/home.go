@@ -30,8 +30,8 @@ func (a *account) home() string {
 	return "/home/" + a.want.Name
 }
 
-// wantsHome reports whether the home directory must exist. System and pre-existing accounts need one only if they have keys or the
-// manifest names it.
+// wantsHome reports whether the home directory must exist. A regular account that the agent created (known.Made) always needs one.
+// System and pre-existing accounts need one only if they have SSH keys or the manifest names the directory.
 func (a *account) wantsHome(known origin) bool {
 	regularAndManaged := known.Made && !a.want.System
 	return regularAndManaged || a.want.Home != "" || len(a.want.SshKeys) > 0

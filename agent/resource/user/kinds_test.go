@@ -41,6 +41,7 @@ func TestChangeOfHomeAndGroup(t *testing.T) {
 	}
 }
 
+// bob already has UID 1001. Changing it is an error, because his files would keep the old UID.
 func TestNumberOfAnAccountIsNotChanged(t *testing.T) {
 	m := newMachine(t)
 	r := m.resources(&agentv1.User{Name: "bob", Uid: 4242})[0]
@@ -115,9 +116,11 @@ func TestSudoThatUnderstandsLess(t *testing.T) {
 		version, command string
 		ok               bool
 	}{
+		// A * becomes a regular expression, which needs sudo 1.9.10.
 		{"visudo version 1.9.5p2", "/usr/bin/systemctl restart wg-quick@*", false},
 		{"visudo version 1.9.5p2", "/bin/x [a]", true},
 		{"visudo version 1.9.10", "/usr/bin/systemctl restart wg-quick@*", true},
+		// Versions 0.x are sudo-rs, which supports neither patterns nor escaped pattern characters.
 		{"visudo version 0.2.5", "/usr/bin/systemctl restart wg-quick@*", false},
 		{"visudo version 0.2.5", "/bin/x [a]", false},
 		{"visudo version 0.2.5", "/bin/x ^a", false},

@@ -24,7 +24,7 @@ const grantedPath = conffile.StateDir + "/memberships.json"
 type memberships struct {
 	records  recordFile[[]string]
 	accounts *accounts.Reader
-	services services
+	services serviceRestarter
 	wanted   map[string][]string
 	mu       sync.Mutex
 }

@@ -41,7 +41,8 @@ func (n *recordFile[T]) load() (map[string]T, error) {
 	return n.view()
 }
 
-// save writes the file even without records, because its existence shows that Adopt has run.
+// save writes the records. It creates the file even if there are none, because Adopt, the one-time migration from agents that kept no
+// records, is skipped once the file exists.
 func (n *recordFile[T]) save(records map[string]T) error {
 	b, err := json.Marshal(records)
 	if err != nil {

@@ -27,8 +27,8 @@ type origin struct {
 	Made bool `json:"made,omitempty"`
 	// Keys are the lines of authorized_keys(5) that we wrote.
 	Keys []string `json:"keys,omitempty"`
-	// Added means that the agent certainly created the account, whereas Adopt guesses Made. Only such an account is removed when it
-	// leaves the manifest.
+	// Added means that the agent is known to have created the account. Made alone does not show that, because Adopt also sets it for
+	// accounts that an older agent probably created. Only an account with Added is deleted when it leaves the manifest.
 	Added bool `json:"added,omitempty"`
 	// Home is the directory that was created with the account, if any.
 	Home string `json:"home,omitempty"`
@@ -180,8 +180,8 @@ func (o *origins) Apply(context.Context) error {
 	return errors.Join(failed, o.records.save(noted))
 }
 
-// Adopt runs once and records the accounts of s that an earlier agent managed without keeping records. That agent allowed only the
-// listed keys, so it never converged an account that has others. On a new machine s is nil.
+// Adopt creates the origin records, once, after an upgrade from an agent that kept none. Such an agent allowed only the manifest's SSH
+// keys, so an account of s is assumed to be managed if it has exactly those keys. On a new machine s is nil.
 func Adopt(s *desired.State, h *host.Host) error {
 	if conffile.Exists(h, originsPath) {
 		return nil

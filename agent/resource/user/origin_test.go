@@ -63,6 +63,7 @@ func TestAnAccountThatIsNoLongerListedLosesOurKeysOnly(t *testing.T) {
 	for i := range users {
 		m.mustConverge(m.resources(users...)[i])
 	}
+	// With no accounts in the manifest, the first resource is the one that revokes keys.
 	left := m.resources()[0]
 	if got := m.mustConverge(left); got != "ssh keys of accounts that are not listed: ada, bob" {
 		t.Errorf("diff = %q, want the keys of ada and bob", got)

@@ -25,7 +25,7 @@ func observe(p *prove.Round) prove.Verdict {
 	accounts, err := database(p, "/etc/passwd")
 	groups, err2 := database(p, "/etc/group")
 	if err := cmp.Or(err, err2); err != nil {
-		return prove.Blind(expected, err)
+		return prove.CannotObserve(expected, err)
 	}
 	var wrong []string
 	for _, u := range p.State.Pool.GetUsers() {

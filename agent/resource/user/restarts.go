@@ -19,8 +19,8 @@ import (
 // resumeTimeout bounds the start of the units that were stopped for usermod.
 const resumeTimeout = 5 * time.Minute
 
-// services restarts the pool's services when the account that they run as changes.
-type services struct {
+// serviceRestarter restarts the pool's services when the account that they run as changes.
+type serviceRestarter struct {
 	host *host.Host
 	pool *starts.Pool
 	// failed is the error of a usermod for which services were stopped. It prevents stopping them again until the desired state
@@ -29,7 +29,7 @@ type services struct {
 }
 
 // runningAs returns the pool's services with a process of the account that passes a filter.
-func (s *services) runningAs(ctx context.Context, u accounts.User, wanted func(process) bool) ([]string, error) {
+func (s *serviceRestarter) runningAs(ctx context.Context, u accounts.User, wanted func(process) bool) ([]string, error) {
 	units, err := unitsOf(s.host, u, wanted)
 	if err != nil {
 		return nil, err
@@ -38,14 +38,14 @@ func (s *services) runningAs(ctx context.Context, u accounts.User, wanted func(p
 }
 
 // describeRestart describes the restart of the services that runningAs returns.
-func (s *services) describeRestart(ctx context.Context, u accounts.User, wanted func(process) bool) (string, error) {
+func (s *serviceRestarter) describeRestart(ctx context.Context, u accounts.User, wanted func(process) bool) (string, error) {
 	units, err := s.runningAs(ctx, u, wanted)
 	return starts.Restart(units, "account "+u.Name+" changes"), err
 }
 
 // changeGroups runs a program that changes an account's groups. It first marks the services with outdated processes for a restart, so
 // that a crash cannot lose it. They restart once the machine may interrupt its services.
-func (s *services) changeGroups(ctx context.Context, u accounts.User, outdated func(process) bool, program string, args ...string) error {
+func (s *serviceRestarter) changeGroups(ctx context.Context, u accounts.User, outdated func(process) bool, program string, args ...string) error {
 	units, err := s.runningAs(ctx, u, outdated)
 	if err != nil {
 		return err
@@ -57,7 +57,7 @@ func (s *services) changeGroups(ctx context.Context, u accounts.User, outdated f
 }
 
 // moveHome gives an account another home. usermod(8) refuses that while it has processes, so its services are stopped for that moment.
-func (s *services) moveHome(ctx context.Context, u accounts.User, home string) error {
+func (s *serviceRestarter) moveHome(ctx context.Context, u accounts.User, home string) error {
 	units, err := s.unitsToStop(ctx, u)
 	if err != nil {
 		return err
@@ -80,9 +80,9 @@ func (s *services) moveHome(ctx context.Context, u accounts.User, home string) e
 	return s.failed
 }
 
-// resume starts units, even if the agent is being stopped. One may fail for files that have yet to be written to the new home, so that
-// must not fail the account: the service's own resource tries again and reports it.
-func (s *services) resume(ctx context.Context, units []string) {
+// resume starts units again after a change of the home directory, even if the agent is being stopped. It ignores errors, because a unit
+// may need files that have yet to be written to the new home. The service's own resource retries and reports a failure.
+func (s *serviceRestarter) resume(ctx context.Context, units []string) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resumeTimeout)
 	defer cancel()
 	for _, unit := range units {
@@ -92,7 +92,7 @@ func (s *services) resume(ctx context.Context, units []string) {
 
 // unitsToStop returns the units that run as an account, and then those that systemd stops with them. It fails if stopping the pool's
 // services would leave a process.
-func (s *services) unitsToStop(ctx context.Context, u accounts.User) (units []string, err error) {
+func (s *serviceRestarter) unitsToStop(ctx context.Context, u accounts.User) (units []string, err error) {
 	list, err := processes(s.host, u)
 	if err != nil {
 		return nil, err
@@ -128,7 +128,7 @@ func (s *services) unitsToStop(ctx context.Context, u accounts.User) (units []st
 }
 
 // canStart returns an error if a service still has a file with which its reload failed, because it might not start again.
-func (s *services) canStart(unit string) error {
+func (s *serviceRestarter) canStart(unit string) error {
 	trial, err := starts.TrialOf(s.host, unit)
 	for path, sum := range trial.Suspects {
 		if now, err := starts.Hash(s.host, []string{path}); err != nil || now[path] == sum {
@@ -151,7 +151,8 @@ func (a *account) outdated(db *accounts.DB, u accounts.User) func(process) bool 
 	return func(p process) bool { return lacks(p) || (!a.hasPrimaryGroup(db, u) && p.gid == u.GID) }
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts names the services that must restart because the account's home or groups change, or returns "". The agent defers such a
+// restart until the servers permit it.
 func (a *account) Interrupts(ctx context.Context) (string, error) {
 	db, err := a.accounts.Load()
 	if err != nil {
@@ -167,7 +168,7 @@ func (a *account) Interrupts(ctx context.Context) (string, error) {
 	}
 }
 
-// ApplyRest implements converge.Divisible. Only a new home waits: keys and sudo rules must be revoked at once.
+// ApplyRest applies everything except a new home while the restart is deferred, because keys and sudo rules must be revoked at once.
 func (a *account) ApplyRest(ctx context.Context) error { return a.apply(ctx) }
 
 // Apply implements converge.Resource.
@@ -195,7 +196,7 @@ func inGroup(db *accounts.DB, name string) func(process) bool {
 	return func(p process) bool { return p.gid != g.GID && p.hasGroup(g.GID) }
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts names the services that must restart to lose a revoked group, or returns "".
 func (m *memberships) Interrupts(ctx context.Context) (string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -218,10 +219,11 @@ func (m *memberships) Interrupts(ctx context.Context) (string, error) {
 	return starts.Restart(slices.Compact(all), "an account leaves a group"), nil
 }
 
-// ApplyRest implements converge.Divisible. Memberships are revoked at once, and only the restart waits.
+// ApplyRest revokes the memberships at once. Only the restart of the services is deferred.
 func (m *memberships) ApplyRest(ctx context.Context) error { return m.Apply(ctx) }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts names the services that must restart when an account that has left the manifest gets back its original home or primary
+// group, or returns "".
 func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 	_, u, known, ok, err := g.find()
 	if err != nil || !ok || known.Added {

@@ -20,17 +20,17 @@ const (
 	maxSkel = 64 << 10
 )
 
-// unlisted is an account that has left the manifest. It is removed if the agent added it, and restored otherwise. Other resources
-// revoke its keys, groups and sudo rules first, without waiting.
+// unlisted is the resource for an account that has left the manifest. It deletes the account if the agent created it, and otherwise
+// restores its original shell, home and primary group. Other resources revoke its keys, groups and sudo rules first.
 type unlisted struct {
 	host     *host.Host
 	origins  *origins
 	name     string
-	services services
+	services serviceRestarter
 }
 
 // unlisted returns a resource for each added or changed account that has left the manifest.
-func (o *origins) unlisted(h *host.Host, running services) []converge.Resource {
+func (o *origins) unlisted(h *host.Host, running serviceRestarter) []converge.Resource {
 	noted, err := o.records.view()
 	if err != nil {
 		return nil // user/left reports the error

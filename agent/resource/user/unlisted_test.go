@@ -75,6 +75,7 @@ func TestAnAccountOfOursGoes(t *testing.T) {
 // Safeguard: An unlisted account stays while a service runs as it.
 func TestAnAccountThatServesStays(t *testing.T) {
 	for group, serves := range map[string]bool{
+		// Only a system service blocks the removal. An SSH session or a user's own unit does not.
 		"0::/system.slice/shop.service": true, "0::/system.slice/ssh.service": false, "0::/user.slice/user-1.slice/user@1.service/a.service": false,
 	} {
 		m := withAda(t)

@@ -59,7 +59,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	db := accounts.NewReader(h)
 	listed := make(map[string]bool)
 	given, origins := newMemberships(h, db, s.Pool.GetUsers()), newOrigins(h, db, s.Pool.GetUsers())
-	running := services{host: h, pool: starts.Of(s, h)}
+	running := serviceRestarter{host: h, pool: starts.Of(s, h)}
 	given.services = running
 	after := []string{"package", owners.Resource}
 	for _, g := range s.Pool.GetGroups() {
@@ -95,7 +95,7 @@ type account struct {
 	want        *agentv1.User
 	memberships *memberships
 	origins     *origins
-	services    services
+	services    serviceRestarter
 	sudoers     conffile.File
 	// sudoersErr is set if the sudo rules are invalid.
 	sudoersErr error
@@ -110,9 +110,9 @@ func (a *account) Name() string { return "user/" + a.want.Name }
 // After implements converge.Ordered. Packages provide groups, shells and sudo.
 func (a *account) After() []string { return a.after }
 
-// Regardless implements converge.Protecting. Accounts and keys must be revoked even if installing packages fails, but an account with
-// groups waits, because a package may have to create them. A failure on the pool's disks blocks the account only if its home directory
-// is on one of them.
+// Regardless returns the entries of After whose failure does not block the account. Accounts and keys must be revoked even if
+// installing packages fails, but an account with groups waits, because a package may have to create them. A failure on the pool's disks
+// blocks the account only if its home directory is on one of them.
 func (a *account) Regardless() (names []string) {
 	if !a.homeOnDisk {
 		names = append(names, owners.Resource)
@@ -421,7 +421,7 @@ func remove(ctx context.Context, h *host.Host, db *accounts.DB, u accounts.User)
 	// --force removes an account with open sessions. It is unsafe if the group of the same name is another account's primary group,
 	// which it would remove too (userdel(8)).
 	args := []string{"--force", u.Name}
-	if g, ok := db.Group(u.Name); ok && db.FirstOf(g.GID, u.Name) != "" {
+	if g, ok := db.Group(u.Name); ok && db.UserWithPrimaryGroup(g.GID, u.Name) != "" {
 		args = args[1:]
 	}
 	if err := run(ctx, h, "userdel", args...); err != nil {

@@ -88,6 +88,7 @@ func (m *machine) read(name string) string {
 	return string(b)
 }
 
+// resources returns a resource for each user, followed by the resources that revoke SSH keys, sudoers files and group memberships.
 func (m *machine) resources(users ...*agentv1.User) []converge.Resource {
 	return user.New(&desired.State{Pool: &agentv1.PoolComponent{Users: users}}, &m.host)
 }
@@ -209,6 +210,7 @@ func TestOnlyGrantedMembershipsAreRevoked(t *testing.T) {
 	}
 }
 
+// eve's primary group is bob's group, which userdel --force would delete.
 func TestPrimaryGroupOfAnotherAccountIsKept(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/passwd", m.read("etc/passwd")+"eve:x:1002:1001::/home/eve:/bin/sh\n")
