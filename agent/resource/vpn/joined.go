@@ -18,22 +18,23 @@ const (
 	exemptPriority, joinedPriority = 7446, 7447
 )
 
-// joined is the policy routing for a VPN that joins several networks. It sends the traffic for the other networks into the VPN, with
+// policyRouting is the routing for a VPN that joins several networks. It sends the traffic for the other networks into the VPN, with
 // the machine's own address as the source. Plain routes would not work, because WireGuard's own packets may go to the same addresses,
-// and the servers must stay reachable without the VPN.
-type joined struct {
+// and the Provisionr servers must stay reachable without the VPN. For example, traffic to the joined network 10.2.0.0/16 enters the
+// VPN, except for UDP from WireGuard's port and traffic to a server in that network.
+type policyRouting struct {
 	source netip.Addr
 	rules  []rtnl.Rule
 }
 
-// joinedOf returns the rules that a machine needs.
-func joinedOf(s *desired.State, port int) joined {
+// policyRoutingFor returns the rules that a machine needs.
+func policyRoutingFor(s *desired.State, port int) policyRouting {
 	source, _ := netip.ParseAddr(s.Machine.GetAddress())
 	others, relayed := prefixes(s.Machine.GetVpn().GetJoined()), prefixes(s.Machine.GetVpn().GetRelayed())
 	if !source.Is4() {
-		return joined{}
+		return policyRouting{}
 	}
-	j := joined{source: source}
+	j := policyRouting{source: source}
 	if len(others) > 0 {
 		j.rules = append(j.rules, rtnl.Rule{Priority: exemptPriority, Table: rtnl.MainTable, UDPSource: uint16(port)})
 	}
@@ -75,7 +76,7 @@ type ruleChange struct {
 
 // differences compares the machine's rules with the desired ones. It never removes the table's route, which is harmless without rules
 // and disappears with the interface.
-func (j joined) differences(link int) (c ruleChange, err error) {
+func (j policyRouting) differences(link int) (c ruleChange, err error) {
 	if c.present, err = rtnl.Rules(exemptPriority, joinedPriority); err != nil {
 		return c, err
 	}
@@ -141,7 +142,7 @@ func (c ruleChange) undo() (all [][]string) {
 
 // removeRules removes all rules of the VPN.
 func removeRules() error {
-	c, err := joined{}.differences(0)
+	c, err := policyRouting{}.differences(0)
 	if err != nil {
 		return err
 	}

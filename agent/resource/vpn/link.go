@@ -65,7 +65,7 @@ func (t *tunnel) differences(link rtnl.Link) (*linkChange, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.mtu, err = t.carrier.limit(t.config.mtu, addresses); err != nil {
+	if n.mtu, err = t.underlay.limit(t.config.mtu, addresses); err != nil {
 		return nil, err
 	}
 	want := rtnl.Address{Link: link.Index, Prefix: t.config.address}

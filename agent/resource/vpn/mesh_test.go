@@ -141,7 +141,7 @@ func runHub(t *testing.T) {
 	}
 	for i, m := range machines {
 		s := state(i + 1)
-		o := request{Do: "settle", State: s}
+		o := request{Do: "converge", State: s}
 		if i > 0 {
 			o.Routes = []string{"172.31.0.0/16"}
 		}
@@ -169,25 +169,26 @@ func runHub(t *testing.T) {
 			}
 			m.do(request{Do: "join", State: s})
 		}
-		machines[1].do(request{Do: "greet", Address: "10.0.0.3"})
-		machines[2].do(request{Do: "greet", Address: "10.0.0.2"})
+		machines[1].do(request{Do: "dial-joined", Address: "10.0.0.3"})
+		machines[2].do(request{Do: "dial-joined", Address: "10.0.0.2"})
 	}
+	// Running the undo commands of a change that was never applied must leave the routing rules working.
 	machines[1].do(request{Do: "undo", State: state(2)})
-	machines[1].do(request{Do: "greet", Address: "10.0.0.3"})
-	machines[2].do(request{Do: "settle", State: state(3)})
+	machines[1].do(request{Do: "dial-joined", Address: "10.0.0.3"})
+	machines[2].do(request{Do: "converge", State: state(3)})
 
 	// A smaller network lowers the MTU, and a larger one does not raise it.
-	machines[1].do(request{Do: "carry", State: state(2), Outer: 1450, MTU: 1390})
-	machines[1].do(request{Do: "carry", State: state(2), Outer: 1500, MTU: 1400})
+	machines[1].do(request{Do: "set-underlay-mtu", State: state(2), Outer: 1450, MTU: 1390})
+	machines[1].do(request{Do: "set-underlay-mtu", State: state(2), Outer: 1500, MTU: 1400})
 
 	// Adding a peer and removing a range preserves the existing handshakes.
 	s := state(2)
 	s.VPN = append(s.VPN, &agentv1.VpnNode{Name: "admin", PublicKey: "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=", Address: "10.99.0.200"})
 	s.VPN[0].Routes = nil
-	machines[1].do(request{Do: "settle", State: s})
-	machines[1].do(request{Do: "kept", Address: "10.99.0.1/32"})
-	machines[1].do(request{Do: "left"})
-	machines[0].do(request{Do: "left"})
+	machines[1].do(request{Do: "converge", State: s})
+	machines[1].do(request{Do: "check-handshake", Address: "10.99.0.1/32"})
+	machines[1].do(request{Do: "leave"})
+	machines[0].do(request{Do: "leave"})
 }
 
 // launch starts a machine's process, and connects it to the bridge with a veth pair.
@@ -263,10 +264,10 @@ func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) er
 	case "network":
 		// A new namespace begins with the host's setting.
 		shell(t, "echo 0 > /proc/sys/net/ipv4/ip_forward; ip link set lo up; ip address add 10.0.0."+os.Getenv("NUMBER")+"/24 dev eth0; ip link set eth0 up")
-		return converged(t, New(&desired.State{Machine: &agentv1.MachineComponent{Vpn: &agentv1.VpnMember{Cidr: "10.99.0.0/24"}}}, h))
-	case "settle":
+		return convergeAll(t, New(&desired.State{Machine: &agentv1.MachineComponent{Vpn: &agentv1.VpnMember{Cidr: "10.99.0.0/24"}}}, h))
+	case "converge":
 		o.State.Programs = p
-		if err := converged(t, New(o.State, h)); err != nil {
+		if err := convergeAll(t, New(o.State, h)); err != nil {
 			return err
 		}
 		for _, to := range o.Routes {
@@ -282,8 +283,8 @@ func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) er
 		shell(t, "echo 1 > /proc/sys/net/ipv4/conf/all/rp_filter\n"+
 			"nft 'table ip t { chain c { type filter hook input priority 0; iifname eth0 ip protocol tcp drop; }; }'")
 		o.State.Programs = p
-		return errors.Join(converged(t, New(o.State, h)), serve(o.State.Machine.Address))
-	case "greet": // Connect to a joined network, and check the source address.
+		return errors.Join(convergeAll(t, New(o.State, h)), serve(o.State.Machine.Address))
+	case "dial-joined": // Connect to a joined network, and check the source address.
 		c, err := net.DialTimeout("tcp", o.Address+":7", 20*time.Second)
 		if err != nil {
 			return err
@@ -302,11 +303,12 @@ func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) er
 		for _, command := range undo.Commands { // Nothing has changed yet.
 			shell(t, strings.Join(command, " "))
 		}
+		// The VPN's two rules, with priorities 7446 and 7447, are still there.
 		shell(t, "ip rule show | grep -c '^744' | grep -x 2")
-	case "carry": // Change the underlay's MTU, and check the VPN's.
+	case "set-underlay-mtu": // Change the underlay's MTU, and check the VPN's.
 		shell(t, fmt.Sprint("ip link set eth0 mtu ", o.Outer))
 		o.State.Programs = p
-		if err := converged(t, New(o.State, h)); err != nil {
+		if err := convergeAll(t, New(o.State, h)); err != nil {
 			return err
 		}
 		if link, err := net.InterfaceByName(Link); err != nil || link.MTU != o.MTU {
@@ -318,7 +320,7 @@ func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) er
 			return err
 		}
 		return c.Close()
-	case "kept": // Check that the handshake with the relay has survived.
+	case "check-handshake": // Check that the handshake with the relay has survived.
 		d, err := readDevice()
 		if err != nil {
 			return err
@@ -329,8 +331,8 @@ func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) er
 			}
 		}
 		return fmt.Errorf("no handshake with a peer for %s is left among %d", o.Address, len(d.Peers))
-	case "left": // Leave the VPN, and check that nothing remains.
-		if err := converged(t, New(&desired.State{Machine: &agentv1.MachineComponent{}}, h)); err != nil {
+	case "leave": // Leave the VPN, and check that nothing remains.
+		if err := convergeAll(t, New(&desired.State{Machine: &agentv1.MachineComponent{}}, h)); err != nil {
 			return err
 		}
 		shell(t, "! ip rule show | grep '^744'")
@@ -350,8 +352,8 @@ func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) er
 	return nil
 }
 
-// converged checks, applies and checks again.
-func converged(t *testing.T, all []converge.Resource) error {
+// convergeAll checks, applies and checks again.
+func convergeAll(t *testing.T, all []converge.Resource) error {
 	for _, r := range all {
 		before, err := r.Check(t.Context())
 		if err == nil && !before.Empty() {

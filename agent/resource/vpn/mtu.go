@@ -17,26 +17,27 @@ const (
 	minMTU = 1280
 )
 
-// carrier is the underlay network that carries the tunnel's encrypted packets.
-type carrier struct {
+// underlay is the network that carries the tunnel's encrypted packets.
+type underlay struct {
 	// address is the machine's own.
 	address  netip.Addr
 	overhead int
 }
 
-func carrierOf(s *desired.State) carrier {
+func underlayOf(s *desired.State) underlay {
 	address, _ := netip.ParseAddr(s.Machine.GetAddress()) // An invalid address matches no interface.
 	if address.Is6() || slices.ContainsFunc(s.VPN, func(n *agentv1.VpnNode) bool { return strings.HasPrefix(n.Endpoint, "[") }) {
-		return carrier{address, overhead6}
+		return underlay{address, overhead6}
 	}
-	return carrier{address, overhead4}
+	return underlay{address, overhead4}
 }
 
-// fit lowers the tunnel's MTU to what an interface with the MTU outer can carry.
-func (c carrier) fit(mtu, outer int) int { return min(mtu, max(minMTU, outer-c.overhead)) }
+// fit lowers the tunnel's MTU so that its encrypted packets fit an interface with the MTU outer. For example, over IPv4 with an outer
+// MTU of 1450, a tunnel MTU of 1420 becomes 1390.
+func (c underlay) fit(mtu, outer int) int { return min(mtu, max(minMTU, outer-c.overhead)) }
 
 // limit lowers the tunnel's MTU to what the interface with the machine's address can carry, if there is one.
-func (c carrier) limit(mtu int, addresses []rtnl.Address) (int, error) {
+func (c underlay) limit(mtu int, addresses []rtnl.Address) (int, error) {
 	links, err := rtnl.Links()
 	for _, l := range links {
 		if slices.ContainsFunc(addresses, func(a rtnl.Address) bool { return a.Link == l.Index && a.Prefix.Addr() == c.address }) {

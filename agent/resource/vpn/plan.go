@@ -33,7 +33,7 @@ type config struct {
 	// keepalive is set behind NAT, to keep the mappings open.
 	keepalive bool
 	forward   bool
-	joined    joined
+	joined    policyRouting
 }
 
 type peer struct {
@@ -65,7 +65,7 @@ func plan(s *desired.State) (config, error) {
 		address: netip.PrefixFrom(address, cidr.Bits()), port: cmp.Or(int(m.Port), defaultPort), mtu: cmp.Or(int(m.Mtu), defaultMTU),
 		keepalive: m.BehindNat, forward: m.Gateway || m.Relay,
 	}
-	c.joined = joinedOf(s, c.port)
+	c.joined = policyRoutingFor(s, c.port)
 	if err := c.addPeers(s, cidr); err != nil {
 		return config{}, err
 	}

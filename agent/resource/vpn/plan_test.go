@@ -69,12 +69,18 @@ func TestPlan(t *testing.T) {
 		"behind a relay":                 {[]*agentv1.VpnNode{far, relay}, "r-3 192.0.2.3:51820 10.4.0.0/16,10.99.0.3/32,10.99.0.4/32,10.99.0.128/25\nroutes 10.4.0.0/16"},
 		"behind ourselves":               {[]*agentv1.VpnNode{via(far, "m-1")}, "f-4 none 10.4.0.0/16,10.99.0.4/32,10.99.0.128/25\nroutes 10.4.0.0/16"},
 		"behind a relay that is unknown": {[]*agentv1.VpnNode{via(far, "m-9")}, "f-4 none 10.4.0.0/16,10.99.0.4/32,10.99.0.128/25\nroutes 10.4.0.0/16"},
-		"behind a relay behind a relay":  {[]*agentv1.VpnNode{relay, via(b2, "m-3"), via(far, "m-2")}, "r-3 192.0.2.3:51820 10.99.0.2/32,10.99.0.3/32\nroutes "},
-		"a person's device":              {[]*agentv1.VpnNode{admin}, "alice none 10.99.0.5/32,192.168.7.0/24\nroutes 192.168.7.0/24"},
-		"two gateways, one of ours":      {[]*agentv1.VpnNode{gateway("g-2", "m-7", '7'), gateway("g-1", "m-6", '6')}, "g-1 none 10.0.0.0/8,10.99.0.6/32\ng-2 none 10.99.0.7/32\nroutes 10.0.0.0/8"},
-		"no key yet":                     {[]*agentv1.VpnNode{{Name: "x", MachineId: "m-8", Address: "10.99.0.8"}}, "routes "},
-		"rubbish key":                    {[]*agentv1.VpnNode{{Name: "x", PublicKey: "AAAA", Address: "10.99.0.8"}}, `cannot use public key "AAAA" of VPN node x`},
-		"rubbish endpoint":               {[]*agentv1.VpnNode{{Name: "x", PublicKey: key('8'), Address: "10.99.0.8", Endpoint: "x:y"}}, `cannot use endpoint "x:y" of VPN node x`},
+		// Relays do not chain, so f-4 is unreachable.
+		"behind a relay behind a relay": {[]*agentv1.VpnNode{relay, via(b2, "m-3"), via(far, "m-2")},
+			"r-3 192.0.2.3:51820 10.99.0.2/32,10.99.0.3/32\nroutes "},
+		"a person's device": {[]*agentv1.VpnNode{admin}, "alice none 10.99.0.5/32,192.168.7.0/24\nroutes 192.168.7.0/24"},
+		// 10.0.0.0/8 goes to the first gateway by name. 10.1.0.0/16 is behind this machine, so neither gets it.
+		"two gateways, one of ours": {[]*agentv1.VpnNode{gateway("g-2", "m-7", '7'), gateway("g-1", "m-6", '6')},
+			"g-1 none 10.0.0.0/8,10.99.0.6/32\ng-2 none 10.99.0.7/32\nroutes 10.0.0.0/8"},
+		"no key yet": {[]*agentv1.VpnNode{{Name: "x", MachineId: "m-8", Address: "10.99.0.8"}}, "routes "},
+		"rubbish key": {[]*agentv1.VpnNode{{Name: "x", PublicKey: "AAAA", Address: "10.99.0.8"}},
+			`cannot use public key "AAAA" of VPN node x`},
+		"rubbish endpoint": {[]*agentv1.VpnNode{{Name: "x", PublicKey: key('8'), Address: "10.99.0.8", Endpoint: "x:y"}},
+			`cannot use endpoint "x:y" of VPN node x`},
 	} {
 		if diff := cmp.Diff(c.want, describePlan(t, state(c.nodes...))); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
@@ -129,7 +135,8 @@ func TestOnlyTheKeyIsCreatedWithoutAnAddress(t *testing.T) {
 	}
 }
 
-// TestCompare shows that only what differs is configured.
+// TestCompare modifies a correct WireGuard device, and expects a number of diff lines and of peers to reconfigure. A changed value
+// gives two lines, old and new. A peer at another endpoint is left alone while its handshake is recent, because it may have roamed.
 func TestCompare(t *testing.T) {
 	private, err := wgtypes.GeneratePrivateKey()
 	if err != nil {

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// program is the servers' name for the user-space WireGuard binary.
+	// program is the name under which the Provisionr servers provide a user-space WireGuard binary. The agent downloads it and runs it
+	// as a systemd unit if the kernel has no WireGuard.
 	program  = "wireguard"
 	unit     = "provisionr-wireguard@" + Link + ".service"
 	unitPath = "/etc/systemd/system/provisionr-wireguard@.service"

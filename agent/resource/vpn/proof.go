@@ -27,7 +27,7 @@ func observe(p *prove.Round) prove.Verdict {
 	at := slices.IndexFunc(all, func(l prove.Link) bool { return l.Name == Link })
 	mtu := int(want.GetMtu())
 	if outer, ok := p.PrimaryLink(p.State); ok {
-		mtu = carrierOf(p.State).fit(mtu, outer.MTU)
+		mtu = underlayOf(p.State).fit(mtu, outer.MTU)
 	}
 	switch {
 	case err != nil || at < 0:

@@ -39,7 +39,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	case err == nil && !c.address.IsValid():
 		return []converge.Resource{k, &unlisted{host: h, keepKey: true}}
 	}
-	return []converge.Resource{k, &tunnel{host: h, programs: s.Programs, path: programPath(s), config: c, carrier: carrierOf(s), planErr: err}}
+	return []converge.Resource{k, &tunnel{host: h, programs: s.Programs, path: programPath(s), config: c, underlay: underlayOf(s), planErr: err}}
 }
 
 // keyPair is the resource that generates the machine's WireGuard key.
@@ -75,9 +75,9 @@ type tunnel struct {
 	programs desired.Programs
 	// path is where the user-space WireGuard binary is installed, or "" if the servers have none. It is used only if the kernel lacks
 	// WireGuard.
-	path    string
-	config  config
-	carrier carrier
+	path     string
+	config   config
+	underlay underlay
 	// planErr is the error from planning config.
 	planErr error
 }
