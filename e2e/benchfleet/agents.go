@@ -26,16 +26,19 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// dialTimeout is what a real agent allows one address.
+// dialTimeout equals a real agent's timeout for connecting to one server address.
 const dialTimeout = 5 * time.Second
 
-// Agents is the net/rpc service through which the benchmark controls the simulated machines in one child process. Its methods have
-// unused bool parameters because net/rpc requires an argument and a reply.
+// Agents is the net/rpc service through which the benchmark controls the simulated machines in one child process. Each machine runs the
+// real agent's code on a simulated host, and is identified by its slot, the stable name that passes to its replacement.
+//
+// For example, to measure how fast a new machine becomes known to its pool, the benchmark calls Expect with that machine and then polls
+// Heard. Methods have unused bool parameters because net/rpc requires an argument and a reply.
 type Agents struct {
-	expected atomic.Pointer[Peer]
-	shelf    roster.Shelf
-	cpu      processor
-	profile  bytes.Buffer
+	expectedPeer     atomic.Pointer[Peer]
+	sharedMembership roster.Shelf
+	cpu              processor
+	profile          bytes.Buffer
 
 	mu       sync.Mutex
 	machines map[string]*machine
@@ -59,11 +62,12 @@ type Peer struct {
 type Counts struct {
 	// Data and Keepalives are the bytes received, with TLS.
 	Data, Keepalives int64
-	// States is the number of desired states that it has converged to.
+	// States is the number of desired states that the agent has applied.
 	States int64
 }
 
-// Heard says how many machines of its pool have seen the expected peer ready, and when the last did, in Unix nanoseconds.
+// Heard is the reply of Agents.Heard: how many machines have seen the expected peer become ready, and when the last machine saw it, in
+// Unix nanoseconds.
 type Heard struct {
 	Machines int
 	Last     int64
@@ -83,7 +87,7 @@ func (a *Agents) Boot(b Boot, _ *bool) error {
 	a.mu.Unlock()
 	supervise := func(ctx context.Context, c agent.Config) error {
 		if b.Shares {
-			c.Parts.Shelf, c.Parts.CheckEvery = &a.shelf, 24*time.Hour
+			c.Parts.Shelf, c.Parts.CheckEvery = &a.sharedMembership, 24*time.Hour
 		}
 		return simulated.RunAgent(ctx, m.instrument(c))
 	}
@@ -91,19 +95,19 @@ func (a *Agents) Boot(b Boot, _ *bool) error {
 		err := simulated.Run(ctx, simulated.Machine{UserData: []byte(b.UserData), Dir: b.Dir, Version: "bench", Supervise: supervise})
 		if err != nil {
 			progress("the agent of %s has ended: %v", b.Slot, err)
-			m.notify(err)
+			m.reportStarted(err)
 		}
 	}()
 	return <-started
 }
 
-// Expect sets the peer that all machines look out for.
+// Expect begins a measurement: each machine in p's pool will record when its desired state first lists p as ready.
 func (a *Agents) Expect(p Peer, _ *bool) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.expected.Store(&p)
+	a.expectedPeer.Store(&p)
 	for _, m := range a.machines {
-		m.heard.Store(0)
+		m.sawPeerAt.Store(0)
 	}
 	return nil
 }
@@ -113,7 +117,7 @@ func (a *Agents) Heard(_ bool, h *Heard) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, m := range a.machines {
-		if at := m.heard.Load(); at != 0 {
+		if at := m.sawPeerAt.Load(); at != 0 {
 			h.Machines++
 			h.Last = max(h.Last, at)
 		}
@@ -179,13 +183,13 @@ func (a *Agents) Count(_ bool, counts *map[string]Counts) error {
 	return nil
 }
 
-// StartProfile begins to sample this process.
+// StartProfile starts a CPU profile of this process.
 func (a *Agents) StartProfile(_ bool, _ *bool) error {
 	a.profile.Reset()
 	return pprof.StartCPUProfile(&a.profile)
 }
 
-// SaveProfile ends the sampling.
+// SaveProfile stops the CPU profile and writes it to file.
 func (a *Agents) SaveProfile(file string, _ *bool) error {
 	pprof.StopCPUProfile()
 	return os.WriteFile(file, a.profile.Bytes(), 0o644)
@@ -201,16 +205,16 @@ type counters struct {
 // no converging.
 type machine struct {
 	*counters
-	agents  *Agents
-	heard   atomic.Int64
-	state   atomic.Pointer[desired.State]
-	conn    atomic.Pointer[countedConn]
-	halt    func()
-	drift   chan struct{}
-	started chan<- error
+	agents    *Agents
+	sawPeerAt atomic.Int64
+	state     atomic.Pointer[desired.State]
+	conn      atomic.Pointer[countedConn]
+	halt      func()
+	drift     chan struct{}
+	started   chan<- error
 }
 
-func (m *machine) notify(err error) {
+func (m *machine) reportStarted(err error) {
 	select {
 	case m.started <- err:
 	default:
@@ -218,7 +222,8 @@ func (m *machine) notify(err error) {
 }
 
 func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
-	// A real agent does not wait for the processor. The wait counts in the measured times, but must not fail the dial and cause a back-off.
+	// Simulated agents queue for the CPU that they share (see processor.go). The wait is part of the measured times, but it ignores
+	// ctx's deadline, because a failed dial would cause a backoff that a real agent would not have.
 	_ = m.agents.cpu.await(context.Background())
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return nil, ctx.Err()
@@ -232,23 +237,24 @@ func (m *machine) dial(ctx context.Context, endpoint string) (net.Conn, error) {
 	return counted, nil
 }
 
-// Set implements agent.Stub.
+// Set receives each desired state from the agent. It stores the state, lets Boot return, and records when the expected peer is first
+// listed as ready.
 func (m *machine) Set(s *desired.State) error {
 	m.state.Store(s)
-	m.notify(nil)
-	peer := m.agents.expected.Load()
+	m.reportStarted(nil)
+	peer := m.agents.expectedPeer.Load()
 	if peer == nil || peer.Pool != s.Machine.GetPool() {
 		return nil
 	}
 	members := s.Members[peer.Pool]
 	at, found := roster.Find(members, peer.Index)
 	if found && members[at].GetMachineId() == peer.ID && members[at].GetReady() {
-		m.heard.CompareAndSwap(0, time.Now().UnixNano())
+		m.sawPeerAt.CompareAndSwap(0, time.Now().UnixNano())
 	}
 	return nil
 }
 
-// Run implements agent.Stub.
+// Run blocks until ctx ends, because this stub serves no DNS queries.
 func (m *machine) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return nil

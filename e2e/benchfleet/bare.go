@@ -115,8 +115,8 @@ func (*Bare) Collect(_ bool, _ *bool) error {
 	return nil
 }
 
-// bare measures a bare server with as many clients as the fleet has machines.
-func (f *fleet) bare(ctx context.Context) error {
+// measureBaseline measures a bare server with as many clients as the fleet has machines.
+func (f *fleet) measureBaseline(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	peer, err := startChild(0)
@@ -127,7 +127,7 @@ func (f *fleet) bare(ctx context.Context) error {
 	if err := errors.Join(peer.Call("Bare.Listen", f.server.adminConfig(), nil), peer.Call("Bare.Collect", true, nil)); err != nil {
 		return err
 	}
-	empty := peer.kib("RssAnon")
+	empty := peer.memoryKiB("RssAnon")
 	config, log := bareTLS(f.server.admin), filepath.Join(f.serverDir, "bare.log")
 	if err := forEach(ctx, f.slots(), func(context.Context, slot) error { return connectBare(ctx, config) }); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (f *fleet) bare(ctx context.Context) error {
 		return err
 	}
 	b := &f.baseline
-	b.clientKiB = (peer.kib("RssAnon") - empty) / float64(f.size)
+	b.clientKiB = (peer.memoryKiB("RssAnon") - empty) / float64(f.size)
 	var costs, times []time.Duration
 	for range broadcasts {
 		before, began := peer.cpu(), time.Now()

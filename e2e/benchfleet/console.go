@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// consolePause is PAUSE in the console's live.js.
+// consolePause is the delay between a page load and the next request. It equals PAUSE in live.js, the console's auto-refresh script.
 const consolePause = 300 * time.Millisecond
 
 // browse simulates a browser with the web console's overview open until ctx ends, and returns the page latencies. It makes the same
@@ -28,6 +28,7 @@ func (f *fleet) browse(ctx context.Context) (pages probes) {
 			continue
 		}
 		pages.latencies = append(pages.latencies, took)
+		// Long-poll for a change, with the parameters that the page supplied.
 		_, _ = s.get(ctx, "/changes?seconds="+found[1]+"&after="+found[2]) // However the wait ends, the page is fetched again.
 	}
 }

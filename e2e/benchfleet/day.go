@@ -37,15 +37,15 @@ type busyDay struct {
 	victims chan slot
 
 	mu sync.Mutex
-	// noticed has the time until each dead machine was unreachable, by ID.
-	noticed map[string]time.Duration
+	// detectionTimes maps the ID of each killed machine to the time that the servers took to mark it unreachable.
+	detectionTimes map[string]time.Duration
 }
 
 func (f *fleet) day(ctx context.Context) error {
 	if err := f.growCluster(ctx); err != nil {
 		return err
 	}
-	d := &busyDay{fleet: f, names: newDNSChecker(f), usage: usage{}, noticed: map[string]time.Duration{}}
+	d := &busyDay{fleet: f, names: newDNSChecker(f), usage: usage{}, detectionTimes: map[string]time.Duration{}}
 	victims := slices.DeleteFunc(f.slots(), func(s slot) bool { return s.pool%2 == 1 })
 	d.victims = make(chan slot, len(victims))
 	for _, n := range rand.New(rand.NewPCG(1, 1)).Perm(len(victims)) {
@@ -58,7 +58,7 @@ func (f *fleet) day(ctx context.Context) error {
 	var pages probes
 	began := time.Now()
 	stop := background(ctx, d.names.run, func(ctx context.Context) { pages = f.browse(ctx) })
-	p, err := f.probing(ctx, d.work)
+	p, err := f.probing(ctx, d.runRounds)
 	stop()
 	marked, readErr := unreachable()
 	// Print these figures even after an error, when they matter most.
@@ -71,20 +71,21 @@ func (f *fleet) day(ctx context.Context) error {
 		return err
 	}
 	var slowest time.Duration
-	for id, after := range d.noticed {
+	for id, after := range d.detectionTimes {
 		delete(marked, id)
 		slowest = max(slowest, after)
 	}
 	f.print("day_time", time.Since(began).Seconds(), "s", noGoal)
 	f.print("day_healthy_unreachable", float64(len(marked)), "machines", 0)
-	f.print("day_died", float64(len(d.noticed)), "machines", noGoal)
+	f.print("day_died", float64(len(d.detectionTimes)), "machines", noGoal)
 	f.print("day_deaths_noticed_within", slowest.Seconds(), "s", noGoal)
 	d.usage.print(f.results, f.minute)
 	return nil
 }
 
-// work runs all rounds, and waits until the fleet is whole and proven again. The kinds of work do not wait for each other.
-func (d *busyDay) work(ctx context.Context) error {
+// runRounds runs all rounds, and waits until every machine is present and verified again. Rollouts, resizes, machine deaths and the
+// leader's failure each run in their own goroutine.
+func (d *busyDay) runRounds(ctx context.Context) error {
 	group, working := errgroup.WithContext(ctx)
 	deaths := func(ctx context.Context, _ int) error {
 		for range max(1, d.size/1000) {
@@ -112,7 +113,8 @@ func (d *busyDay) work(ctx context.Context) error {
 	return d.awaitProven(ctx)
 }
 
-// poolsOf returns a tenth of all pools, taken in turn from the even or the odd ones.
+// poolsOf returns the pools to change in a round: a tenth of all pools, rotating through the even (parity 0) or odd (parity 1) numbers.
+// With 20 pools and parity 0, round 0 gets pools 0 and 2, and round 1 gets 4 and 6.
 func (d *busyDay) poolsOf(round, parity int) (pools []int) {
 	count := max(1, d.pools/10)
 	for n := range count {
@@ -125,34 +127,35 @@ func (d *busyDay) rollOut(ctx context.Context, round int) error {
 	source := fmt.Sprint(plainFile("d"), round)
 	return forEach(ctx, d.poolsOf(round, 0), func(ctx context.Context, pool int) error {
 		manifest := fmt.Sprintf(poolManifest, poolName(pool), d.poolSizes[pool], managedFile, source)
-		return until(ctx, time.Second, func() error { return d.applyManifest(ctx, manifest) })
+		return retry(ctx, time.Second, func() error { return d.applyManifest(ctx, manifest) })
 	})
 }
 
-func (d *busyDay) scaledDown(pool int) int { return d.poolSizes[pool] - d.poolSizes[pool]/20 }
+func (d *busyDay) scaledDownSize(pool int) int { return d.poolSizes[pool] - d.poolSizes[pool]/20 }
 
 // resize scales pools down, and up again as soon as the machines have left.
 func (d *busyDay) resize(ctx context.Context, round int) error {
 	return forEach(ctx, d.poolsOf(round, 1), func(ctx context.Context, pool int) error {
 		var changed []slot
-		for index := d.scaledDown(pool) + 1; index <= d.poolSizes[pool]; index++ {
+		for index := d.scaledDownSize(pool) + 1; index <= d.poolSizes[pool]; index++ {
 			changed = append(changed, slot{pool, index})
 			d.names.ignore(slot{pool, index})
 		}
 		scale := func(size int, then func(context.Context, slot) error) error {
-			if err := until(ctx, time.Second, func() error { return d.scale(ctx, pool, size) }); err != nil {
+			if err := retry(ctx, time.Second, func() error { return d.scale(ctx, pool, size) }); err != nil {
 				return err
 			}
 			return forEach(ctx, changed, then)
 		}
-		if err := scale(d.scaledDown(pool), d.names.awaitGone); err != nil {
+		if err := scale(d.scaledDownSize(pool), d.names.awaitGone); err != nil {
 			return err
 		}
 		return scale(d.poolSizes[pool], d.refill)
 	})
 }
 
-// killAndReplace deletes the dead machine once it is unreachable, as its operator would: a static provider repairs nothing.
+// killAndReplace kills the next victim, waits until it is marked unreachable, and replaces it. The benchmark acts as the operator,
+// because the static provider cannot replace machines itself.
 func (d *busyDay) killAndReplace(ctx context.Context) error {
 	var s slot
 	select {
@@ -171,17 +174,17 @@ func (d *busyDay) killAndReplace(ctx context.Context) error {
 		return err
 	}
 	d.mu.Lock()
-	d.noticed[id] = time.Since(died)
+	d.detectionTimes[id] = time.Since(died)
 	d.mu.Unlock()
-	if err := until(ctx, time.Second, func() error { return d.delete(ctx, s) }); err != nil {
+	if err := retry(ctx, time.Second, func() error { return d.delete(ctx, s) }); err != nil {
 		return err
 	}
 	return d.refill(ctx, s)
 }
 
-// refill gives a slot a new machine, which counts as healthy from when it is ready.
+// refill adopts a new machine into an empty slot. Once the machine is ready, the DNS checker expects its name to resolve.
 func (d *busyDay) refill(ctx context.Context, s slot) error {
-	// Each adoption that comes too early would be a record in the audit trail.
+	// Wait until the slot expects a machine, because each premature attempt to adopt would add a record to the audit trail.
 	if _, err := d.awaitPhase(ctx, s, provisionrv1.Phase_PHASE_BOOTING); err != nil {
 		return err
 	}
@@ -196,7 +199,7 @@ func (d *busyDay) refill(ctx context.Context, s slot) error {
 }
 
 func (f *fleet) awaitPhase(ctx context.Context, s slot, want provisionrv1.Phase) (id string, err error) {
-	err = until(ctx, time.Second, func() error {
+	err = retry(ctx, time.Second, func() error {
 		m, err := f.server.api.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: s.String()})
 		if got := m.GetStatus().GetPhase(); err == nil && got != want {
 			return fmt.Errorf("%s is in %v, not yet in %v", s, got, want)

@@ -12,7 +12,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// failover spreads the agents over three servers, and kills the leader as soon as it has acknowledged a change to all machines.
+// failover is the benchmark scenario that loses the Raft leader during a rollout. It spreads the agents over three servers, applies a
+// change that affects every machine, and kills the leader as soon as the request returns. It measures how long the agents take to
+// reconnect and to verify the change, and how many healthy machines are wrongly marked unreachable.
 func (f *fleet) failover(ctx context.Context) error {
 	if err := f.growCluster(ctx); err != nil {
 		return err
@@ -21,7 +23,7 @@ func (f *fleet) failover(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var back, proven time.Duration
+	var reconnectTime, verifyTime time.Duration
 	p, err := f.probing(ctx, func(ctx context.Context) error {
 		if err := f.applyFile(ctx, plainFile("c")); err != nil {
 			return err
@@ -34,16 +36,17 @@ func (f *fleet) failover(ctx context.Context) error {
 		if err := f.awaitSessions(ctx, survivors...); err != nil {
 			return err
 		}
-		back = time.Since(killed)
-		defer func() { proven = time.Since(killed) }()
+		reconnectTime = time.Since(killed)
+		defer func() { verifyTime = time.Since(killed) }()
 		return f.awaitProven(ctx)
 	})
 	marked, readErr := unreachable()
 	if err := errors.Join(err, readErr); err != nil {
 		return err
 	}
-	f.print("failover_all_back_after", back.Seconds(), "s", 60)
-	f.print("failover_proven_after", proven.Seconds(), "s", noGoal)
+	// The last argument of print is the goal, an upper limit for the figure.
+	f.print("failover_all_back_after", reconnectTime.Seconds(), "s", 60)
+	f.print("failover_proven_after", verifyTime.Seconds(), "s", noGoal)
 	f.print("failover_unreachable", float64(len(marked)), "machines", 0)
 	f.printProbes("failover", p)
 	return nil
@@ -62,14 +65,14 @@ func (f *fleet) agentsReturn(ctx context.Context) error {
 	restarted.kill()
 	err = errors.Join(f.awaitSessions(ctx, f.server, f.followers[0]), restarted.start(ctx))
 	began := time.Now()
-	late := f.awaitMembers(ctx, func(members map[string]*provisionrv1.MemberStatus) error {
+	rebalanceErr := f.awaitMembers(ctx, func(members map[string]*provisionrv1.MemberStatus) error {
 		if n := int(members[restarted.name()].GetSessions()); n < f.size/5 {
 			return fmt.Errorf("%s has only %d agents", restarted.name(), n)
 		}
 		return nil
 	})
 	marked, readErr := unreachable()
-	if err := errors.Join(err, late, readErr); err != nil {
+	if err := errors.Join(err, rebalanceErr, readErr); err != nil {
 		return err
 	}
 	f.print("return_of_a_fifth_after", time.Since(began).Seconds(), "s", noGoal)
@@ -80,7 +83,7 @@ func (f *fleet) agentsReturn(ctx context.Context) error {
 // killLeader kills the current leader and returns the other servers. On a busy host, leadership may have moved from the first server.
 func (f *fleet) killLeader(ctx context.Context) (survivors []*server, err error) {
 	f.checkPlans(ctx)
-	err = until(ctx, pollAtLeast, func() error {
+	err = retry(ctx, pollAtLeast, func() error {
 		cluster, err := f.server.api.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 		all := f.servers()
 		at := slices.IndexFunc(all, func(s *server) bool { return s.name() == cluster.GetLeader() })
@@ -144,7 +147,7 @@ func (f *fleet) startKilled(ctx context.Context) (err error) {
 
 // spread cuts the connections of two thirds of the agents, which then prefer the other servers.
 func (f *fleet) spread(ctx context.Context) error {
-	// Agents learn of the new servers meanwhile.
+	// This wait gives the agents time to learn the new servers' addresses.
 	if err := f.awaitQuiet(ctx); err != nil {
 		return err
 	}
@@ -167,7 +170,8 @@ func (f *fleet) spread(ctx context.Context) error {
 	}); err != nil {
 		return err
 	}
-	// The cluster is not quiet now: in a new session, each agent repeats all proofs with its next round, within five minutes.
+	// Do not wait for the cluster to become idle: after reconnecting, each agent repeats all its checks at some time within five
+	// minutes.
 	return f.awaitSessions(ctx, all...)
 }
 

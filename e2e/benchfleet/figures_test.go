@@ -8,6 +8,8 @@ import (
 	"time"
 )
 
+// Keepalives are recognised by the exact size of their TLS record, 39 bytes. The stream has two of them (78 bytes) and data records of
+// 300 and 40 bytes. The totals must not depend on where reads split the stream.
 func TestKeepalivesAreCountedApartHoweverReadsAreCut(t *testing.T) {
 	record := func(size int) []byte {
 		return append([]byte{23, 3, 3, byte((size - recordHeader) >> 8), byte(size - recordHeader)}, make([]byte, size-recordHeader)...)
@@ -24,6 +26,8 @@ func TestKeepalivesAreCountedApartHoweverReadsAreCut(t *testing.T) {
 	}
 }
 
+// A measured cost is usable only if its mean is more than two standard errors above zero. A single outlier, such as a garbage
+// collection during an idle sample, must not hide the cost.
 func TestACostIsResolvedOnlyAboveTheNoise(t *testing.T) {
 	for name, test := range map[string]struct {
 		samples []float64
@@ -35,8 +39,8 @@ func TestACostIsResolvedOnlyAboveTheNoise(t *testing.T) {
 		"clear":          {slices.Repeat([]float64{1, 2}, 20), true},
 		"one collection": {append(slices.Repeat([]float64{1, 2}, 20), -900), true},
 	} {
-		if got := meanOf(test.samples); got.resolved() != test.want {
-			t.Errorf("%s: %+v is resolved: %t, want %t", name, got, got.resolved(), test.want)
+		if got := meanOf(test.samples); got.exceedsNoise() != test.want {
+			t.Errorf("%s: %+v is resolved: %t, want %t", name, got, got.exceedsNoise(), test.want)
 		}
 	}
 }
@@ -47,6 +51,8 @@ func TestFitFindsALine(t *testing.T) {
 	}
 }
 
+// The benchmark fails if any series of the server's counter of planning errors is nonzero. A missing counter is accepted, because older
+// servers lack it.
 func TestOnlyACountedPlanDifferenceFails(t *testing.T) {
 	for metrics, fails := range map[string]bool{
 		"go_goroutines 9\n": false,
@@ -60,6 +66,8 @@ func TestOnlyACountedPlanDifferenceFails(t *testing.T) {
 	}
 }
 
+// The leak check ignores the first hour, and then allows these gauges 5% growth per hour. "level" stops growing after an hour and
+// passes. "leak" keeps growing and "brief" has too few samples, so both fall short of their goals.
 func Example_levellingOffIsJudgedAfterTheFirstHour() {
 	u := usage{{"brief", "MB", 5}: {7, 7}}
 	leak, level := gauge{"leak", "MB", 5}, gauge{"level", "MB", 5}
@@ -80,6 +88,7 @@ func Example_levellingOffIsJudgedAfterTheFirstHour() {
 	// RESULT fleet_day_level_trend_1x1 0 %/h goal 5 ok
 }
 
+// The reference server is measured only for comparison, so its 40 s do not miss the goal of 15 s.
 func Example_referenceHasRatiosAndNoGoals() {
 	own, other := newResults(1, 1), newResults(1, 1)
 	other.label, other.reference = "1x1_reference", true

@@ -32,8 +32,9 @@ const (
 	parallel = 16
 	// maxBooting bounds the machines that have no desired state yet. All at once, they would time out waiting for each other's CPU time.
 	maxBooting = 128
-	// maxComplete is the largest fleet in which each agent has its own copy of the membership, and saves it.
-	maxComplete = 3000
+	// maxSizeWithoutSharing is the largest fleet in which each agent has and saves its own copy of the pool's member list, as real
+	// agents do. In larger fleets, the agents of one process share a copy.
+	maxSizeWithoutSharing = 3000
 )
 
 const infrastructure = `
@@ -61,12 +62,17 @@ spec:
   safety: {bootDeadline: 2h}
 `
 
-// fleet is the system under test: a real server process, and simulated machines whose agents run in child processes.
+// fleet is the system under test: a real server process, and simulated machines whose agents run in child processes. The benchmark's
+// scenarios (scenarios.go) are its methods.
+//
+// The pools use the static provider, which launches nothing. The benchmark therefore adopts each machine: it registers an address for
+// an empty slot, fetches the user-data, and starts an agent with it. A pool is "proven" when all its agents have verified that they
+// match the manifest.
 type fleet struct {
 	settings
 	*results
 	server *server
-	// followers are the servers that failover and day add.
+	// followers are the two extra servers that growCluster adds for the scenarios that need three.
 	followers []*server
 	children  []*child
 	// poolSizes are the desired sizes. Only the first pool grows.
@@ -79,7 +85,7 @@ type fleet struct {
 	// emptyKiB is the server's memory before it had machines.
 	emptyKiB float64
 	baseline baseline
-	// unfinished is set while the work of a scenario may be left over.
+	// unfinished is set if the last scenario failed, so the next scenario must first wait for the cluster to become idle.
 	unfinished bool
 }
 
@@ -99,7 +105,7 @@ func newFleet(ctx context.Context, s settings, r *results) (*fleet, error) {
 		f.close()
 		return nil, err
 	}
-	f.emptyKiB = f.server.kib("RssAnon")
+	f.emptyKiB = f.server.memoryKiB("RssAnon")
 	for range s.pools {
 		f.poolSizes = append(f.poolSizes, r.size/s.pools)
 	}
@@ -110,8 +116,8 @@ func newFleet(ctx context.Context, s settings, r *results) (*fleet, error) {
 	return f, nil
 }
 
-// startChildren starts the processes of the agents. Real agents have processors of their own, so these are to delay the server little:
-// each process has one thread, and collects garbage seldom while all together stay within their share of the host's memory.
+// startChildren starts the processes that run the agents. Real agents do not compete with the server for CPU, so each process is
+// limited to one thread, and collects garbage rarely as long as it stays within its share of the host's memory.
 func (f *fleet) startChildren() error {
 	var host unix.Sysinfo_t
 	if err := unix.Sysinfo(&host); err != nil {
@@ -220,26 +226,26 @@ func (f *fleet) delete(ctx context.Context, s slot) error {
 
 // adopt waits until a slot needs a machine, and boots one.
 func (f *fleet) adopt(ctx context.Context, s slot) error {
-	_, userData, err := f.claim(ctx, s)
+	_, userData, err := f.registerMachine(ctx, s)
 	if err != nil {
 		return err
 	}
 	return f.boot(ctx, s, userData)
 }
 
-// claim waits until a slot needs a machine, adopts one with a new address, and returns its id and user-data.
-func (f *fleet) claim(ctx context.Context, s slot) (id, userData string, err error) {
-	n := f.adopted.Add(1) + 1 // The gateway is the first.
+// registerMachine waits until a slot needs a machine, adopts one with a new address, and returns its id and user-data.
+func (f *fleet) registerMachine(ctx context.Context, s slot) (id, userData string, err error) {
+	n := f.adopted.Add(1) + 1 // The gateway has the first address.
 	request := &provisionrv1.AdoptMachineRequest{Name: s.String(), Address: fmt.Sprintf("198.19.%d.%d", n/256, n%256)}
 	f.addresses.Store(s, request.Address)
-	if err := until(ctx, pollAtLeast, func() error {
+	if err := retry(ctx, pollAtLeast, func() error {
 		adopted, err := f.server.api.Machines.AdoptMachine(ctx, request)
 		id = adopted.GetMachine().GetMetadata().GetName()
 		return err
 	}); err != nil {
 		return "", "", err
 	}
-	err = until(ctx, pollAtLeast, func() error {
+	err = retry(ctx, pollAtLeast, func() error {
 		seed, err := f.server.api.Machines.GetUserData(ctx, &provisionrv1.GetMachineRequest{Name: id})
 		userData = seed.GetUserData()
 		return err
@@ -247,14 +253,15 @@ func (f *fleet) claim(ctx context.Context, s slot) (id, userData string, err err
 	return id, userData, err
 }
 
-// boot starts a machine as soon as there is room among those that boot. One that fails is logged, and its pool is never proven.
+// boot starts a machine once fewer than maxBooting are booting, and does not wait for the result. If the boot fails, the child process
+// logs the error, and the caller's later wait for the pool times out.
 func (f *fleet) boot(ctx context.Context, s slot, userData string) error {
 	select {
 	case f.booting <- struct{}{}:
 	case <-ctx.Done():
 		return fmt.Errorf("%d machines do not get a desired state: %w", maxBooting, ctx.Err())
 	}
-	b := Boot{Slot: s.String(), UserData: userData, Dir: f.machinesDir, Shares: f.size > maxComplete}
+	b := Boot{Slot: s.String(), UserData: userData, Dir: f.machinesDir, Shares: f.size > maxSizeWithoutSharing}
 	call := f.childOf(s).Go("Agents.Boot", b, nil, nil)
 	go func() {
 		<-call.Done
@@ -275,7 +282,7 @@ func (f *fleet) awaitProven(ctx context.Context) error {
 
 func (f *fleet) awaitPool(ctx context.Context, pool int) error {
 	size := f.poolSizes[pool]
-	return until(ctx, pollAtLeast, func() error {
+	return retry(ctx, pollAtLeast, func() error {
 		p, err := f.server.api.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: poolName(pool)})
 		if s := p.GetStatus(); err == nil && (s.GetState() != "ready" || int(s.GetUpToDate()) != size) {
 			return fmt.Errorf("%s has %d of %d proven: %s", poolName(pool), s.GetUpToDate(), size, s.GetMessage())
@@ -284,9 +291,9 @@ func (f *fleet) awaitPool(ctx context.Context, pool int) error {
 	})
 }
 
-// awaitMembers waits until check accepts the servers, by name.
+// awaitMembers polls the status of the cluster's servers, keyed by name, until check returns nil.
 func (f *fleet) awaitMembers(ctx context.Context, check func(map[string]*provisionrv1.MemberStatus) error) error {
-	return until(ctx, pollAtLeast, func() error {
+	return retry(ctx, pollAtLeast, func() error {
 		list, err := f.server.api.Cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
 		if err != nil {
 			return err

@@ -27,7 +27,7 @@ const (
 	spareDescriptors = 1000
 )
 
-// settings of a run.
+// settings contains the command-line flags, which parseFlags describes.
 type settings struct {
 	binary, profiles string
 	// referenceBinary is a second server to compare with, or empty.
@@ -110,6 +110,7 @@ func parseFlags() (s settings, err error) {
 	if slices.Contains(s.scenarios, "day") && (s.pools < 2 || s.sizes[0]/s.pools < minDayPool) {
 		return s, fmt.Errorf("the day needs at least 2 pools of %d machines: set POOLS and SIZES", minDayPool)
 	}
+	// These scenarios report ratios to the baseline, which the scenario "bare" measures.
 	for _, compared := range []string{"memory", "restart"} {
 		if slices.Contains(s.scenarios, compared) {
 			s.scenarios = append(s.scenarios, "bare")
@@ -164,7 +165,7 @@ func runSize(ctx context.Context, s settings, r *results) error {
 			limit += time.Duration(s.rounds) * s.minute
 		}
 		limited, cancel := context.WithTimeout(ctx, limit)
-		err := f.play(limited, one)
+		err := f.runScenario(limited, one)
 		cancel()
 		if ctx.Err() != nil {
 			return ctx.Err()

@@ -22,11 +22,11 @@ const (
 	progressEvery = 15 * time.Second
 )
 
-// cost is what a piece of work took.
+// cost is the time, CPU and traffic that one benchmarked operation used, such as changing a file on all machines.
 type cost struct {
-	// wall is the duration of the work itself. All other figures cover the longer time in counted, which lasts until the cluster is
-	// idle again.
-	wall, counted, serverCPU, agentsCPU time.Duration
+	// wall is the duration of the operation itself. untilIdle also includes the activity that follows it, and is the period that the
+	// CPU times and counters cover.
+	wall, untilIdle, serverCPU, agentsCPU time.Duration
 	// counters has the increase of the server's counters. An older server lacks some.
 	counters map[string]float64
 	// slots has the increase of each slot's counts.
@@ -58,7 +58,7 @@ func (f *fleet) agentsCPU() (sum time.Duration) {
 	return sum
 }
 
-func (f *fleet) read() (reading, error) {
+func (f *fleet) readCounters() (reading, error) {
 	r := reading{slots: map[string]Counts{}, agentsCPU: f.agentsCPU()}
 	for _, c := range f.children {
 		if err := c.Call("Agents.Count", true, &r.slots); err != nil {
@@ -69,26 +69,26 @@ func (f *fleet) read() (reading, error) {
 	return r, f.server.alive()
 }
 
-// count runs work and returns the resources that it used. Metrics are scraped outside the measured period, so that scraping is not
+// countUsage runs work and returns the resources that it used. Metrics are scraped outside the measured period, so that scraping is not
 // included.
-func (f *fleet) count(ctx context.Context, work func(context.Context) error) (*cost, error) {
+func (f *fleet) countUsage(ctx context.Context, work func(context.Context) error) (*cost, error) {
 	metricsBefore, err := f.server.get(ctx, "/metrics")
 	if err != nil {
 		return nil, err
 	}
-	before, err := f.read()
+	before, err := f.readCounters()
 	if err != nil {
 		return nil, err
 	}
 	if err := work(ctx); err != nil {
 		return nil, err
 	}
-	after, err := f.read()
+	after, err := f.readCounters()
 	if err != nil {
 		return nil, err
 	}
 	c := &cost{
-		counted: after.at.Sub(before.at), serverCPU: after.serverCPU - before.serverCPU, agentsCPU: after.agentsCPU - before.agentsCPU,
+		untilIdle: after.at.Sub(before.at), serverCPU: after.serverCPU - before.serverCPU, agentsCPU: after.agentsCPU - before.agentsCPU,
 		counters: map[string]float64{}, slots: map[string]Counts{},
 	}
 	for slot, last := range after.slots {
@@ -112,7 +112,7 @@ func (f *fleet) count(ctx context.Context, work func(context.Context) error) (*c
 func (f *fleet) measure(ctx context.Context, work func(context.Context) error) (*cost, error) {
 	var wall time.Duration
 	var p probes
-	c, err := f.count(ctx, func(ctx context.Context) (err error) {
+	c, err := f.countUsage(ctx, func(ctx context.Context) (err error) {
 		began := time.Now()
 		p, err = f.probing(ctx, func(ctx context.Context) error {
 			defer func() { wall = time.Since(began) }()
@@ -130,7 +130,8 @@ func (f *fleet) measure(ctx context.Context, work func(context.Context) error) (
 	return c, nil
 }
 
-// awaitQuiet waits until nothing has been written and no machine has got data for as long as a server may rest between two passes.
+// awaitQuiet waits until the cluster is idle: the Raft index, the bytes sent to agents and the number of applied desired states have
+// stopped changing. The required quiet period grows with the fleet, because the server's pauses between batches of work do too.
 func (f *fleet) awaitQuiet(ctx context.Context) error {
 	quietFor := 2*time.Second + time.Duration(f.size)*400*time.Microsecond
 	var last [3]int64
@@ -139,7 +140,7 @@ func (f *fleet) awaitQuiet(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		now, err := f.read()
+		now, err := f.readCounters()
 		if err != nil {
 			return err
 		}
@@ -163,7 +164,7 @@ type goals struct{ seconds, commands, converged, bytesToEach, cpuMilliseconds fl
 
 func noGoals() goals { return goals{noGoal, noGoal, noGoal, noGoal, noGoal} }
 
-// printCost prints the figures that all scenarios have. The bytes are divided among a number of machines.
+// printCost prints the figures that all scenarios have. The bytes sent to each agent are the total divided by machines.
 func (f *fleet) printCost(name string, c *cost, g goals, machines int) {
 	var data, keepalives, most int64
 	for _, counts := range c.slots {
@@ -189,8 +190,8 @@ func (f *fleet) printCounter(name string, c *cost, counter string, goal float64)
 	}
 }
 
-// play runs a scenario.
-func (f *fleet) play(ctx context.Context, s scenario) error {
+// runScenario runs a scenario.
+func (f *fleet) runScenario(ctx context.Context, s scenario) error {
 	if f.unfinished {
 		if err := f.awaitQuiet(ctx); err != nil {
 			return err
@@ -204,8 +205,8 @@ func (f *fleet) play(ctx context.Context, s scenario) error {
 	return err
 }
 
-// profileCPU samples the server and one process of agents until it is stopped, if profiles are wanted. It saves the server's in parts,
-// because the duration is not known.
+// profileCPU profiles the server and one child process until stop is called, if the flag -profiles is set. The server's profile is
+// saved in parts of two seconds, because each request needs a duration and the scenario's is unknown.
 func (f *fleet) profileCPU(ctx context.Context, name string) (stop func()) {
 	if f.profiles == "" {
 		return func() {}
@@ -246,8 +247,9 @@ func background(ctx context.Context, loops ...func(context.Context)) (stop func(
 // progressLimiter rate-limits progress messages across all waits, because hundreds may run at once.
 var progressLimiter = rate.Sometimes{Interval: progressEvery}
 
-// until repeats try until it succeeds. The pauses grow to a hundredth of the time so far, which bounds what they add to it.
-func until(ctx context.Context, pause time.Duration, try func() error) error {
+// retry calls try until it succeeds or ctx ends. Between attempts it sleeps for pause, or for 1% of the elapsed time if that is longer,
+// so that polling adds little to a measured duration.
+func retry(ctx context.Context, pause time.Duration, try func() error) error {
 	began := time.Now()
 	for {
 		err := try()

@@ -15,19 +15,21 @@ import (
 // queriesPerTick makes 1,000 queries a second, which is the default rate limit of one server.
 const queriesPerTick = 100
 
-// dnsChecker continuously resolves the DNS name of every healthy machine, and counts wrong and missing answers.
+// dnsChecker checks that healthy machines keep their DNS names during the scenario "day", which resizes pools and kills machines. It
+// resolves every name in repeated sweeps, and counts wrong and missing answers. The scenario calls ignore before it removes a machine,
+// and expect once the replacement is ready.
 type dnsChecker struct {
 	fleet *fleet
 	// healthy has the address of each slot whose name must resolve.
 	healthy sync.Map
 
-	lost                map[slot]bool
+	wronglyAnswered     map[slot]bool
 	queries, unanswered int
 	longestSweep        time.Duration
 }
 
 func newDNSChecker(f *fleet) *dnsChecker {
-	n := &dnsChecker{fleet: f, lost: map[slot]bool{}}
+	n := &dnsChecker{fleet: f, wronglyAnswered: map[slot]bool{}}
 	for _, s := range f.slots() {
 		n.expect(s)
 	}
@@ -57,31 +59,31 @@ func (n *dnsChecker) run(ctx context.Context) {
 	}
 }
 
-// check counts an answer only if the machine was healthy both before and after it.
-func (n *dnsChecker) check(ctx context.Context, s slot, first int) {
+// check resolves one machine's name and counts the result, provided that the machine was healthy both before and after the query.
+func (n *dnsChecker) check(ctx context.Context, s slot, firstServer int) {
 	want, healthy := n.healthy.Load(s)
 	if !healthy {
 		return
 	}
-	got, from, err := n.resolve(ctx, s, first)
+	got, from, err := n.resolve(ctx, s, firstServer)
 	if still, _ := n.healthy.Load(s); still != want || ctx.Err() != nil {
 		return
 	}
 	n.queries++
 	if err != nil {
 		n.unanswered++
-	} else if got != want && !n.lost[s] {
-		n.lost[s] = true
+	} else if got != want && !n.wronglyAnswered[s] {
+		n.wronglyAnswered[s] = true
 		progress("  %s has lost its name: %s answers %q instead of %s", s, from, got, want)
 	}
 }
 
 // resolve returns a slot's address, or "" if it has none. Like a resolver, it accepts NXDOMAIN, and tries the next server after a
 // failure.
-func (n *dnsChecker) resolve(ctx context.Context, s slot, first int) (address, from string, err error) {
+func (n *dnsChecker) resolve(ctx context.Context, s slot, firstServer int) (address, from string, err error) {
 	query, servers := new(dns.Msg).SetQuestion(s.String()+".provisionr.internal.", dns.TypeA), n.fleet.servers()
 	for try := range servers {
-		at := servers[(first+try)%len(servers)]
+		at := servers[(firstServer+try)%len(servers)]
 		reply, err := dns.ExchangeContext(ctx, query, at.address()+":53")
 		if err != nil || reply.Rcode != dns.RcodeNameError && (reply.Rcode != dns.RcodeSuccess || reply.Truncated) {
 			continue
@@ -96,9 +98,9 @@ func (n *dnsChecker) resolve(ctx context.Context, s slot, first int) (address, f
 	return "", "", fmt.Errorf("no server answers for %s", s)
 }
 
-// awaitGone waits until a slot has no name, which also proves that the queries can see a loss.
+// awaitGone waits until the name of a removed machine stops resolving. This also shows that the checker can detect a missing name.
 func (n *dnsChecker) awaitGone(ctx context.Context, s slot) error {
-	return until(ctx, time.Second, func() error {
+	return retry(ctx, time.Second, func() error {
 		address, _, err := n.resolve(ctx, s, s.index)
 		if address != "" {
 			return fmt.Errorf("%s has not left yet", s)
@@ -108,7 +110,7 @@ func (n *dnsChecker) awaitGone(ctx context.Context, s slot) error {
 }
 
 func (n *dnsChecker) print() {
-	n.fleet.print("day_lost_their_name", float64(len(n.lost)), "machines", 0)
+	n.fleet.print("day_lost_their_name", float64(len(n.wronglyAnswered)), "machines", 0)
 	n.fleet.print("day_dns_queries", float64(n.queries), "queries", noGoal)
 	n.fleet.print("day_dns_unanswered", float64(n.unanswered), "queries", 0)
 	n.fleet.print("day_dns_longest_sweep", n.longestSweep.Seconds(), "s", noGoal)

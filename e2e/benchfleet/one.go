@@ -20,7 +20,7 @@ import (
 const (
 	// idleSamples is how many idle periods a single change is compared with.
 	idleSamples = 3
-	// reportWindow covers a report's batch, its commit and the passes of the control loop and the hub that follow.
+	// reportWindow is long enough for the server to batch an agent's report, commit it, and run the loops that react to the commit.
 	reportWindow = 250 * time.Millisecond
 	// The scenario "report" takes samples until the cost is known within 20%, but at least minReports and at most maxReports.
 	minReports, maxReports = 40, 200
@@ -51,8 +51,9 @@ func (f *fleet) grow(ctx context.Context, name string, g goals) error {
 	})
 }
 
-// changeOne measures a request after which a slot of the first pool needs a machine, until all its peers know that it is ready. Most of
-// them learn that in a batch, whose whole cost is charged to this one change.
+// changeOne measures and prints the cost of adding or replacing one machine. It calls request, which must leave slot s of the first
+// pool empty, boots a machine there, and waits until every other machine of the pool has learned that the new one is ready. The server
+// sends most membership updates in a delayed batch, and the whole batch is charged to this change.
 func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, request func(context.Context) error) error {
 	var lastHeard time.Time
 	var untilProven, cpuUntilProven time.Duration
@@ -61,7 +62,7 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 		if err := request(ctx); err != nil {
 			return err
 		}
-		id, userData, err := f.claim(ctx, s)
+		id, userData, err := f.registerMachine(ctx, s)
 		if err != nil {
 			return err
 		}
@@ -75,7 +76,7 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 			return err
 		}
 		untilProven, cpuUntilProven = time.Since(began), f.server.cpu()-cpuBefore
-		lastHeard, err = f.awaitHeard(ctx, s)
+		lastHeard, err = f.awaitPeerSeen(ctx, s)
 		return err
 	})
 	if err != nil {
@@ -87,7 +88,7 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 	}
 	own := c.slots[s.String()]
 	delete(c.slots, s.String())
-	// What goes to other pools is charged to the peers too: a mean over all machines would hide their share.
+	// Divide all traffic by the machines of this pool only, because a mean over the whole fleet would understate what they receive.
 	peers := max(1, f.poolSizes[0]-1)
 	f.printCost(name, c, g, peers)
 	f.print(name+"_to_the_new_agent", float64(own.Data), "bytes", noGoal)
@@ -103,7 +104,8 @@ func (f *fleet) changeOne(ctx context.Context, name string, g goals, s slot, req
 	return err
 }
 
-// changeMembers is [fleet.change] for work that adds machines. Its cost includes the last batch of names, but its time does not.
+// changeMembers measures an operation that adds machines. The wall time ends when all pools are verified. The other costs also include
+// the last batch of membership updates, which the server sends later.
 func (f *fleet) changeMembers(ctx context.Context, begin func(context.Context) error) (*cost, error) {
 	var untilProven time.Duration
 	c, err := f.measure(ctx, func(ctx context.Context) error {
@@ -115,7 +117,7 @@ func (f *fleet) changeMembers(ctx context.Context, begin func(context.Context) e
 			return err
 		}
 		untilProven = time.Since(began)
-		return f.awaitNames(ctx)
+		return f.awaitMembershipKnown(ctx)
 	})
 	if err == nil {
 		c.wall = untilProven
@@ -123,9 +125,9 @@ func (f *fleet) changeMembers(ctx context.Context, begin func(context.Context) e
 	return c, err
 }
 
-// awaitNames waits until every machine knows that all machines of its pool are ready.
-func (f *fleet) awaitNames(ctx context.Context) error {
-	return until(ctx, pollAtLeast, func() error {
+// awaitMembershipKnown waits until every machine knows that all machines of its pool are ready.
+func (f *fleet) awaitMembershipKnown(ctx context.Context) error {
+	return retry(ctx, pollAtLeast, func() error {
 		for _, c := range f.children {
 			if err := c.Call("Agents.KnowAllPeers", true, nil); err != nil {
 				return err
@@ -135,9 +137,9 @@ func (f *fleet) awaitNames(ctx context.Context) error {
 	})
 }
 
-// awaitHeard waits until all machines of a slot's pool have seen the expected peer ready, and returns when the last did.
-func (f *fleet) awaitHeard(ctx context.Context, of slot) (last time.Time, err error) {
-	err = until(ctx, pollAtLeast, func() error {
+// awaitPeerSeen waits until all machines of a slot's pool have seen the expected peer ready, and returns when the last did.
+func (f *fleet) awaitPeerSeen(ctx context.Context, of slot) (last time.Time, err error) {
+	err = retry(ctx, pollAtLeast, func() error {
 		missing := f.poolSizes[of.pool]
 		for _, c := range f.children {
 			var h Heard
@@ -157,13 +159,14 @@ func (f *fleet) awaitHeard(ctx context.Context, of slot) (last time.Time, err er
 	return last, err
 }
 
-// beyondIdle returns the milliseconds of server CPU that work took beyond idle periods of its length, with as many probes.
+// beyondIdle estimates the server CPU time, in milliseconds, that the operation measured in c caused. It subtracts the CPU time of idle
+// periods that have the same length and the same API latency probes.
 func (f *fleet) beyondIdle(ctx context.Context, c *cost) (estimate, error) {
 	var differences []float64
 	for range idleSamples {
 		before := f.server.cpu()
 		_, err := f.probing(ctx, func(ctx context.Context) error { return sleep(ctx, c.wall) })
-		if err := errors.Join(err, sleep(ctx, c.counted-c.wall), f.server.alive()); err != nil {
+		if err := errors.Join(err, sleep(ctx, c.untilIdle-c.wall), f.server.alive()); err != nil {
 			return estimate{}, err
 		}
 		differences = append(differences, milliseconds(c.serverCPU-(f.server.cpu()-before)))
@@ -177,10 +180,10 @@ func (f *fleet) report(ctx context.Context) error {
 	var differences []float64
 	precise := func() bool {
 		e := meanOf(differences)
-		return e.low >= e.high*2/3 && e.resolved()
+		return e.low >= e.high*2/3 && e.exceedsNoise()
 	}
 	machines := f.slots()
-	c, err := f.count(ctx, func(ctx context.Context) error {
+	c, err := f.countUsage(ctx, func(ctx context.Context) error {
 		for n := 0; n < minReports || n < maxReports && !precise(); n++ {
 			s, first := machines[n%len(machines)], f.server.cpu()
 			late := sleep(ctx, reportWindow)

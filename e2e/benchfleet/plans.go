@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// planDifferences counts how often a server's incremental view differed from a full plan.
+// planDifferences is the metric of a server's self-check. The leader decides its next actions incrementally, from changed rows only,
+// and periodically recomputes them from scratch. The metric counts disagreements, each of which means that a change was missed.
 const planDifferences = "provisionr_server_plan_differences_total"
 
 // checkPlans fails the benchmark if a server's incremental planning has differed from a full plan, or its metrics cannot be read. Call

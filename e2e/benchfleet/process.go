@@ -16,7 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// childArgument makes this program a child, which serves Agents and Bare on its standard streams.
+// childArgument is the argument with which the benchmark re-executes itself as a child process. The child serves two net/rpc services
+// on stdin and stdout: Agents (simulated machines) and Bare (the baseline gRPC server).
 const childArgument = "child"
 
 // process is a running program, which dies with this one.
@@ -39,20 +40,21 @@ func (p process) cpu() time.Duration {
 
 // alive returns an error if the process has ended, because its figures would then be 0.
 func (p process) alive() error {
-	if p.kib("VmRSS") == 0 {
+	if p.memoryKiB("VmRSS") == 0 {
 		return fmt.Errorf("process %d has ended", p.cmd.Process.Pid)
 	}
 	return nil
 }
 
-// kib returns a line of proc_pid_status(5), such as VmHWM, or 0 if the process has ended.
-func (p process) kib(name string) float64 {
+// memoryKiB returns a memory field of /proc/PID/status, such as VmHWM, or 0 if the process has ended.
+func (p process) memoryKiB(name string) float64 {
 	status, _ := os.ReadFile("/proc/" + strconv.Itoa(p.cmd.Process.Pid) + "/status")
 	value, _ := valueOf(string(status), name+":")
 	return value
 }
 
-// valueOf returns the number after the word that begins a line.
+// valueOf finds the first line of text that begins with word, and parses the number that follows. For "VmRSS: 512 kB" and "VmRSS:" it
+// returns 512.
 func valueOf(text, word string) (value float64, found bool) {
 	for line := range strings.Lines(text) {
 		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == word {
@@ -100,7 +102,7 @@ func startChild(nice int, env ...string) (*child, error) {
 
 func serveParent() {
 	server := rpc.NewServer()
-	// Both have methods of the form that package rpc needs.
+	// Register cannot fail, because both types have methods with the signature that net/rpc requires.
 	_, _ = server.Register(&Agents{cpu: make(processor, 1), machines: map[string]*machine{}}), server.Register(&Bare{})
 	server.ServeConn(pipes{os.Stdin, os.Stdout})
 }

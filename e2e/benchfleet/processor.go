@@ -11,8 +11,9 @@ import (
 // maxRunnable is how many goroutines may wait for the processor when an agent begins more work.
 const maxRunnable = 8
 
-// processor shares one thread among the agents of a process. If a thousand converged at once, each would answer its server's keepalive
-// only after all others had run, and lose its session. A real agent has a processor of its own.
+// processor throttles the simulated agents that share one single-threaded process. An agent calls await before expensive work. If a
+// thousand agents applied a change at once, they would answer the server's keepalives too late and be disconnected, which does not
+// happen to real agents on separate machines. The channel has capacity 1 and serves as a cancellable mutex.
 type processor chan struct{}
 
 // await returns when the thread has little else to do, or when ctx ends.
@@ -25,7 +26,7 @@ func (p processor) await(ctx context.Context) error {
 	}
 	runnable := []metrics.Sample{{Name: "/sched/goroutines/runnable:goroutines"}}
 	for {
-		// The work that the previous caller began becomes runnable meanwhile.
+		// Sleep first, so that the goroutines of the previous caller become runnable and are counted.
 		if err := sleep(ctx, time.Millisecond); err != nil {
 			return err
 		}

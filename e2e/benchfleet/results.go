@@ -47,11 +47,12 @@ func (r *results) print(name string, value float64, unit string, goal float64) {
 	r.printSigned(name, value, unit, goal)
 }
 
-// printEstimate judges the server's CPU time for a change of one machine by its upper bound.
+// printEstimate prints the lower and upper bound of the server's CPU time for a change to one machine. The goal applies to the upper
+// bound.
 func (r *results) printEstimate(name string, e estimate, goal float64) {
 	r.beyondIdle[name] = e
 	name += "_server_cpu_beyond_idle"
-	if !e.resolved() {
+	if !e.exceedsNoise() {
 		r.printUnmeasured(name, fmt.Sprintf("between %.3f and %.3f ms, it is lost in the noise", e.low, e.high))
 		return
 	}
@@ -102,7 +103,8 @@ func printResult(name string, value float64, unit, goal string, ok bool) {
 
 func number(v float64) string { return strconv.FormatFloat(math.Round(v*1000)/1000, 'f', -1, 64) }
 
-// printGrowth prints how the server's costs grow between the two largest sizes, and for changes of one machine also from the smallest.
+// printGrowth prints how the server's costs scale between the two largest fleet sizes, as an exponent: 1 is linear and 2 is quadratic.
+// For changes to one machine, it also prints the ratio between the largest and the smallest fleet. all is sorted by size.
 func printGrowth(all []*results) {
 	if len(all) < 2 {
 		return
@@ -112,12 +114,14 @@ func printGrowth(all []*results) {
 		largest.print("memory_per_further_agent", (largest.serverKiB-second.serverKiB)/float64(largest.size-second.size), "KiB", noGoal)
 	}
 	for _, name := range slices.Sorted(maps.Keys(largest.cpu)) {
-		// The whole cost of a change of one machine is mostly that of the idle fleet.
+		// Changes to one machine are handled in the next loop, because their total CPU time is mostly idle load.
 		if _, ofOne := largest.beyondIdle[name]; !ofOne && second.cpu[name] > 0 {
 			largest.printSigned(name+"_cpu_exponent", exponent(second, largest, largest.cpu[name]/second.cpu[name]), "exponent", 1.1)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(largest.beyondIdle)) {
+		// Such a change should cost about the same at any size. The exception is template_add, in which every machine has a file that
+		// lists all members.
 		ratioGoal, exponentGoal := 2.0, noGoal
 		if name == "template_add" {
 			ratioGoal, exponentGoal = noGoal, 1.1
@@ -129,7 +133,7 @@ func printGrowth(all []*results) {
 
 // worstRatio returns the highest ratio that two estimates allow, or NaN if one is lost in the noise.
 func worstRatio(small, large *results, name string) float64 {
-	if !small.beyondIdle[name].resolved() || !large.beyondIdle[name].resolved() {
+	if !small.beyondIdle[name].exceedsNoise() || !large.beyondIdle[name].exceedsNoise() {
 		return math.NaN()
 	}
 	return large.beyondIdle[name].high / small.beyondIdle[name].low

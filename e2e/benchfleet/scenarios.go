@@ -13,6 +13,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// scenario is one measurement of the benchmark. Its run function acts on the fleet, and reports each figure with f.print(name, value,
+// unit, goal), where goal is an upper limit.
 type scenario struct {
 	name string
 	run  func(*fleet, context.Context) error
@@ -28,28 +30,28 @@ type scenario struct {
 //   - "idle" follows "add" and "replace", which end with idle periods, so that little earlier work is left over.
 func scenarios() []scenario {
 	return []scenario{
-		{"bare", (*fleet).bare, false},
-		{"apply", (*fleet).apply, true},
-		{"add", (*fleet).add, true},
-		{"replace", (*fleet).replace, true},
-		{"idle", (*fleet).idle, true},
-		{"memory", (*fleet).memory, false},
-		{"file", (*fleet).file, true},
-		{"report", (*fleet).report, true},
-		{"verify", (*fleet).verify, true},
-		{"exec", (*fleet).exec, true},
-		{"scrape", (*fleet).scrape, true},
-		{"template", (*fleet).template, true},
-		{"stall", (*fleet).stall, false},
-		{"restart", (*fleet).restart, false},
-		{"failover", (*fleet).failover, false},
-		{"return", (*fleet).agentsReturn, false},
-		{"day", (*fleet).day, false},
+		{name: "bare", run: (*fleet).measureBaseline},
+		{name: "apply", run: (*fleet).apply, profiled: true},
+		{name: "add", run: (*fleet).add, profiled: true},
+		{name: "replace", run: (*fleet).replace, profiled: true},
+		{name: "idle", run: (*fleet).idle, profiled: true},
+		{name: "memory", run: (*fleet).memory},
+		{name: "file", run: (*fleet).file, profiled: true},
+		{name: "report", run: (*fleet).report, profiled: true},
+		{name: "verify", run: (*fleet).verify, profiled: true},
+		{name: "exec", run: (*fleet).exec, profiled: true},
+		{name: "scrape", run: (*fleet).scrape, profiled: true},
+		{name: "template", run: (*fleet).template, profiled: true},
+		{name: "stall", run: (*fleet).stall},
+		{name: "restart", run: (*fleet).restart},
+		{name: "failover", run: (*fleet).failover},
+		{name: "return", run: (*fleet).agentsReturn},
+		{name: "day", run: (*fleet).day},
 	}
 }
 
-// change measures a change until all pools are proven again.
-func (f *fleet) change(ctx context.Context, begin func(context.Context) error) (*cost, error) {
+// measureUntilProven calls begin, and measures until all pools are proven: every agent has verified that it matches the manifest.
+func (f *fleet) measureUntilProven(ctx context.Context, begin func(context.Context) error) (*cost, error) {
 	return f.measure(ctx, func(ctx context.Context) error {
 		if err := begin(ctx); err != nil {
 			return err
@@ -73,9 +75,9 @@ func (f *fleet) apply(ctx context.Context) error {
 	return nil
 }
 
-// changeAll measures a new source of the managed file, which every machine must converge to.
-func (f *fleet) changeAll(ctx context.Context, source string) (*cost, error) {
-	c, err := f.change(ctx, func(ctx context.Context) error { return f.applyFile(ctx, source) })
+// measureFileChange measures a change to the file that every machine has. source is its new content or template field, in YAML.
+func (f *fleet) measureFileChange(ctx context.Context, source string) (*cost, error) {
+	c, err := f.measureUntilProven(ctx, func(ctx context.Context) error { return f.applyFile(ctx, source) })
 	if err == nil && c.converged() != len(c.slots) {
 		return nil, fmt.Errorf("the pools are proven, but only %d of %d machines got the change", c.converged(), len(c.slots))
 	}
@@ -83,7 +85,7 @@ func (f *fleet) changeAll(ctx context.Context, source string) (*cost, error) {
 }
 
 func (f *fleet) file(ctx context.Context) error {
-	c, err := f.changeAll(ctx, plainFile("b"))
+	c, err := f.measureFileChange(ctx, plainFile("b"))
 	if err != nil {
 		return err
 	}
@@ -98,8 +100,10 @@ func (f *fleet) file(ctx context.Context) error {
 	return nil
 }
 
+// template measures the rollout of a file that lists all members of the pool, and then the addition of a machine, which changes that
+// file on all of them.
 func (f *fleet) template(ctx context.Context) error {
-	c, err := f.changeAll(ctx, `template: "{{ range .Pool.Members }}{{ .Name }} {{ .Address }}\n{{ end }}"`)
+	c, err := f.measureFileChange(ctx, `template: "{{ range .Pool.Members }}{{ .Name }} {{ .Address }}\n{{ end }}"`)
 	if err != nil {
 		return err
 	}
@@ -170,23 +174,24 @@ func (f *fleet) scrape(ctx context.Context) error {
 	})
 }
 
-// idle lasts as long as the Go runtime waits between two collections, so that it includes one. A large heap is collected less often.
+// idle measures the server's CPU use while nothing changes. It lasts two minutes, so that it includes one of the Go runtime's periodic
+// garbage collections, and longer for a large fleet, whose heap is collected less often.
 func (f *fleet) idle(ctx context.Context) error {
 	length := 2 * f.minute
-	if f.size > maxComplete {
+	if f.size > maxSizeWithoutSharing {
 		length *= 3
 	}
-	c, err := f.count(ctx, func(ctx context.Context) error { return sleep(ctx, length) })
+	c, err := f.countUsage(ctx, func(ctx context.Context) error { return sleep(ctx, length) })
 	if err != nil {
 		return err
 	}
-	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.counted), "%", 3)
+	f.print("idle_server_cpu", 100*float64(c.serverCPU)/float64(c.untilIdle), "%", 3)
 	f.printCounter("idle", c, "plans", 0)
 	return nil
 }
 
 func (f *fleet) memory(ctx context.Context) error {
-	f.serverKiB = f.server.kib("RssAnon")
+	f.serverKiB = f.server.memoryKiB("RssAnon")
 	metrics, err := f.server.get(ctx, "/metrics")
 	if err != nil {
 		return err

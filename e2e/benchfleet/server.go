@@ -78,7 +78,8 @@ func (s *server) bootstrap(ctx context.Context) error {
 	return s.connect()
 }
 
-// connect makes new clients, which have no back-off from an outage. They turn to the others if this server fails.
+// connect replaces the administrator's API and HTTP clients, which discards any backoff from an outage. The API client fails over to
+// the servers in others.
 func (s *server) connect(others ...*server) (err error) {
 	s.disconnect()
 	if s.admin, err = loadAdmin(s.adminConfig()); err != nil {
@@ -115,7 +116,7 @@ func (s *server) killed() bool { return s.cmd == nil || s.cmd.ProcessState != ni
 // kill kills the server and records its peak memory. It is safe to call more than once.
 func (s *server) kill() {
 	if !s.killed() {
-		s.peakKiB = max(s.peakKiB, s.kib("VmHWM"))
+		s.peakKiB = max(s.peakKiB, s.memoryKiB("VmHWM"))
 		s.process.kill()
 	}
 }
@@ -163,7 +164,7 @@ func (s *server) metrics(ctx context.Context) (text string, err error) {
 	if err := s.alive(); err != nil {
 		return "", err
 	}
-	err = until(ctx, time.Second, func() error {
+	err = retry(ctx, time.Second, func() error {
 		text, err = s.get(ctx, "/metrics")
 		return err
 	})

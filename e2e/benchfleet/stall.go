@@ -18,8 +18,9 @@ const (
 	beforeFreeze = 60 * time.Millisecond
 )
 
-// stall freezes the server while a quarter of the agents are between two sessions, and one machine dies. Only that one may become
-// unreachable.
+// stall is the benchmark scenario that checks that a server does not blame machines for its own pause. It kills one machine,
+// disconnects a quarter of the agents, and freezes the server with SIGSTOP before they reconnect. After the server resumes, it must
+// mark only the dead machine unreachable.
 func (f *fleet) stall(ctx context.Context) error {
 	unreachable, err := f.followUnreachable(ctx)
 	if err != nil {
@@ -27,7 +28,7 @@ func (f *fleet) stall(ctx context.Context) error {
 	}
 	slots := f.slots()
 	dead := slots[len(slots)-1]
-	err = errors.Join(f.childOf(dead).Call("Agents.Kill", dead.String(), nil), f.freezeWithout(ctx, slots[:len(slots)/4]))
+	err = errors.Join(f.childOf(dead).Call("Agents.Kill", dead.String(), nil), f.disconnectAndFreeze(ctx, slots[:len(slots)/4]))
 	thawed := time.Now()
 	id, waitErr := f.awaitPhase(ctx, dead, provisionrv1.Phase_PHASE_UNREACHABLE)
 	marked, readErr := unreachable()
@@ -37,6 +38,7 @@ func (f *fleet) stall(ctx context.Context) error {
 	delete(marked, id)
 	f.print("stall_healthy_unreachable", float64(len(marked)), "machines", 0)
 	f.print("stall_dead_noticed_after", time.Since(thawed).Seconds(), "s", 60)
+	// Replace the dead machine, so that later scenarios have a complete fleet.
 	if err := f.delete(ctx, dead); err != nil {
 		return err
 	}
@@ -49,8 +51,8 @@ func (f *fleet) stall(ctx context.Context) error {
 	return f.awaitProven(ctx)
 }
 
-// freezeWithout cuts the connections of some agents, and stops the server's process for a while before they are back.
-func (f *fleet) freezeWithout(ctx context.Context, away []slot) error {
+// disconnectAndFreeze cuts the connections of some agents, and stops the server's process for a while before they are back.
+func (f *fleet) disconnectAndFreeze(ctx context.Context, away []slot) error {
 	for _, s := range away {
 		if err := f.childOf(s).Call("Agents.Disconnect", s.String(), nil); err != nil {
 			return err

@@ -10,8 +10,8 @@ import (
 // estimate is the lower and upper bound of a cost that was measured by subtracting the idle cost.
 type estimate struct{ low, high float64 }
 
-// resolved reports whether the cost stands out from the noise.
-func (e estimate) resolved() bool { return e.low > 0 }
+// exceedsNoise reports whether the cost stands out from the noise.
+func (e estimate) exceedsNoise() bool { return e.low > 0 }
 
 // meanOf returns the mean of at least two samples, plus and minus two standard errors. The highest and lowest 5% are winsorized,
 // because one garbage collection of a large heap would dominate the result.

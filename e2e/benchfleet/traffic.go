@@ -15,25 +15,27 @@ import (
 const (
 	// recordHeader is the size of a TLS record's header, which ends with the size of the rest (RFC 8446, section 5.2).
 	recordHeader = 5
-	// pingRecord is the size of a record with one HTTP/2 PING: the frame (RFC 9113, section 6.7), the content type and the AEAD's tag.
-	// No record with a message is that small. A ping that shares its record with one counts as data.
+	// pingRecord is the size of a TLS record with one HTTP/2 PING: the frame (RFC 9113, section 6.7), the content type and the AEAD's
+	// tag. A record with a gRPC message is always larger. A ping in the same record as a message is counted as data.
 	pingRecord = recordHeader + 17 + 1 + 16
 )
 
-// traffic counts the bytes that a slot's machines have received. Each is in one of the two counts.
+// traffic counts the bytes that a simulated agent has received from the servers. Keepalives are counted separately, so that the
+// benchmark can report the traffic that a change causes.
 type traffic struct{ data, keepalives atomic.Int64 }
 
 // countedConn wraps a connection that carries TLS, and counts the received records as keepalives or data, by their size.
 type countedConn struct {
 	net.Conn
 	*traffic
-	// header has the start of the next record, and rest counts the bytes that the current one lacks.
+	// header collects the next record's header across reads. rest is the number of unread bytes in the current record's body.
 	header []byte
 	rest   int
 	silent atomic.Bool
 }
 
-// silence drops all packets in both directions. The returned copy of the socket keeps Close from telling the peer.
+// silence simulates a power loss by dropping all traffic in both directions. It returns a duplicate of the socket's descriptor. While
+// the duplicate is open, closing the connection sends nothing to the server.
 func (c *countedConn) silence() (*os.File, error) {
 	c.silent.Store(true)
 	socket, err := c.Conn.(*net.TCPConn).File()

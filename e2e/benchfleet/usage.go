@@ -34,7 +34,7 @@ func (u usage) sample(ctx context.Context, servers []*server, prefix string) err
 	for _, s := range servers {
 		// A server collects its garbage before it takes a heap profile.
 		file := prefix + "-" + s.name() + ".pprof"
-		if err := until(ctx, time.Second, func() error { return servers[0].profileOf(ctx, s, "heap", file) }); err != nil {
+		if err := retry(ctx, time.Second, func() error { return servers[0].profileOf(ctx, s, "heap", file) }); err != nil {
 			return err
 		}
 		metrics, err := s.metrics(ctx)
@@ -42,17 +42,17 @@ func (u usage) sample(ctx context.Context, servers []*server, prefix string) err
 			return err
 		}
 		if live, found := valueOf(metrics, "go_gc_heap_live_bytes"); found {
-			sums[gauge{"live_heap", "MB", 2}] += live / 1e6
+			sums[gauge{name: "live_heap", unit: "MB", maxGrowth: 2}] += live / 1e6
 		}
 		goroutines, _ := valueOf(metrics, "go_goroutines")
 		descriptors, _ := valueOf(metrics, "process_open_fds")
-		sums[gauge{"goroutines", "goroutines", 2}] += goroutines
-		sums[gauge{"descriptors", "descriptors", 2}] += descriptors
-		sums[gauge{"memory", "MB", noGoal}] += s.kib("RssAnon") * 1024 / 1e6
+		sums[gauge{name: "goroutines", unit: "goroutines", maxGrowth: 2}] += goroutines
+		sums[gauge{name: "descriptors", unit: "descriptors", maxGrowth: 2}] += descriptors
+		sums[gauge{"memory", "MB", noGoal}] += s.memoryKiB("RssAnon") * 1024 / 1e6
 		// The audit trail is kept for 400 days, so no run sees it level off.
 		trail := folderBytes(filepath.Join(s.dir, "data", "audit"))
 		sums[gauge{"audit_trail", "MB", noGoal}] += trail / 1e6
-		sums[gauge{"other_data", "MB", 5}] += (folderBytes(filepath.Join(s.dir, "data")) - trail) / 1e6
+		sums[gauge{name: "other_data", unit: "MB", maxGrowth: 5}] += (folderBytes(filepath.Join(s.dir, "data")) - trail) / 1e6
 	}
 	for g, sum := range sums {
 		u[g] = append(u[g], sum)
