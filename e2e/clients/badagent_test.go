@@ -57,7 +57,8 @@ func checkBadAgents(t *testing.T, d *harness.Cluster) (secrets []string) {
 	secrets = append(secrets, foreignToken)
 	const unknownMachine = "m-aaaaaaaaaaaaaaaa"
 	client := agentv1.NewAgentServiceClient(d.Dial(d.AgentAddress(1), nil))
-	// Each case is named after the token that the agent presents.
+	// Each case is named after the token that the agent presents. A token is derived from a machine's ID and its launch attempt. One
+	// that does not match the request is unauthenticated. One that matches is still denied unless that launch is in progress.
 	for _, tt := range []struct {
 		name, machine, token string
 		attempt              uint32

@@ -4,5 +4,6 @@ package clients
 
 import "testing"
 
-// TestFirefox runs the tests of TestConsole in Debian's firefox-esr. It is not parallel, because both install into console/.
+// TestFirefox runs the web console's browser tests in Debian's firefox-esr. It must not run in parallel with TestConsole, because both
+// install npm packages into e2e/console.
 func TestFirefox(t *testing.T) { runConsoleSuite(t, "firefox") }

@@ -21,7 +21,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// waitSituation is a change to a pool, and how the wait for it must end.
+// waitSituation is a test case of TestClientsAgree: a change to a pool, and the outcome that a client must report after waiting for the
+// change to roll out.
 type waitSituation struct {
 	name string
 	// before overrides fields of baseSpec to give the initial spec, and change overrides fields of that spec. Both are YAML.
@@ -45,7 +46,9 @@ const (
 
 var waitSituations = []waitSituation{
 	{name: "all up to date", change: editedFile, want: "reached", upToDate: 2},
+	// minSize must not end the wait while further machines can still be updated.
 	{name: "1 of 10 with minSize 1", before: "size: 10", change: "minSize: 1, " + editedFile, want: "reached", upToDate: 10},
+	// The provider has no capacity for the third machine, so reaching minSize is enough.
 	{name: "some cannot be launched", before: "provider: full", change: "size: 3, minSize: 2, " + editedFile, want: "reached", upToDate: 2},
 	{name: "halt in the last wave", change: "minSize: 1, " + addedFile, prepare: (*waitTrial).obstructLastMachine, want: "halted", upToDate: 1},
 	{

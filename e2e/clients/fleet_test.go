@@ -57,6 +57,7 @@ func TestFleet(t *testing.T) {
 		t.Errorf("applying the same manifest again, want nothing to change:\n%s", out)
 	}
 
+	// The queue's error response says that no job is waiting. The server must report the error and not shrink the pool.
 	queueIsDown.Store(true)
 	d.WaitForOutput("503 Service Unavailable", "describe", "pool", "ci")
 	// Mark the job as done. The error is ignored because the machine may be deleted before the command's response arrives.

@@ -151,6 +151,7 @@ func TestTwoTeams(t *testing.T) {
 		expectDenied(d, "reach", other)
 	})
 	forBothTeams("ceiling", func(d *harness.Cluster, own, other string) {
+		// The team's grant allows at most two machines.
 		expectDenied(d, "scale", own, "3")
 		expectDenied(d, applyArgs(d, strings.Replace(teamPool, "size: 1", "size: 3", 1), own)...)
 		expectDenied(d, "scale", other, "2")

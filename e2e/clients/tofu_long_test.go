@@ -40,15 +40,15 @@ func testTofuLifecycle(t *testing.T, name, pkg string) {
 	f := &tofu{harness.StartServers(t, "", 1), program,
 		string(harness.ReadFile(t, filepath.Join(harness.RepoRoot, "client/terraform/example/main.tf")))}
 	f.CLI("apply", "--yes", "-f", f.WriteManifest(strings.ReplaceAll(harness.SimulatedLocalManifest, "127.94.1.", "127.94.43.")))
-	f.run(0, "init -plugin-dir "+plugins)
+	f.expectExit(0, "init -plugin-dir "+plugins)
 
-	f.run(2, planChanges, "5 to add")
+	f.expectExit(2, planChanges, "5 to add")
 	missingSecret := *f
 	missingSecret.config = strings.NewReplacer(`content = "Managed by OpenTofu\n"`, `secret = "motd"`,
 		"zone = provisionr_zone.shop.name", "").Replace(f.config)
-	missingSecret.run(2, planChanges, "5 to add", "secret motd does not exist yet")
-	f.run(0, applyChanges, "web-2.shop.internal")
-	f.run(0, planChanges)
+	missingSecret.expectExit(2, planChanges, "5 to add", "secret motd does not exist yet")
+	f.expectExit(0, applyChanges, "web-2.shop.internal")
+	f.expectExit(0, planChanges)
 	if pool := f.CLI("get", "pool", "web", "-o", "yaml"); !strings.Contains(pool, "tool: OpenTofu") {
 		t.Errorf("the pool does not say where it comes from:\n%s", pool)
 	}
@@ -58,7 +58,7 @@ func testTofuLifecycle(t *testing.T, name, pkg string) {
 	f.checkUnmanagedPartsAreKept()
 	f.checkStalePlanKeepsNewMachines()
 	f.checkFailuresAreReported()
-	f.run(0, "destroy -auto-approve", "Effects on pool web", "5 destroyed")
+	f.expectExit(0, "destroy -auto-approve", "Effects on pool web", "5 destroyed")
 	if zones := f.CLI("get", "zones"); strings.Contains(zones, "shop") {
 		t.Errorf("left after destroy:\n%s", zones)
 	}
@@ -70,32 +70,32 @@ const (
 )
 
 func (f *tofu) checkImport() {
-	f.run(0, "state rm provisionr_dns_record.www provisionr_pool.web provisionr_zone.shop provisionr_network.office provisionr_workflow.reload")
-	f.run(1, applyChanges, "zone shop already exists", "import it with the ID shop")
+	f.expectExit(0, "state rm provisionr_dns_record.www provisionr_pool.web provisionr_zone.shop provisionr_network.office provisionr_workflow.reload")
+	f.expectExit(1, applyChanges, "zone shop already exists", "import it with the ID shop")
 	for _, resource := range []string{"network.office office", "zone.shop shop", "pool.web web", "dns_record.www shop/www", "workflow.reload reload"} {
-		f.run(0, "import provisionr_"+resource)
+		f.expectExit(0, "import provisionr_"+resource)
 	}
-	f.run(0, planChanges)
+	f.expectExit(0, planChanges)
 }
 
 func (f *tofu) checkDriftRepair() {
 	f.CLI("scale", "web", "3")
 	f.WaitReady("web", 3)
 	f.CLI("workflow", "delete", "reload")
-	f.run(2, planChanges, "size = 3 -> 2", "1 to add, 1 to change", "machine web-3 is deleted")
-	f.run(0, applyChanges)
+	f.expectExit(2, planChanges, "size = 3 -> 2", "1 to add, 1 to change", "machine web-3 is deleted")
+	f.expectExit(0, applyChanges)
 	f.WaitReady("web", 2)
-	f.run(0, planChanges)
+	f.expectExit(0, planChanges)
 }
 
 // checkStalePlanIsRefused checks that a saved plan is refused if it would delete a machine that was added after it was saved.
 func (f *tofu) checkStalePlanIsRefused() {
 	f.config = strings.Replace(f.config, `"prod"`, `"test"`, 1)
-	f.run(0, "plan -out saved")
+	f.expectExit(0, "plan -out saved")
 	f.CLI("scale", "web", "3")
 	f.WaitReady("web", 3)
-	f.run(1, "apply saved", "has changed since the plan", "machine web-3 is deleted")
-	f.run(0, applyChanges, "size = 3 -> 2")
+	f.expectExit(1, "apply saved", "has changed since the plan", "machine web-3 is deleted")
+	f.expectExit(0, applyChanges, "size = 3 -> 2")
 	f.WaitReady("web", 2)
 }
 
@@ -105,35 +105,35 @@ func (f *tofu) checkUnmanagedPartsAreKept() {
 	f.config = strings.NewReplacer("size = var.size", `safety { silent_after = "120s" }`, "= 60", "= 90",
 		`provider "provisionr" {}`, fmt.Sprintf("provider \"provisionr\" {\nservers = [%q]\nca = file(%q)\ntoken = %q\n}",
 			f.APIAddress(1), f.AdminContext().CAFile, strings.TrimSpace(f.CLI("token", "create", "tofu", "--role", "admin")))).Replace(f.config)
-	f.run(0, applyChanges, "2 changed", "web-2.shop.internal")
-	f.run(0, planChanges)
+	f.expectExit(0, applyChanges, "2 changed", "web-2.shop.internal")
+	f.expectExit(0, planChanges)
 }
 
 // Safeguard: OpenTofu neither replaces nor destroys a machine that its plan did not show.
 func (f *tofu) checkStalePlanKeepsNewMachines() {
 	upgraded := *f
 	upgraded.config = strings.Replace(f.config, `"12"`, `"13"`, 1)
-	upgraded.run(0, "plan -out saved", `machine_losses = "replace web-`)
+	upgraded.expectExit(0, "plan -out saved", `machine_losses = "replace web-`)
 	f.CLI("scale", "web", "3", "--wait")
-	upgraded.run(1, "apply saved", "inconsistent final plan", "machine_losses")
+	upgraded.expectExit(1, "apply saved", "inconsistent final plan", "machine_losses")
 
-	f.run(0, "plan -destroy -out saved")
+	f.expectExit(0, "plan -destroy -out saved")
 	f.CLI("scale", "web", "4", "--wait")
-	f.run(1, "apply saved", "has changed since the plan", "delete web-4")
-	f.run(0, applyChanges, "web-4.shop.internal")
+	f.expectExit(1, "apply saved", "has changed since the plan", "delete web-4")
+	f.expectExit(0, applyChanges, "web-4.shop.internal")
 }
 
 func (f *tofu) checkFailuresAreReported() {
 	good := f.config
 	f.config = strings.Replace(good, "silent_after", "silentAfter", 1)
-	f.run(1, planChanges, "Unsupported argument")
+	f.expectExit(1, planChanges, "Unsupported argument")
 	f.config = strings.Replace(good, `"120s"`, `"soon"`, 1)
-	f.run(1, planChanges, "spec.safety.silent_after")
+	f.expectExit(1, planChanges, "spec.safety.silent_after")
 	f.config = strings.Replace(good, `name   = "web"`, `name = "other"`, 1)
-	f.run(2, planChanges, "Effects on pool web")
+	f.expectExit(2, planChanges, "Effects on pool web")
 	f.config = strings.Replace(good, "/etc/motd", "/etc/passwd/below", 1)
-	f.run(1, applyChanges, "is not ready", "provisionr rollout status web")
-	f.run(0, planChanges, "The rollout of pool web is halted")
+	f.expectExit(1, applyChanges, "is not ready", "provisionr rollout status web")
+	f.expectExit(0, planChanges, "The rollout of pool web is halted")
 }
 
 func (f *tofu) commandIn(dir, command string) *exec.Cmd {
@@ -143,9 +143,9 @@ func (f *tofu) commandIn(dir, command string) *exec.Cmd {
 	return cmd
 }
 
-// run writes main.tf and runs a command. It checks the exit code, and that the output contains the texts, ignoring differences in white
-// space.
-func (f *tofu) run(code int, command string, texts ...string) {
+// expectExit writes main.tf and runs a command. It checks the exit code (0 for success, 1 for an error, 2 for a plan with changes), and
+// that the output contains the texts, ignoring differences in white space.
+func (f *tofu) expectExit(code int, command string, texts ...string) {
 	f.T.Helper()
 	if err := os.WriteFile(filepath.Join(f.Dir, "main.tf"), []byte(f.config), 0o600); err != nil {
 		f.T.Fatal(err)
