@@ -17,20 +17,22 @@ import (
 	"github.com/provisionr/provisionr/server/provider/aws"
 )
 
-// amazon implements [vendor] with a fake EC2. If customEndpoint is set, the provider uses a non-AWS address, and then relies on fewer
-// of EC2's guarantees.
+// amazon adapts a fake EC2 server to [vendor], the interface through which this package's tests classify API calls, inject errors, and
+// look for leaked or duplicate instances. If customEndpoint is set, the provider uses a non-AWS address, and then relies on fewer of
+// EC2's guarantees.
 type amazon struct {
 	*ec2test.Server
 	customEndpoint bool
 }
 
+// newAmazon starts a fake EC2 that grants only the permissions in the manual. The seed varies its optional behaviours.
 func newAmazon(t *testing.T, seed uint64) vendor {
 	server := ec2test.Start(t, ec2test.Config{
 		Seed: seed, Lag: 3 * time.Second, BootTime: 15 * time.Second, ShutdownTime: 30 * time.Second, Throttling: true,
 		ShortPages: seed%3 == 0, ReplayTerminated: seed/2%2 == 0,
 	})
 	server.Enforce(ec2test.Documented(t))
-	return amazon{server, seed%2 == 0}
+	return amazon{Server: server, customEndpoint: seed%2 == 0}
 }
 
 func (a amazon) provider(client *http.Client) (provider.Provider, error) {
@@ -42,7 +44,7 @@ func (a amazon) provider(client *http.Client) (provider.Provider, error) {
 	return aws.New(aws.Config{ClusterID: reconciletest.ClusterID, HTTP: client, Logger: slog.New(slog.DiscardHandler), Spec: spec})
 }
 
-func (a amazon) read(r *http.Request, body []byte) apiCall {
+func (a amazon) classify(r *http.Request, body []byte) apiCall {
 	if target := r.Header.Get("X-Amz-Target"); target != "" {
 		return apiCall{action: target, kind: readCall}
 	}
@@ -82,11 +84,11 @@ func (a amazon) throttled(q apiCall, _ *rand.Rand) response {
 	return ec2Error(http.StatusServiceUnavailable, "RequestLimitExceeded", "Request limit exceeded.")
 }
 
-func (a amazon) unavailable(q apiCall, dice *rand.Rand) response {
+func (a amazon) unavailable(q apiCall, rng *rand.Rand) response {
 	switch {
-	case dice.IntN(3) == 0, strings.HasPrefix(q.action, "AmazonSSM"):
+	case rng.IntN(3) == 0, strings.HasPrefix(q.action, "AmazonSSM"):
 		return gatewayErrorPage()
-	case dice.IntN(2) == 0:
+	case rng.IntN(2) == 0:
 		return ec2Error(http.StatusInternalServerError, "InternalError", "An internal error has occurred")
 	}
 	return ec2Error(http.StatusServiceUnavailable, "Unavailable", "The server is overloaded and can't handle the request.")
@@ -96,13 +98,15 @@ func (a amazon) instances() []instance {
 	var all []instance
 	for _, i := range a.Instances() {
 		if i.State != "terminated" {
-			all = append(all, instance{i.ID, i.Tags["provisionr-machine"], i.Tags["provisionr-slot"], i.Alive(), i.State == "running"})
+			all = append(all, instance{
+				id: i.ID, machine: i.Tags["provisionr-machine"], slot: i.Tags["provisionr-slot"], live: i.Alive(), running: i.State == "running",
+			})
 		}
 	}
 	return all
 }
 
-func (a amazon) made() map[string]int {
+func (a amazon) launchCounts() map[string]int {
 	all := map[string]int{}
 	for _, i := range a.Instances() {
 		all[i.Tags["provisionr-machine"]]++
@@ -110,7 +114,7 @@ func (a amazon) made() map[string]int {
 	return all
 }
 
-func (a amazon) groups() map[string]bool {
+func (a amazon) poolsWithFirewall() map[string]bool {
 	all := map[string]bool{}
 	for _, g := range a.Groups() {
 		if g.Tags["provisionr-cluster"] != "" {
@@ -120,7 +124,7 @@ func (a amazon) groups() map[string]bool {
 	return all
 }
 
-func (a amazon) leftovers() []string {
+func (a amazon) unattachedResources() []string {
 	exists := map[string]bool{}
 	for _, i := range a.instances() {
 		exists[i.id] = true

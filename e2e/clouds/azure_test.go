@@ -14,7 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/azure"
 )
 
-// microsoft implements [vendor] with a fake Azure.
+// microsoft adapts a fake Azure server to [vendor], the interface through which this package's tests classify API calls, inject errors,
+// and look for leaked or duplicate instances.
 type microsoft struct{ *azuretest.Server }
 
 // newMicrosoft returns an Azure with the documented permissions. For two seeds in three its first zone has no capacity, so that
@@ -38,7 +39,7 @@ func (microsoft) provider(client *http.Client) (provider.Provider, error) {
 	return azure.New(azure.Config{ClusterID: reconciletest.ClusterID, Transport: client.Transport, Spec: azuretest.Spec("http://azure.test")})
 }
 
-func (microsoft) read(r *http.Request, _ []byte) apiCall {
+func (microsoft) classify(r *http.Request, _ []byte) apiCall {
 	_, path, _ := strings.Cut(r.URL.Path, "/providers/")
 	parts := strings.Split(path, "/")
 	if len(parts) < 2 {
@@ -58,14 +59,14 @@ func (microsoft) read(r *http.Request, _ []byte) apiCall {
 	return q
 }
 
-func (microsoft) throttled(_ apiCall, dice *rand.Rand) response {
+func (microsoft) throttled(_ apiCall, rng *rand.Rand) response {
 	recorder := httptest.NewRecorder()
-	azuretest.Throttled(recorder, between(dice, 0, 20*time.Second))
+	azuretest.Throttled(recorder, between(rng, 0, 20*time.Second))
 	return response{status: recorder.Code, header: recorder.Header(), body: recorder.Body.Bytes()}
 }
 
-func (microsoft) unavailable(_ apiCall, dice *rand.Rand) response {
-	if dice.IntN(3) == 0 {
+func (microsoft) unavailable(_ apiCall, rng *rand.Rand) response {
+	if rng.IntN(3) == 0 {
 		return gatewayErrorPage()
 	}
 	return newResponse(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"ServiceUnavailable","message":"Try again later."}}`)
@@ -81,9 +82,9 @@ func (m microsoft) instances() (all []instance) {
 	return all
 }
 
-func (m microsoft) made() map[string]int { return m.Made() }
+func (m microsoft) launchCounts() map[string]int { return m.Made() }
 
-func (m microsoft) groups() map[string]bool {
+func (m microsoft) poolsWithFirewall() map[string]bool {
 	all := map[string]bool{}
 	for name := range m.Groups() {
 		all[strings.SplitN(name, "-", 3)[2]] = true
@@ -91,7 +92,7 @@ func (m microsoft) groups() map[string]bool {
 	return all
 }
 
-func (m microsoft) leftovers() []string { return m.Unused() }
+func (m microsoft) unattachedResources() []string { return m.Unused() }
 
 // kill has the guest shut down.
 func (m microsoft) kill(t failer, i instance) {

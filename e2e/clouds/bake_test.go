@@ -21,7 +21,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// bakeTokens derives a server's tokens. No machine presents one here.
+// bakeTokens lets the test server issue machine tokens for the baking loop. Checking tokens is unsupported, because no real machine
+// connects.
 type bakeTokens struct{ *reconciletest.Server }
 
 func (bakeTokens) CheckMachineToken(string, uint32, string) error { return errors.ErrUnsupported }
@@ -34,7 +35,8 @@ type oneProvider struct {
 
 func (o oneProvider) Provider(string) (provider.Provider, error) { return o.p, nil }
 
-// auditVerdicts audits the cloud against state s, and returns the verdict on each resource by its id.
+// auditVerdicts compares the cloud's resources with state s. It returns each resource's classification and pools by its ID, such as
+// "expected", "garbage" or "cached web".
 func auditVerdicts(ctx context.Context, t *testing.T, checker *providercheck.Checker, w *reconciletest.World, s *state.Snapshot) map[string]string {
 	t.Helper()
 	audit, err := checker.Audit(ctx, w.Read(), "cloud")
@@ -70,8 +72,9 @@ func leadBakes(ctx context.Context, t *testing.T, w *reconciletest.World) (kill 
 	}
 }
 
-// A pool's second machine boots from the image that was baked for it, with the manual's permissions and although the leader dies during
-// the capture. The pool's deletion leaves nothing.
+// TestBakesOnEC2 tests baking, in which Provisionr installs a pool's packages on a temporary instance and captures it as an image. The
+// bake must succeed with only the manual's permissions, although the leader dies during the capture. The pool's second machine must
+// boot from the image, and deleting the pool must leave nothing in the cloud.
 func TestBakesOnEC2(t *testing.T) {
 	ec2Credentials(t)
 	var cloud amazon
@@ -94,7 +97,7 @@ func TestBakesOnEC2(t *testing.T) {
 		go w.RunAgents(ctx)
 		kill := leadBakes(ctx, t, w)
 		defer func() { kill() }()
-		size := func(n uint32) {
+		applyPoolOfSize := func(n uint32) {
 			w.Apply(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{
 				Metadata: &provisionrv1.Metadata{Name: pool}, Spec: &provisionrv1.PoolSpec{
 					Size: n, Provider: "cloud", Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
@@ -112,7 +115,7 @@ func TestBakesOnEC2(t *testing.T) {
 		}
 
 		checker := &providercheck.Checker{Providers: oneProvider{p: w.Renew()["cloud"]}}
-		size(1)
+		applyPoolOfSize(1)
 		before := w.Read()
 		var b *raftlogv1.Bake
 		w.Until("a machine bakes", func(s *state.Snapshot) bool {
@@ -135,10 +138,11 @@ func TestBakesOnEC2(t *testing.T) {
 		kill()
 		kill = leadBakes(ctx, t, w)
 		w.Until("only the image is left of the bake", func(s *state.Snapshot) bool {
-			return s.Bake(b.GetId()).GetImage() != "" && len(cloud.instances()) == 1 && len(cloud.groups()) == 1
+			return s.Bake(b.GetId()).GetImage() != "" && len(cloud.instances()) == 1 && len(cloud.poolsWithFirewall()) == 1
 		})
 
-		size(2)
+		// The first machine was launched before the image existed, so only the second uses it.
+		applyPoolOfSize(2)
 		w.Until("the pool has grown", w.Ready(pool, 2))
 		image, machines := w.Read().Bake(b.GetId()).GetImage(), w.Machines(pool)
 		first, second := instance(machines[0].GetMetadata().GetName()), instance(machines[1].GetMetadata().GetName())
@@ -148,6 +152,7 @@ func TestBakesOnEC2(t *testing.T) {
 		if stored := cloud.Stored(); len(stored) != 2 {
 			t.Errorf("want one image and its snapshot, got %v", stored)
 		}
+		// The audit recognises the image by its bake record. Against the state from before the bake, the image belongs to nothing.
 		if now, unrecorded := auditVerdicts(ctx, t, checker, w, w.Read())[image],
 			auditVerdicts(ctx, t, checker, w, before)[image]; now != "cached web" || unrecorded != "garbage" {
 			t.Errorf("the audit calls the image %q, and %q without its record; want cached web and garbage", now, unrecorded)
@@ -158,7 +163,7 @@ func TestBakesOnEC2(t *testing.T) {
 
 		w.Remove("pools", pool)
 		w.Until("all is gone", func(s *state.Snapshot) bool {
-			return w.Empty(pool)(s) && len(s.BakesAt("cloud"))+len(cloud.Stored())+len(cloud.groups())+len(cloud.leftovers()) == 0
+			return w.Empty(pool)(s) && len(s.BakesAt("cloud"))+len(cloud.Stored())+len(cloud.poolsWithFirewall())+len(cloud.unattachedResources()) == 0
 		})
 	})
 }

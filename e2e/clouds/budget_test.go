@@ -19,7 +19,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// meter notes the time of each call.
+// meter is HTTP middleware that records the time of each API call.
 type meter struct {
 	http.Handler
 	mu    sync.Mutex
@@ -62,20 +62,23 @@ func (m *meter) busiestHour() (most int) {
 func TestCallBudget(t *testing.T) {
 	type size struct {
 		machines, replaced int
-		// busiest is the goal for the calls of any hour: the budget, and its burst if the launches take longer than that lasts.
-		busiest float64
+		// maxCallsPerHour is the most calls allowed in any hour: the provider's hourly budget, plus its burst allowance for the largest pool.
+		maxCallsPerHour float64
 		// others simulates other API clients, which have used up the project's limit and keep using the share that Provisionr leaves.
 		others bool
 	}
-	rounds, sizes := 1, map[string]size{"20": {20, 4, 2700, false}}
+	rounds, sizes := 1, map[string]size{"20": {machines: 20, replaced: 4, maxCallsPerHour: 2700}}
 	if depth.Full() {
 		rounds, sizes = 3, map[string]size{
-			"5": {5, 3, 2700, false}, "200": {200, 120, 2700, false}, "200_shared": {200, 30, 2700, true}, "1000": {1000, 150, 3600, false},
+			"5":          {machines: 5, replaced: 3, maxCallsPerHour: 2700},
+			"200":        {machines: 200, replaced: 120, maxCallsPerHour: 2700},
+			"200_shared": {machines: 200, replaced: 30, maxCallsPerHour: 2700, others: true},
+			"1000":       {machines: 1000, replaced: 150, maxCallsPerHour: 3600},
 		}
 	}
 	for name, size := range sizes {
 		t.Run(name, func(t *testing.T) {
-			result := func(what string, value float64, unit string, goal float64) {
+			expectAtMost := func(what string, value float64, unit string, goal float64) {
 				verdict := "ok"
 				if value > goal {
 					verdict = "short"
@@ -85,9 +88,9 @@ func TestCallBudget(t *testing.T) {
 			}
 			metered(t, size.others, func(w *reconciletest.World, h hetznerCloud, m *meter) {
 				until := func(what string, made int) {
-					for began := time.Now(); len(h.made()) < made || !w.Ready(pool, size.machines)(w.Read()); time.Sleep(10 * time.Second) {
+					for began := time.Now(); len(h.launchCounts()) < made || !w.Ready(pool, size.machines)(w.Read()); time.Sleep(10 * time.Second) {
 						if time.Since(began) > 12*time.Hour {
-							t.Fatalf("%s is not so:\n%s", what, w.Describe())
+							t.Fatalf("timed out waiting until %s:\n%s", what, w.Describe())
 						}
 					}
 				}
@@ -98,9 +101,9 @@ func TestCallBudget(t *testing.T) {
 					})
 					until("the pool is launched", size.machines)
 				})
-				result("launch_time", time.Since(began).Minutes(), "min", 2+float64(size.machines)/5)
-				result("calls_per_launch", launching/float64(size.machines), "calls", float64(6+25/size.machines))
-				result("calls_at_rest", m.during(func() { time.Sleep(time.Hour) }), "calls/h", 540)
+				expectAtMost("launch_time", time.Since(began).Minutes(), "min", 2+float64(size.machines)/5)
+				expectAtMost("calls_per_launch", launching/float64(size.machines), "calls", float64(6+25/size.machines))
+				expectAtMost("calls_at_rest", m.during(func() { time.Sleep(time.Hour) }), "calls/h", 540)
 				for round, machines := range slices.Collect(slices.Chunk(w.Machines(pool)[:size.replaced], size.replaced/rounds)) {
 					next := time.After(time.Hour)
 					for _, machine := range machines {
@@ -114,9 +117,9 @@ func TestCallBudget(t *testing.T) {
 						<-next
 					}
 				}
-				result("calls_in_busiest_hour", float64(m.busiestHour()), "calls/h", size.busiest)
-				h.Do(func(p *hetznertest.Project) { result("calls_refused", float64(p.Refused), "calls", 0) })
-				if made := len(h.made()); made != size.machines+size.replaced {
+				expectAtMost("calls_in_busiest_hour", float64(m.busiestHour()), "calls/h", size.maxCallsPerHour)
+				h.Do(func(p *hetznertest.Project) { expectAtMost("calls_refused", float64(p.Refused), "calls", 0) })
+				if made := len(h.launchCounts()); made != size.machines+size.replaced {
 					t.Errorf("%d machines were made, want %d", made, size.machines+size.replaced)
 				}
 			})
@@ -124,7 +127,8 @@ func TestCallBudget(t *testing.T) {
 	}
 }
 
-// metered runs f in a world with one leader, whose calls to a project at Hetzner are counted.
+// metered runs f with a simulated cluster whose leader uses a fake Hetzner project, and counts the API calls. If others is set, a
+// competing client has nearly exhausted the rate limit and makes a call every four seconds.
 func metered(t *testing.T, others bool, f func(*reconciletest.World, hetznerCloud, *meter)) {
 	var h hetznerCloud
 	providers := map[string]provider.Provider{}

@@ -10,12 +10,13 @@ type cloud struct {
 	settings string
 }
 
-// clouds returns all fake clouds. They grant only the permissions that the manual lists as basic; Compute Engine also grants atGoogle.
-func clouds(t *testing.T, atGoogle ...string) []cloud {
+// clouds returns the fake clouds on which this package's tests run. Each grants only the permissions that the manual lists as basic, so
+// that an undocumented API call fails. Compute Engine also grants extraGCEPermissions.
+func clouds(t *testing.T, extraGCEPermissions ...string) []cloud {
 	return []cloud{
 		{"aws", newAmazon, "{region: eu-central-1}"},
 		{"azure", newMicrosoft, "{subscription: 11111111-2222-3333-4444-555555555555, resourceGroup: provisionr, region: westeurope}"},
-		{"gce", newGoogle(t, atGoogle...), "{project: test-project, region: europe-west3}"},
+		{"gce", newGoogle(t, extraGCEPermissions...), "{project: test-project, region: europe-west3}"},
 		{"hetzner", newHetzner, "{region: eu-central}"},
 		{"vsphere", newVcenter, `{vcenter: {url: "https://vcenter.test"}}`},
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// fault is what the proxy does to a call.
+// fault is a failure that the test proxy (proxy_test.go) injects into an API call between Provisionr and a fake cloud.
 type fault string
 
 const (
@@ -52,7 +52,7 @@ const (
 
 var commonFaults = []fault{cut, lost, unavailable, unavailableAfter, throttled, throttledAfter, slow, truncated}
 
-// faultsOf are those that a kind of call can have.
+// faultsOf returns the faults that can be injected into a kind of call. stale is repeated to make it more likely.
 func faultsOf(k kind) []fault {
 	switch k {
 	case listCall:

@@ -23,13 +23,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// google implements [vendor] with a fake Compute Engine.
+// google adapts a fake Compute Engine server to [vendor], the interface through which this package's tests classify API calls, inject
+// errors, and look for leaked or duplicate instances.
 type google struct {
 	*gcetest.Server
 
 	mu sync.Mutex
-	// asked has the machine of each instance that was asked for, by name.
-	asked map[string]string
+	// machineByInstance maps the instance name in each launch request to Provisionr's machine ID.
+	machineByInstance map[string]string
 }
 
 // forKeptDisks are the further permissions that kept disks need.
@@ -46,9 +47,9 @@ func newGoogle(t *testing.T, more ...string) func(*testing.T, uint64) vendor {
 	basic := permissions.GCE.With().Names()
 	return func(t *testing.T, seed uint64) vendor {
 		t.Helper()
-		dice := rand.New(rand.NewPCG(seed, 0x6ce))
+		rng := rand.New(rand.NewPCG(seed, 0x6ce))
 		server, err := gcetest.New(gcetest.Config{
-			Model: model, Lag: 3 * time.Second, Pending: between(dice, 0, 2*time.Second), Running: between(dice, time.Second, 15*time.Second),
+			Model: model, Lag: 3 * time.Second, Pending: between(rng, 0, 2*time.Second), Running: between(rng, time.Second, 15*time.Second),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -59,7 +60,7 @@ func newGoogle(t *testing.T, more ...string) func(*testing.T, uint64) vendor {
 				t.Errorf("violation of the API: %s", v)
 			}
 		})
-		return &google{Server: server, asked: map[string]string{}}
+		return &google{Server: server, machineByInstance: map[string]string{}}
 	}
 }
 
@@ -69,7 +70,7 @@ func (g *google) provider(client *http.Client) (provider.Provider, error) {
 	}})
 }
 
-func (g *google) read(r *http.Request, body []byte) apiCall {
+func (g *google) classify(r *http.Request, body []byte) apiCall {
 	_, path, _ := strings.Cut(r.URL.Path, "/projects/")
 	parts := strings.Split(strings.Trim(path, "/"), "/")[1:]
 	zone := ""
@@ -101,7 +102,7 @@ func (g *google) read(r *http.Request, body []byte) apiCall {
 		if json.Unmarshal(body, &wanted) == nil {
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			g.asked[wanted.Name] = wanted.Labels["provisionr-machine"]
+			g.machineByInstance[wanted.Name] = wanted.Labels["provisionr-machine"]
 		}
 	case r.Method == http.MethodDelete && collection == "instances":
 		q.kind, q.terminates = terminateCall, []string{zone + "/" + parts[1]}
@@ -117,16 +118,16 @@ func gceError(status int, reason, message string) response {
 		`{"error":{"code":%d,"message":%q,"errors":[{"domain":"usageLimits","reason":%q,"message":%q}]}}`, status, message, reason, message))
 }
 
-func (g *google) throttled(_ apiCall, dice *rand.Rand) response {
-	a := gceError([]int{http.StatusForbidden, http.StatusTooManyRequests}[dice.IntN(2)], "rateLimitExceeded", "Rate Limit Exceeded")
-	if dice.IntN(2) == 0 {
-		a.header.Set("Retry-After", fmt.Sprint(1+dice.IntN(20)))
+func (g *google) throttled(_ apiCall, rng *rand.Rand) response {
+	a := gceError([]int{http.StatusForbidden, http.StatusTooManyRequests}[rng.IntN(2)], "rateLimitExceeded", "Rate Limit Exceeded")
+	if rng.IntN(2) == 0 {
+		a.header.Set("Retry-After", fmt.Sprint(1+rng.IntN(20)))
 	}
 	return a
 }
 
-func (g *google) unavailable(_ apiCall, dice *rand.Rand) response {
-	if dice.IntN(3) == 0 {
+func (g *google) unavailable(_ apiCall, rng *rand.Rand) response {
+	if rng.IntN(3) == 0 {
 		return gatewayErrorPage()
 	}
 	return gceError(http.StatusServiceUnavailable, "backendError", "Backend Error")
@@ -145,17 +146,17 @@ func (g *google) instances() []instance {
 	return all
 }
 
-func (g *google) made() map[string]int {
+func (g *google) launchCounts() map[string]int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	all := map[string]int{}
-	for name, machine := range g.asked {
+	for name, machine := range g.machineByInstance {
 		all[machine] += len(g.Requested(name))
 	}
 	return all
 }
 
-func (g *google) groups() map[string]bool {
+func (g *google) poolsWithFirewall() map[string]bool {
 	all := map[string]bool{}
 	for _, f := range g.Firewalls() {
 		for _, tag := range f.TargetTags {
@@ -167,7 +168,7 @@ func (g *google) groups() map[string]bool {
 	return all
 }
 
-func (g *google) leftovers() []string {
+func (g *google) unattachedResources() []string {
 	exists := map[string]bool{}
 	for _, i := range g.Instances() {
 		exists[i.SelfLink] = true
@@ -189,7 +190,9 @@ func (g *google) kill(t failer, i instance) {
 	}
 }
 
-// A disk that was made for a fallback type limits the types of its slot, also when the first type has capacity again.
+// A kept disk passes from a machine to its replacement, and so restricts the replacement's machine type. Here the preferred type is
+// sold out at first, so the disk is created as a Hyperdisk for the fallback type. The preferred type cannot attach a Hyperdisk, so the
+// replacement must use the fallback too, even though capacity has returned.
 func TestKeptDiskAfterAFallback(t *testing.T) {
 	const first, fallback = "e2-standard-2", "n4-standard-80"
 	const soldOut = gcetest.Region + "-a/" + first
@@ -219,6 +222,7 @@ func TestKeptDiskAfterAFallback(t *testing.T) {
 			l.t.Errorf("%s is a %s with disk %s, want a %s with %s", replacement.Name, replacement.MachineType, replacement.Disks[1].Source, fallback,
 				old.Disks[1].Source)
 		}
+		// Without the fallback type, no allowed type can attach the disk.
 		apply(first)
 		l.Until("the pool says what it waits for", func(s *state.Snapshot) bool {
 			message := poolview.Of(s, s.Pool(pool)).Status().GetMessage()

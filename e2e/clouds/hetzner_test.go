@@ -17,7 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/hetzner"
 )
 
-// hetznerCloud implements [vendor] with a fake Hetzner Cloud.
+// hetznerCloud adapts a fake Hetzner Cloud server to [vendor], the interface through which this package's tests classify API calls,
+// inject errors, and look for leaked or duplicate instances.
 type hetznerCloud struct{ *hetznertest.Server }
 
 func newHetzner(t *testing.T, seed uint64) vendor {
@@ -43,12 +44,13 @@ func (h hetznerCloud) provider(client *http.Client) (provider.Provider, error) {
 	})
 }
 
-func (h hetznerCloud) read(r *http.Request, _ []byte) apiCall {
+func (h hetznerCloud) classify(r *http.Request, _ []byte) apiCall {
 	collection, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v1/"), "/")
 	q := apiCall{action: r.Method + " " + collection, kind: changeCall}
 	switch selector := r.URL.Query().Get("label_selector"); {
 	case r.Method == http.MethodGet:
-		// Like a lookup by name at the other clouds, that of one machine is never out of date.
+		// The proxy may replay stale responses to list calls. A query for one machine is classified as a read instead, because it
+		// corresponds to a lookup by name at the other clouds, which is never stale.
 		if q.kind = readCall; selector != "" && !strings.Contains(selector, provider.TagMachine+"=") {
 			q.action, q.kind = "list "+collection, listCall
 		}
@@ -68,8 +70,8 @@ func (h hetznerCloud) throttled(apiCall, *rand.Rand) response {
 	return response{status: w.Code, header: w.Header(), body: w.Body.Bytes()}
 }
 
-func (h hetznerCloud) unavailable(_ apiCall, dice *rand.Rand) response {
-	if dice.IntN(3) == 0 {
+func (h hetznerCloud) unavailable(_ apiCall, rng *rand.Rand) response {
+	if rng.IntN(3) == 0 {
 		return gatewayErrorPage()
 	}
 	return newResponse(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"unavailable","message":"service unavailable"}}`)
@@ -87,7 +89,7 @@ func (h hetznerCloud) instances() (all []instance) {
 	return all
 }
 
-func (h hetznerCloud) made() map[string]int {
+func (h hetznerCloud) launchCounts() map[string]int {
 	all := map[string]int{}
 	h.Do(func(p *hetznertest.Project) {
 		for _, request := range p.Created {
@@ -97,7 +99,7 @@ func (h hetznerCloud) made() map[string]int {
 	return all
 }
 
-func (h hetznerCloud) groups() map[string]bool {
+func (h hetznerCloud) poolsWithFirewall() map[string]bool {
 	all := map[string]bool{}
 	h.Do(func(p *hetznertest.Project) {
 		for _, f := range p.Firewalls {
@@ -107,7 +109,7 @@ func (h hetznerCloud) groups() map[string]bool {
 	return all
 }
 
-func (h hetznerCloud) leftovers() (all []string) {
+func (h hetznerCloud) unattachedResources() (all []string) {
 	h.Do(func(p *hetznertest.Project) {
 		for _, v := range p.Volumes {
 			if v.Server == nil {

@@ -15,13 +15,14 @@ type script struct {
 	mu sync.Mutex
 	// faults are what happens to the first calls of a kind, in order.
 	faults map[kind][]fault
-	// kills has the points at which the server that comes there first is killed, deposes those at which it is deposed.
+	// kills and deposes name points in the control loop, such as "launch.called". The first leader to reach a point is killed, or loses
+	// its leadership but keeps running.
 	kills, deposes map[string]bool
-	// calls counts those that came to the proxy.
+	// calls counts the API calls that reached the fault-injecting proxy.
 	calls map[kind]int
 }
 
-func (s *script) trouble() faultConfig {
+func (s *script) faultConfig() faultConfig {
 	s.calls = map[kind]int{}
 	return faultConfig{
 		decide: func(q apiCall) (fault, *rand.Rand) {
@@ -51,6 +52,7 @@ func (s *script) trouble() faultConfig {
 // TestOneEach loses the responses to launch and terminate calls in every possible way. The pool's two machines must each be created
 // exactly once, and be deleted without leftovers.
 func TestOneEach(t *testing.T) {
+	// With each of these faults, the call takes effect but the caller sees an error.
 	after := []fault{lost, throttledAfter, unavailableAfter, truncated}
 	all := map[string]func() *script{
 		"retried after a crash": func() *script {
@@ -92,10 +94,10 @@ func TestOneEach(t *testing.T) {
 				for k, all := range s.faults {
 					planned[k] = len(all)
 				}
-				withCluster(t, 1, start, s.trouble(), &runStats{}, func(l *testCluster) {
+				withCluster(t, 1, start, s.faultConfig(), &runStats{}, func(l *testCluster) {
 					l.applyPool(2)
 					l.awaitStable(2)
-					made := l.vendor.made()
+					made := l.vendor.launchCounts()
 					if len(made) != 2 {
 						t.Errorf("%d machines were made, want 2: %v", len(made), made)
 					}
@@ -129,11 +131,11 @@ func TestDeletedMeanwhile(t *testing.T) {
 			t.Run(cloud+"/"+string(what), func(t *testing.T) {
 				ec2Credentials(t)
 				s := &script{faults: map[kind][]fault{launchCall: {what, what}}}
-				withCluster(t, 1, start, s.trouble(), &runStats{}, func(l *testCluster) {
+				withCluster(t, 1, start, s.faultConfig(), &runStats{}, func(l *testCluster) {
 					l.applyPool(2)
 					l.awaitLaunchCall(time.Minute)
 					l.deleteAndCheckLeaks()
-					if made := l.vendor.made(); len(made) == 0 {
+					if made := l.vendor.launchCounts(); len(made) == 0 {
 						t.Error("nothing was made")
 					}
 				})

@@ -28,9 +28,9 @@ type starter = func(*testing.T, uint64) vendor
 
 // runStats counts invariant violations and injected faults over many runs.
 type runStats struct {
-	mu                      sync.Mutex
-	leaked, doubled, reaped int
-	tally                   map[string]int
+	mu                                 sync.Mutex
+	leaked, doubled, wronglyTerminated int
+	tally                              map[string]int
 }
 
 func (c *runStats) add(to *int, n int) {
@@ -55,23 +55,25 @@ type networked interface {
 	network() *provisionrv1.NetworkSpec
 }
 
-// testCluster is a simulated cluster with one pool on one or more fake clouds.
+// testCluster runs the real control loop, with one pool, against one or more fake clouds in virtual time. API calls pass through a
+// proxy that injects faults. Around each call, the cluster checks that no instance is leaked, created twice, or terminated while it is
+// still wanted.
 type testCluster struct {
 	*reconciletest.World
 	t *testing.T
-	// vendors are those of the providers, by name. vendor is the one that the pool's manifest names.
+	// vendors contains the fake clouds by provider name. vendor is the cloud that the pool's manifest currently names.
 	vendors map[string]vendor
 	vendor  vendor
 	stats   *runStats
-	// whenStopped is the pool's setting of that name.
+	// whenStopped is the pool's safety.whenStopped: whether to start or replace a machine that is powered off.
 	whenStopped string
 
-	mu     sync.Mutex
-	leader *reconciletest.Server
-	lost   chan struct{}
-	terms  int
-	// asked counts the launch calls that came to the proxy.
-	asked int
+	mu         sync.Mutex
+	leader     *reconciletest.Server
+	leaderLost chan struct{}
+	terms      int
+	// launchCalls counts the launch calls that came to the proxy.
+	launchCalls int
 }
 
 // withCluster runs f with a new cluster on one fake cloud, in virtual time.
@@ -105,7 +107,7 @@ func withClusterAt(t *testing.T, seed uint64, starts map[string]starter, trouble
 	}
 	reconciletest.Run(t, config, func(ctx context.Context, w *reconciletest.World) {
 		ctx, cancel := context.WithCancel(ctx)
-		l.World, l.lost = w, make(chan struct{}, 1)
+		l.World, l.leaderLost = w, make(chan struct{}, 1)
 		var proxies []*proxy
 		vendors := map[string]vendor{}
 		for _, name := range names {
@@ -158,7 +160,7 @@ func (l *testCluster) countLaunchCall(q apiCall) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if q.kind == launchCall {
-		l.asked++
+		l.launchCalls++
 	}
 }
 
@@ -167,14 +169,14 @@ func (l *testCluster) awaitLaunchCall(patience time.Duration) {
 	count := func() int {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.asked
+		return l.launchCalls
 	}
 	for before, start := count(), time.Now(); count() == before && time.Since(start) < patience; {
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// instances returns those of all vendors.
+// instances returns the instances of all fake clouds.
 func (l *testCluster) instances() (all []instance) {
 	for _, v := range l.vendors {
 		all = append(all, v.instances()...)
@@ -191,10 +193,10 @@ func (l *testCluster) remainingResources(except vendor) (all []string) {
 		for _, i := range v.instances() {
 			all = append(all, i.id+" of machine "+i.machine)
 		}
-		for name := range v.groups() {
+		for name := range v.poolsWithFirewall() {
 			all = append(all, "the group of "+name)
 		}
-		all = append(all, v.leftovers()...)
+		all = append(all, v.unattachedResources()...)
 	}
 	return all
 }
@@ -223,7 +225,7 @@ func (l *testCluster) lead(ctx context.Context, trouble faultConfig) {
 		for s.Alive() {
 			select {
 			case <-ctx.Done():
-			case <-l.lost:
+			case <-l.leaderLost:
 			}
 		}
 		if trouble.pause != nil && ctx.Err() == nil {
@@ -243,7 +245,7 @@ func (l *testCluster) stopLeader(s *reconciletest.Server, killed bool) {
 		s.Depose()
 	}
 	select {
-	case l.lost <- struct{}{}:
+	case l.leaderLost <- struct{}{}:
 	default:
 	}
 }
@@ -269,7 +271,7 @@ func (l *testCluster) checkTermination(v vendor, q apiCall) {
 			l.stats.add(&l.stats.leaked, 1)
 			l.t.Errorf("%s of machine %s outlived its record until it was found as an orphan", i.id, i.machine)
 		case phase != provisionrv1.Phase_PHASE_TERMINATING:
-			l.stats.add(&l.stats.reaped, 1)
+			l.stats.add(&l.stats.wronglyTerminated, 1)
 			l.t.Errorf("%s of machine %s is terminated, which is %s:\n%s", i.id, i.machine, state.PhaseName(phase), l.Describe())
 		}
 	}
@@ -284,6 +286,7 @@ func (l *testCluster) checkNoDoubledSlot(q apiCall) {
 	for _, i := range l.instances() {
 		phase := s.Machine(i.machine).GetStatus().GetPhase()
 		leaves := phase == provisionrv1.Phase_PHASE_DRAINING || phase == provisionrv1.Phase_PHASE_TERMINATING
+		// During a move between clouds, the departing machine and its designated replacement (the heir) may overlap.
 		if !i.live || len(l.vendors) > 1 && (leaves || s.Slot(i.slot).GetHeir() == i.machine) {
 			continue
 		}
@@ -326,7 +329,7 @@ func (l *testCluster) awaitStable(n int) {
 		return true
 	})
 	l.checkCreatedOnce()
-	if groups := l.vendor.groups(); groups != nil && (len(groups) != 1 || !groups[pool]) {
+	if groups := l.vendor.poolsWithFirewall(); groups != nil && (len(groups) != 1 || !groups[pool]) {
 		l.t.Errorf("the groups are those of %v", slices.Collect(maps.Keys(groups)))
 	}
 }
@@ -335,7 +338,7 @@ func (l *testCluster) awaitStable(n int) {
 func (l *testCluster) checkCreatedOnce() {
 	l.t.Helper()
 	for _, v := range l.vendors {
-		for machine, n := range v.made() {
+		for machine, n := range v.launchCounts() {
 			if n > 1 {
 				l.stats.add(&l.stats.doubled, n-1)
 				l.t.Errorf("machine %s was made %d times", machine, n)
@@ -371,10 +374,10 @@ func (l *testCluster) deleteAndCheckLeaks() {
 }
 
 // killOne stops a random running instance, if there is one, directly at the cloud.
-func (l *testCluster) killOne(dice *rand.Rand) {
+func (l *testCluster) killOne(rng *rand.Rand) {
 	all := slices.DeleteFunc(l.vendor.instances(), func(i instance) bool { return !i.running })
 	if len(all) > 0 {
 		slices.SortFunc(all, func(a, b instance) int { return strings.Compare(a.slot+a.id, b.slot+b.id) })
-		l.vendor.kill(l.t, all[dice.IntN(len(all))])
+		l.vendor.kill(l.t, all[rng.IntN(len(all))])
 	}
 }

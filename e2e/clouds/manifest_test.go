@@ -65,7 +65,7 @@ func (c cloud) launchManifest(t *testing.T, path string, edit *strings.Replacer,
 				return phase != provisionrv1.Phase_PHASE_CONVERGING && phase != provisionrv1.Phase_PHASE_READY
 			})) == machines
 		})
-		if made := l.vendor.made(); len(made) != machines {
+		if made := l.vendor.launchCounts(); len(made) != machines {
 			t.Errorf("got the instances %v, want %d", made, machines)
 		}
 		then(l)
@@ -80,7 +80,8 @@ type singleProvider struct {
 
 func (o singleProvider) Provider(string) (provider.Provider, error) { return o.p, nil }
 
-// checkPlan asks the cloud as `provisionr plan` does, and wants an image for every pool.
+// checkPlan builds the preview that `provisionr plan` would show for objects, including its queries to the cloud. The plan must be
+// accepted and name an image for every pool.
 func (l *testCluster) checkPlan(before *state.Snapshot, objects []*provisionrv1.Object) {
 	n := memnet.Serve(l.vendor)
 	defer n.Close()

@@ -8,13 +8,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// TestMoves moves a pool from each vendor to the next and back, with the same random faults as [TestRuns].
+// TestMoves moves a pool from each fake cloud to the next and back, while API calls fail and leaders die at random. At least one
+// machine must be ready at all times, and nothing may remain in the cloud that the pool has left.
 func TestMoves(t *testing.T) {
 	all := clouds(t)
 	for i, from := range all {
 		to := all[(i+1)%len(all)]
 		t.Run(from.name, func(t *testing.T) {
-			seeded(t, "moves", *moves, 1, func(t *testing.T, seed uint64, total *runStats) { move(t, seed+uint64(i), from, to, total) })
+			runSeeds(t, "moves", *moves, 1, func(t *testing.T, seed uint64, total *runStats) { move(t, seed+uint64(i), from, to, total) })
 		})
 	}
 }
@@ -24,10 +25,10 @@ func TestMoves(t *testing.T) {
 func move(t *testing.T, seed uint64, from, to cloud, total *runStats) {
 	const size = 2
 	schedule := newFaultSchedule(seed)
-	dice := schedule.randFor("life", 0)
+	rng := schedule.randFor("life", 0)
 	withClusterAt(t, seed, map[string]starter{home: from.start, abroad: to.start}, randomFaults(schedule), total, func(l *testCluster) {
 		defer total.count(schedule, l)
-		goTo := func(name string) {
+		applyWithProvider := func(name string) {
 			l.vendor = l.vendors[name]
 			l.applyPool(size, func(s *provisionrv1.PoolSpec) {
 				s.Provider, s.Rollout = name, &provisionrv1.RolloutPolicy{MembersAtOnce: uint32(seed % 2)}
@@ -41,24 +42,24 @@ func move(t *testing.T, seed uint64, from, to cloud, total *runStats) {
 			}
 			t.Fatalf("no machine is ready:\n%s", l.Describe())
 		}
-		arrive := func() {
+		awaitMoveComplete := func() {
 			l.Until("nothing is left behind", func(s *state.Snapshot) bool {
 				requireOneReady(s)
 				return s.CurrentRevision(s.Pool(pool)).GetProven() && len(l.remainingResources(l.vendor)) == 0
 			})
 			l.awaitStable(size)
 		}
-		goTo(home)
+		applyWithProvider(home)
 		l.awaitStable(size)
-		goTo(abroad)
-		if dice.IntN(2) == 0 {
-			arrive()
+		applyWithProvider(abroad)
+		if rng.IntN(2) == 0 {
+			awaitMoveComplete()
 		} else {
-			turn := time.Now().Add(between(dice, 0, 4*time.Minute))
-			l.Until("it is time to turn back", func(s *state.Snapshot) bool { requireOneReady(s); return time.Now().After(turn) })
+			reverseAt := time.Now().Add(between(rng, 0, 4*time.Minute))
+			l.Until("it is time to turn back", func(s *state.Snapshot) bool { requireOneReady(s); return time.Now().After(reverseAt) })
 		}
-		goTo(home)
-		arrive()
+		applyWithProvider(home)
+		awaitMoveComplete()
 		l.deleteAndCheckLeaks()
 	})
 }

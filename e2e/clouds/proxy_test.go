@@ -38,24 +38,24 @@ type instance struct {
 	live, running bool
 }
 
-// vendor is a cloud's test server, and what the proxy and the invariants must know of the vendor.
+// vendor is a fake cloud's HTTP server, with the cloud-specific operations that the tests need to inject faults and inspect resources.
 type vendor interface {
 	http.Handler
-	// provider returns a new provider, as a process that has just started has it.
+	// provider returns a new Provisionr provider for this cloud with no cached state, as after a server restart.
 	provider(*http.Client) (provider.Provider, error)
-	// read classifies a request.
-	read(r *http.Request, body []byte) apiCall
+	// classify returns the action and kind of a request.
+	classify(r *http.Request, body []byte) apiCall
 	// throttled returns the vendor's rate-limit response, and unavailable its server error. The random source chooses among variants.
 	throttled(apiCall, *rand.Rand) response
 	unavailable(apiCall, *rand.Rand) response
-	// instances are those that exist.
+	// instances returns the instances that currently exist.
 	instances() []instance
-	// made counts the instances that were ever made, by machine.
-	made() map[string]int
-	// groups has the pools whose firewall groups, or parts of them, exist. It is nil if the vendor has no such thing.
-	groups() map[string]bool
-	// leftovers lists resources, such as disks, that belong to no instance.
-	leftovers() []string
+	// launchCounts counts the instances that were ever made, by machine.
+	launchCounts() map[string]int
+	// poolsWithFirewall returns the pools that have at least part of a firewall group, or nil if the cloud has no such groups.
+	poolsWithFirewall() map[string]bool
+	// unattachedResources lists resources, such as disks, that belong to no instance.
+	unattachedResources() []string
 	// kill stops an instance without Provisionr's involvement.
 	kill(t failer, i instance)
 }
@@ -86,7 +86,8 @@ type proxy struct {
 	history  map[string][]response
 }
 
-// ServeHTTP implements http.Handler. Once the request is read, it does not matter any more whether the client still waits.
+// ServeHTTP chooses a fault for the call (fate_test.go defines them), and injects it before or after forwarding. Once the request has
+// been read, a forwarded call takes effect even if the client has given up.
 func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.inFlight.Add(1)
 	defer p.inFlight.Done()
@@ -94,10 +95,10 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	q := p.vendor.read(r, body)
-	what, dice := p.decide(q)
+	q := p.vendor.classify(r, body)
+	what, rng := p.decide(q)
 	key := r.Method + " " + r.URL.String() + " " + string(body)
-	old, ok := p.earlier(key, dice, what)
+	old, ok := p.earlier(key, rng, what)
 	if what == stale && !ok {
 		what = noFault
 	}
@@ -106,33 +107,33 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case cut:
 		panic(http.ErrAbortHandler)
 	case unavailable:
-		p.vendor.unavailable(q, dice).write(w)
+		p.vendor.unavailable(q, rng).write(w)
 		return
 	case throttled:
-		p.vendor.throttled(q, dice).write(w)
+		p.vendor.throttled(q, rng).write(w)
 		return
 	case stale:
 		old.write(w)
 		return
 	case slow:
-		time.Sleep(between(dice, 0, maxCallDelay*9/10))
+		time.Sleep(between(rng, 0, maxCallDelay*9/10))
 	case late:
 		p.depose()
-		time.Sleep(between(dice, time.Second, maxCallDelay))
+		time.Sleep(between(rng, time.Second, maxCallDelay))
 	}
 	a := p.forward(q, key, r, body)
 	switch what {
 	case lost:
 		panic(http.ErrAbortHandler)
 	case unavailableAfter:
-		a = p.vendor.unavailable(q, dice)
+		a = p.vendor.unavailable(q, rng)
 	case throttledAfter:
-		a = p.vendor.throttled(q, dice)
+		a = p.vendor.throttled(q, rng)
 	case slow:
-		time.Sleep(between(dice, 0, maxCallDelay))
+		time.Sleep(between(rng, 0, maxCallDelay))
 	case truncated:
 		a.header.Set("Content-Length", strconv.Itoa(len(a.body)))
-		a.body = a.body[:len(a.body)*dice.IntN(100)/100]
+		a.body = a.body[:len(a.body)*rng.IntN(100)/100]
 		a.write(w)
 		_ = http.NewResponseController(w).Flush()
 		panic(http.ErrAbortHandler)
@@ -159,7 +160,7 @@ func (p *proxy) forward(q apiCall, key string, r *http.Request, body []byte) res
 }
 
 // earlier returns a recent response to the same request if the fault is stale.
-func (p *proxy) earlier(key string, dice *rand.Rand, what fault) (response, bool) {
+func (p *proxy) earlier(key string, rng *rand.Rand, what fault) (response, bool) {
 	if what != stale {
 		return response{}, false
 	}
@@ -175,10 +176,10 @@ func (p *proxy) earlier(key string, dice *rand.Rand, what fault) (response, bool
 		return response{}, false
 	}
 	// Choose the oldest half of the time, because newer responses differ little from the current one.
-	if dice.IntN(2) == 0 {
+	if rng.IntN(2) == 0 {
 		return all[0], true
 	}
-	return all[dice.IntN(len(all))], true
+	return all[rng.IntN(len(all))], true
 }
 
 func (a response) write(w http.ResponseWriter) {

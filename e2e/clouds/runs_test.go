@@ -24,10 +24,10 @@ var (
 	first = flag.Uint64("first", 0, "seed of the first run")
 )
 
-// maxEnds bounds how often the servers of one run are killed or deposed at hooks.
-const maxEnds = 6
+// maxLeaderStops bounds how often the servers of one run are killed or deposed at hooks.
+const maxLeaderStops = 6
 
-// stuckAfter is when a run counts as stuck: it takes a second or a few of a free processor.
+// stuckAfter is the real time after which a run is considered stuck. A run normally takes a few seconds.
 const stuckAfter = 5 * time.Minute
 
 // dump prints all goroutines and exits. It is called when virtual time is stuck, for example because a mutex is held during a call.
@@ -41,14 +41,14 @@ func dump(cloud string, seed uint64) {
 func TestRuns(t *testing.T) {
 	for _, cloud := range clouds(t) {
 		t.Run(cloud.name, func(t *testing.T) {
-			seeded(t, "runs", *runs, 3, func(t *testing.T, seed uint64, total *runStats) { run(t, seed, cloud.start, total) })
+			runSeeds(t, "runs", *runs, 3, func(t *testing.T, seed uint64, total *runStats) { run(t, seed, cloud.start, total) })
 		})
 	}
 }
 
-// seeded calls run for n consecutive seeds, or at most short unless TEST_DEPTH=full, and prints the totals. flag names the flag that
+// runSeeds calls run for n consecutive seeds, or at most short unless TEST_DEPTH=full, and prints the totals. flag names the flag that
 // set n.
-func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64, *runStats)) {
+func runSeeds(t *testing.T, flag string, n, short int, run func(*testing.T, uint64, *runStats)) {
 	if !depth.Full() {
 		n = min(n, short)
 	}
@@ -85,7 +85,7 @@ func seeded(t *testing.T, flag string, n, short int, run func(*testing.T, uint64
 	}
 	// tools/fault-runs adds these up.
 	fmt.Printf("%s %s %d failed %d leaked %d doubled %d reaped %d seconds %.0f\n",
-		strings.ToUpper(flag), path.Base(name), n, failed, total.leaked, total.doubled, total.reaped, time.Since(began).Seconds())
+		strings.ToUpper(flag), path.Base(name), n, failed, total.leaked, total.doubled, total.wronglyTerminated, time.Since(began).Seconds())
 }
 
 // count adds what happened in a run.
@@ -104,7 +104,7 @@ func (c *runStats) count(f *faultSchedule, l *testCluster) {
 
 // randomFaults returns a configuration that injects a schedule's faults into calls and servers.
 func randomFaults(schedule *faultSchedule) faultConfig {
-	quit := 0
+	leaderStops := 0
 	return faultConfig{
 		decide: func(q apiCall) (fault, *rand.Rand) { return schedule.faultFor(q.kind, q.action) },
 		happened: func(q apiCall, what fault) {
@@ -122,8 +122,8 @@ func randomFaults(schedule *faultSchedule) faultConfig {
 				return
 			}
 			schedule.mu.Lock()
-			quit++
-			again := quit <= maxEnds
+			leaderStops++
+			again := leaderStops <= maxLeaderStops
 			schedule.mu.Unlock()
 			if again {
 				l.stopLeader(s, r.IntN(2) == 0)
@@ -136,34 +136,34 @@ func randomFaults(schedule *faultSchedule) faultConfig {
 // the previous one to finish.
 func run(t *testing.T, seed uint64, start starter, total *runStats) {
 	schedule := newFaultSchedule(seed)
-	dice := schedule.randFor("life", 0)
-	hurried := dice.IntN(2) == 0
+	rng := schedule.randFor("life", 0)
+	hurried := rng.IntN(2) == 0
 	withCluster(t, seed, start, randomFaults(schedule), total, func(l *testCluster) {
 		defer total.count(schedule, l)
 		l.whenStopped = []string{"start", "replace"}[seed%2]
-		next := func(n int) {
+		waitBeforeNextChange := func(n int) {
 			switch {
 			case !hurried:
 				l.awaitStable(n)
-			case dice.IntN(2) == 0:
+			case rng.IntN(2) == 0:
 				l.awaitLaunchCall(time.Minute)
-				time.Sleep(between(dice, 0, 5*time.Second))
+				time.Sleep(between(rng, 0, 5*time.Second))
 			default:
-				time.Sleep(between(dice, 5*time.Second, 2*time.Minute))
+				time.Sleep(between(rng, 5*time.Second, 2*time.Minute))
 			}
 		}
-		n := 2 + dice.IntN(2)
+		n := 2 + rng.IntN(2)
 		l.applyPool(uint32(n))
-		next(n)
+		waitBeforeNextChange(n)
 		l.applyPool(uint32(n + 1))
-		next(n + 1)
-		l.killOne(dice)
+		waitBeforeNextChange(n + 1)
+		l.killOne(rng)
 		// The leader does not notice the stopped machine immediately, so the pool may still look stable.
-		time.Sleep(between(dice, 0, 15*time.Second))
-		next(n + 1)
+		time.Sleep(between(rng, 0, 15*time.Second))
+		waitBeforeNextChange(n + 1)
 		l.applyPool(uint32(n - 1))
-		next(n - 1)
-		if dice.IntN(4) == 0 {
+		waitBeforeNextChange(n - 1)
+		if rng.IntN(4) == 0 {
 			// Delete the pool while machines are launching.
 			l.applyPool(uint32(n + 2))
 			l.awaitLaunchCall(2 * time.Minute)

@@ -36,6 +36,7 @@ func TestFallbackToAnotherCloud(t *testing.T) {
 			}
 			config.Providers[name] = p
 		}
+		// Allow one instance in total, in any zone and of any type.
 		vendors["aws"].(amazon).SetCapacity("", "", 1)
 		go w.RunAgents(ctx)
 		server := w.Start(ctx, nil)

@@ -28,9 +28,9 @@ type vcenter struct {
 
 func newVcenter(t *testing.T, seed uint64) vendor {
 	t.Helper()
-	dice := rand.New(rand.NewPCG(seed, 0x75f))
-	v := &vcenter{Server: vspheretest.New(t), t: t, managed: dice.IntN(2) == 0}
-	v.CloneTime, v.BootTime = between(dice, time.Second, 30*time.Second), between(dice, time.Second, 15*time.Second)
+	rng := rand.New(rand.NewPCG(seed, 0x75f))
+	v := &vcenter{Server: vspheretest.New(t), t: t, managed: rng.IntN(2) == 0}
+	v.CloneTime, v.BootTime = between(rng, time.Second, 30*time.Second), between(rng, time.Second, 15*time.Second)
 	return v
 }
 
@@ -45,7 +45,7 @@ func (v *vcenter) network() *provisionrv1.NetworkSpec {
 	return &provisionrv1.NetworkSpec{Id: vspheretest.PortGroup, Cidr: "10.88.0.0/16", Managed: v.managed}
 }
 
-func (v *vcenter) read(_ *http.Request, body []byte) apiCall {
+func (v *vcenter) classify(_ *http.Request, body []byte) apiCall {
 	method, this := vspheretest.Parse(body)
 	q := apiCall{action: method, kind: readCall}
 	switch method {
@@ -68,8 +68,8 @@ func (v *vcenter) throttled(apiCall, *rand.Rand) response {
 	return newResponse(http.StatusTooManyRequests, "text/plain", "local_rate_limited")
 }
 
-func (v *vcenter) unavailable(_ apiCall, dice *rand.Rand) response {
-	if dice.IntN(4) == 0 {
+func (v *vcenter) unavailable(_ apiCall, rng *rand.Rand) response {
+	if rng.IntN(4) == 0 {
 		v.ExpireSessions() // its service has restarted
 	}
 	return newResponse(http.StatusServiceUnavailable, "text/plain", "no healthy upstream")
@@ -87,9 +87,9 @@ func (v *vcenter) instances() (all []instance) {
 	return all
 }
 
-// made counts only VMs that were powered on. A clone request that arrives after its machine was deleted cannot be prevented, but the
+// launchCounts counts only VMs that were powered on. A clone request that arrives after its machine was deleted cannot be prevented, but the
 // clone must stay off and be deleted.
-func (v *vcenter) made() map[string]int {
+func (v *vcenter) launchCounts() map[string]int {
 	all := map[string]int{}
 	for _, m := range v.Machines() {
 		if m.Booted {
@@ -99,8 +99,8 @@ func (v *vcenter) made() map[string]int {
 	return all
 }
 
-func (v *vcenter) groups() map[string]bool { return nil }
-func (v *vcenter) leftovers() []string     { return nil }
+func (v *vcenter) poolsWithFirewall() map[string]bool { return nil }
+func (v *vcenter) unattachedResources() []string      { return nil }
 
 func (v *vcenter) kill(_ failer, i instance) {
 	v.Admin(v.t, func(c *vim25.Client, _ *simulator.Registry) error {
