@@ -72,9 +72,11 @@ func writeDuring(b *testing.B, s system, n *node, writers int, action func()) (r
 	return float64(len(latencies)) / time.Since(begin).Seconds(), latencies
 }
 
+// BenchmarkWrites compares the write throughput of three Provisionr servers with that of three etcd members. The goal is a ratio of at
+// least 1.
 func BenchmarkWrites(b *testing.B) {
 	c, e := newCluster(b, currentRelease, newNodes(b, 3)), newEtcd(b)
-	// A cluster starts using its journal after about a thousand log entries.
+	// Warm up both systems, because Provisionr's Raft storage starts using its journal only after about a thousand log entries.
 	for _, s := range []system{c, e} {
 		conn := s.leader().conn
 		for i := range 1500 {
@@ -92,10 +94,11 @@ func BenchmarkWrites(b *testing.B) {
 		}
 		name, ours, theirs := fmt.Sprint(writers, "_writers"), median(rates[c]), median(rates[e])
 		fmt.Printf("%s: %.0f writes/s, etcd %.0f\n", name, ours, theirs)
-		result(name, ours/theirs, "x_etcd", 1, ours >= theirs)
+		printResult(name, ours/theirs, "x_etcd", 1, ours >= theirs)
 	}
 	for _, n := range c.nodes {
-		// Writes beyond the caller's audit quota would be cheaper. Use fewer rounds if this fails.
+		// Check that every write was audited. Writes beyond the caller's audit quota are cheaper and would skew the result. Use fewer
+		// rounds if this fails.
 		shell(b, "! grep -rqs audit-quota-exceeded %s", n.data("audit"))
 	}
 }
@@ -104,7 +107,7 @@ func BenchmarkWrites(b *testing.B) {
 // so that a request that hangs at the dead leader does not count.
 func (c *cluster) failover(b *testing.B) float64 {
 	leader := c.leader()
-	ctx, acknowledged := context.WithTimeout(b.Context(), patience)
+	ctx, acknowledged := context.WithTimeout(b.Context(), waitTimeout)
 	defer acknowledged()
 	killed := time.Now()
 	leader.stop(syscall.SIGKILL)
@@ -134,7 +137,7 @@ func BenchmarkFailover(b *testing.B) {
 }
 
 func atMost(name string, milliseconds, goal float64) {
-	result(name, milliseconds, "ms", goal, milliseconds <= goal)
+	printResult(name, milliseconds, "ms", goal, milliseconds <= goal)
 }
 
 // BenchmarkMillionRecords uses one server with 100 zones of 10,000 DNS records.
@@ -156,5 +159,5 @@ func BenchmarkMillionRecords(b *testing.B) {
 	c.start(n)
 	c.awaitReady(n)
 	seconds := time.Since(begin).Seconds()
-	result("million_records_restart", seconds, "s", 10, seconds <= 10)
+	printResult("million_records_restart", seconds, "s", 10, seconds <= 10)
 }

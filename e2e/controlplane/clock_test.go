@@ -70,7 +70,7 @@ func (c *cluster) setClock(n *node, offset time.Duration) {
 	// By the server's new clock, the administrator's certificate may not be valid.
 	anonymous := c.admin.Clone()
 	anonymous.GetClientCertificate, anonymous.NextProtos = nil, nil
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: anonymous, DisableKeepAlives: true}, Timeout: patience}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: anonymous, DisableKeepAlives: true}, Timeout: waitTimeout}
 	eventually(c.t, n.name+" shows the new time", func(context.Context) error {
 		response, err := client.Get("https://" + n.address + ":7443/healthz")
 		if err != nil {

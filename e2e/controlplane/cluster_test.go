@@ -27,8 +27,8 @@ import (
 
 const (
 	currentRelease = "../../bin/provisionr"
-	// patience bounds every wait. It is long because the host may be overloaded.
-	patience = 2 * time.Minute
+	// waitTimeout bounds every wait. It is long because the host may be overloaded.
+	waitTimeout = 2 * time.Minute
 	// isolated names the environment variable that is set inside the namespaces.
 	isolated = "CONTROLPLANE_ISOLATED"
 )
@@ -66,7 +66,7 @@ func shell(t testing.TB, format string, args ...any) string {
 // eventually retries try until it succeeds.
 func eventually(t testing.TB, what string, try func(context.Context) error) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); ; <-time.After(20 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); ; <-time.After(20 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		err := try(ctx)
 		cancel()

@@ -52,7 +52,7 @@ func (e *etcd) put(ctx context.Context, conn *grpc.ClientConn, key string) error
 }
 
 func (e *etcd) leader() (leader *node) {
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: patience}
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: waitTimeout}
 	for _, n := range e.nodes {
 		eventually(e.t, n.name+" accepts writes", func(ctx context.Context) error { return e.put(ctx, n.conn, "probe") })
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 )
 
-// programAt returns a copy of the program whose wall clock is ahead.
+// programAt returns the path of a copy of the server binary whose wall clock is ahead by offset. It patches the epoch constant in
+// time.Now (see clock_test.go).
 func programAt(t *testing.T, offset time.Duration) string {
 	const loadAddress = 0x400000 // of Go executables on amd64
 	address, err := wallEpochAddress()
@@ -26,8 +27,9 @@ func programAt(t *testing.T, offset time.Duration) string {
 	return path
 }
 
-// TestServersReturnAfterTheirCertificatesExpired starts two servers that must accept each other's expired certificates, and then
-// a third whose peers have new ones.
+// TestServersReturnAfterTheirCertificatesExpired restarts a cluster after 60 simulated days of downtime. The first two servers must
+// accept each other's expired certificates to form a quorum. The third then rejoins peers that have already renewed theirs. Each server
+// must renew its certificate and accept a write.
 func TestServersReturnAfterTheirCertificatesExpired(t *testing.T) {
 	const downtime = 60 * 24 * time.Hour
 	c := newCluster(t, currentRelease, newNodes(t, 3))

@@ -110,7 +110,7 @@ func TestFaults(t *testing.T) {
 
 func reportFaults(t *testing.T, count int) {
 	if !t.Failed() {
-		result("faults_survived", float64(count), "faults", 5000, count >= 5000)
+		printResult("faults_survived", float64(count), "faults", 5000, count >= 5000)
 	}
 }
 
@@ -151,7 +151,7 @@ func (c *cluster) injectAll(random *rand.Rand) {
 	c.leader()
 }
 
-func result(name string, value float64, unit string, goal float64, met bool) {
+func printResult(name string, value float64, unit string, goal float64, met bool) {
 	verdict := map[bool]string{true: "ok", false: "short"}[met]
 	fmt.Printf("RESULT raft_%s %.4g %s goal %.4g %s\n", name, value, unit, goal, verdict)
 }

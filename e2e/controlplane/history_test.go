@@ -23,8 +23,9 @@ const (
 	pace = 100 * time.Millisecond
 )
 
-// register is the state that the clients share: a TXT record and the generation of its zone. The generation counts the writes,
-// so a write that is lost or applied twice shows even after it has been overwritten.
+// register is the single value that the test's clients read and write concurrently, so that their history can be checked for
+// linearizability. It is stored as a TXT record, together with the generation of its DNS zone. The generation counts the writes, so a
+// write that is lost or applied twice is detected even after it has been overwritten.
 type register struct {
 	value      string
 	generation uint64
@@ -113,7 +114,7 @@ func (c *cluster) underLoad(scenario func()) (writes uint64) {
 	}
 	scenario()
 	stop()
-	defer time.AfterFunc(patience, abort).Stop()
+	defer time.AfterFunc(waitTimeout, abort).Stop()
 	if clients.Wait(); calls.Err() != nil {
 		c.t.Fatal("a write was never acknowledged")
 	}
@@ -142,7 +143,7 @@ func (h *history) verify(initial register) error {
 			return output == state, state
 		},
 	}
-	result, info := porcupine.CheckOperationsVerbose(model, h.operations, patience)
+	result, info := porcupine.CheckOperationsVerbose(model, h.operations, waitTimeout)
 	if result == porcupine.Ok {
 		return nil
 	}

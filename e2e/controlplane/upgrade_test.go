@@ -14,7 +14,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestUpgradeAndRollback starts from each release that `make released` builds.
+// TestUpgradeAndRollback upgrades a cluster from each earlier release (built by `make released`) to the current one, a server at a
+// time, and rolls it back. Concurrent reads and writes must stay linearizable, and no machine may be replaced.
 func TestUpgradeAndRollback(t *testing.T) {
 	for _, r := range version.Earlier {
 		t.Run(r.Version, func(t *testing.T) { upgradeAndRollBack(t, releasetest.Dir(t, "../../bin", r)+"/provisionr") })
@@ -53,6 +54,8 @@ func upgradeAndRollBack(t *testing.T, previousRelease string) {
 	})
 
 	t.Run("feature level", func(t *testing.T) {
+		// The feature level says which features all servers support, and older releases cannot run once it rises. With
+		// --hold-feature-level, a rollback must work even after all servers were upgraded. Without the flag, the level must rise.
 		c := newCluster(t, previousRelease, newNodes(t, 3))
 		c.underLoad(func() {
 			c.rollingRestart(c.nodes, currentRelease, "--hold-feature-level")
