@@ -9,9 +9,9 @@ type account struct {
 	FillIn map[string]string
 	// Env has the servers' credentials, each as NAME=VALUE.
 	Env []string
-	// Bakes says whether the provider can bake images.
+	// Bakes reports whether the provider can build images with a pool's packages already installed.
 	Bakes bool
-	// Reclaim gives a spot instance its notice. It is nil if the cloud has no spot capacity.
+	// Reclaim announces to a spot instance that it will be terminated. It is nil if the cloud has no spot capacity.
 	Reclaim func(instanceID string) error
 	// Checks must pass at the end of each stage of the journey, the scenario that every cloud runs.
 	Checks []check

@@ -23,7 +23,7 @@ func TestAzure(t *testing.T) { runJourney(t, azureProfile) }
 // Hyper-V's devices, and testdata/images/azure says what stands in for them.
 var azureProfile = profile{Name: "azure", Image: "azure", Start: startAzure}
 
-func startAzure(t *testing.T, _ *world) *cloud {
+func startAzure(t *testing.T, _ *testEnv) *cloud {
 	_, actions := azuretest.Documented()
 	azure := azuretest.New(azuretest.Config{Actions: actions, Boots: true})
 	api := httptest.NewServer(azure)

@@ -19,9 +19,9 @@ import (
 
 var programsDir = flag.String("programs", "../../bin", "the directory with provisionr and its agent")
 
-// clusterPatience is the timeout of each wait. It exceeds a pool's default deadlines, so that a slow machine fails by those deadlines
+// waitTimeout is the timeout of each wait. It exceeds a pool's default deadlines, so that a slow machine fails by those deadlines
 // first.
-const clusterPatience = 15 * time.Minute
+const waitTimeout = 15 * time.Minute
 
 // A cluster is a Provisionr server in the test's network namespace, with helpers that run the CLI against it.
 type cluster struct {
@@ -31,7 +31,7 @@ type cluster struct {
 }
 
 // startCluster runs a server with the credentials of the clouds, until the test ends.
-func startCluster(t *testing.T, w *world, clouds ...*runningCloud) *cluster {
+func startCluster(t *testing.T, w *testEnv, clouds ...*runningCloud) *cluster {
 	c := &cluster{t: t, dir: t.TempDir()}
 	c.installPrograms(w.mirrorFingerprint())
 	server := c.command("dev", "--no-local", "--data", c.path("data"))
@@ -64,8 +64,9 @@ func startCluster(t *testing.T, w *world, clouds ...*runningCloud) *cluster {
 	return c
 }
 
-// installPrograms copies the programs, with one change. Servers lock only packages that their distribution has signed, and no setting
-// adds a key. The test's mirror cannot sign as Debian, so its fingerprint takes the place of one that Debian 12 does not need.
+// installPrograms copies the binaries and patches one trusted key in them. Servers store a pool's packages only if the distribution has
+// signed them, and the trusted keys are compiled in. The test's mirror cannot sign as Debian, so its fingerprint replaces that of
+// Debian 11's key, which these tests do not need.
 func (c *cluster) installPrograms(mirrorFingerprint string) {
 	const debian11ReleaseKey = "A4285295FC7B1A81600062A9605C66F00D6C9793"
 	if len(mirrorFingerprint) != len(debian11ReleaseKey) {
@@ -78,14 +79,14 @@ func (c *cluster) installPrograms(mirrorFingerprint string) {
 	}
 }
 
-// in returns the cluster for use in a subtest.
-func (c *cluster) in(t *testing.T) *cluster { return &cluster{t: t, dir: c.dir} }
+// forTest returns the cluster for use in a subtest.
+func (c *cluster) forTest(t *testing.T) *cluster { return &cluster{t: t, dir: c.dir} }
 
 // step runs a subtest that later ones depend on. The parent test continues after t.Error in the subtest, but stops after t.Fatal.
 func (c *cluster) step(t *testing.T, name string, run func(*cluster)) {
 	finished := false
 	passed := t.Run(name, func(t *testing.T) {
-		inSubtest := c.in(t)
+		inSubtest := c.forTest(t)
 		defer inSubtest.explainFailure()
 		run(inSubtest)
 		finished = true
@@ -114,8 +115,8 @@ func (c *cluster) command(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// try runs provisionr and returns its standard output. An error has all that it printed.
-func (c *cluster) try(args ...string) (string, error) {
+// tryCLI runs provisionr and returns its standard output. An error has all that it printed.
+func (c *cluster) tryCLI(args ...string) (string, error) {
 	var stdout, stderr strings.Builder
 	cmd := c.command(args...)
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -131,18 +132,18 @@ func foundChanges(err error) bool {
 	return ok && exit.ExitCode() == 2
 }
 
-// pv runs provisionr like try, but an error is fatal.
-func (c *cluster) pv(args ...string) string {
+// cli is like tryCLI, but an error ends the test.
+func (c *cluster) cli(args ...string) string {
 	c.t.Helper()
-	out, err := c.try(args...)
+	out, err := c.tryCLI(args...)
 	c.must(err)
 	return out
 }
 
-// follow runs a command that waits, and shows its progress. The test goes on after a failure, because boots are too slow to waste.
-func (c *cluster) follow(args ...string) {
+// cliWithProgress runs a command that waits, and shows its progress. The test goes on after a failure, because boots are too slow to waste.
+func (c *cluster) cliWithProgress(args ...string) {
 	c.t.Helper()
-	cmd := c.command(append(args, "--timeout", clusterPatience.String())...)
+	cmd := c.command(append(args, "--timeout", waitTimeout.String())...)
 	cmd.Stdout = c.t.Output()
 	cmd.Stderr = cmd.Stdout
 	if err := cmd.Run(); err != nil {
@@ -153,19 +154,19 @@ func (c *cluster) follow(args ...string) {
 // decode runs a command and reads its output as JSON.
 func (c *cluster) decode(into any, args ...string) {
 	c.t.Helper()
-	c.must(json.Unmarshal([]byte(c.pv(append(args, "-o", "json")...)), into))
+	c.must(json.Unmarshal([]byte(c.cli(append(args, "-o", "json")...)), into))
 }
 
 // eventually repeats f until it succeeds, and logs what it waits for once a minute. It pauses long, to leave the processors to the guests.
 func (c *cluster) eventually(what string, f func() error) {
 	c.t.Helper()
-	deadline, logged := time.Now().Add(clusterPatience), time.Now()
+	deadline, logged := time.Now().Add(waitTimeout), time.Now()
 	for {
 		switch err := f(); {
 		case err == nil:
 			return
 		case time.Now().After(deadline):
-			c.t.Fatalf("waited %v in vain until %s: %v", clusterPatience, what, err)
+			c.t.Fatalf("waited %v in vain until %s: %v", waitTimeout, what, err)
 		case time.Since(logged) > time.Minute:
 			c.t.Logf("waiting until %s: %v", what, err)
 			logged = time.Now()

@@ -15,7 +15,8 @@ import (
 // follows a little later.
 var errDiskBusy = errors.New("the disk is still in use")
 
-// A diskStore has a qcow2 file for each disk, image and snapshot of a cloud. It deletes none, so a copy can be made late.
+// A diskStore keeps the content of a fake cloud's disks, images and snapshots as qcow2 files, which QEMU guests use. It never deletes a
+// file, so an image can still be copied from a disk after the cloud has deleted that disk.
 type diskStore struct {
 	dir string
 	// image is the raw file that root disks start from.
@@ -31,7 +32,7 @@ type diskFile struct {
 	gib  int
 	// user is the guest whose QEMU has the file open.
 	user *guest
-	// source is the file of which this one has yet to be made a copy.
+	// source is the file to copy this file from. It is nil once the copy has been made.
 	source *diskFile
 }
 
@@ -40,8 +41,8 @@ func (s *diskStore) newPath(kind string) string {
 	return filepath.Join(s.dir, fmt.Sprint(kind, s.paths.Add(1)))
 }
 
-// noteCopies registers new images and snapshots for makeCopies. copies maps the ID of each to the ID of its source disk.
-func (s *diskStore) noteCopies(copies map[string]string) {
+// queueCopies registers new images and snapshots for makeCopies. copies maps the ID of each to the ID of its source disk.
+func (s *diskStore) queueCopies(copies map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, of := range copies {
@@ -51,7 +52,8 @@ func (s *diskStore) noteCopies(copies map[string]string) {
 	}
 }
 
-// makeCopies makes the copies that were noted, except of guests that are still shutting down.
+// makeCopies performs the queued copies. It skips a copy whose source is itself still queued, or belongs to a guest that is still
+// shutting down.
 func (s *diskStore) makeCopies() (failures error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -28,7 +28,7 @@ const ec2Resolver, ec2Domain = "172.31.0.2", "eu-central-1.compute.internal"
 // ec2PrivateName is known only to the VPC's resolver.
 const ec2PrivateName = "ip-172-31-0-2." + ec2Domain
 
-func startEC2(t *testing.T, w *world) *cloud {
+func startEC2(t *testing.T, w *testEnv) *cloud {
 	ebs := filepath.Join(t.TempDir(), "ebs.so")
 	if _, err := runProgram("gcc", "-shared", "-fPIC", "-o", ebs, "testdata/ebs.c"); err != nil {
 		t.Fatal(err)
@@ -93,7 +93,8 @@ func ec2Account(ec2 *ec2test.Server, url string) account {
 	}
 }
 
-// ec2Firmware has a serial number and a UUID that are equal and begin with ec2 (cloud-init, identify_aws in DataSourceEc2.py).
+// ec2Firmware returns the QEMU arguments by which cloud-init recognises EC2: a serial number and a UUID that are equal and begin with
+// ec2 (identify_aws in DataSourceEc2.py).
 func ec2Firmware(i ec2test.Instance) []string {
 	uuid := "ec2e1916-9099-7caf-fd21-" + i.ID[len(i.ID)-12:]
 	return []string{"-uuid", uuid, "-smbios", "type=1,manufacturer=Amazon EC2,product=" + i.Type + ",serial=" + uuid}

@@ -21,7 +21,7 @@ func TestGCE(t *testing.T) { runJourney(t, gceProfile) }
 
 var gceProfile = profile{
 	Name: "gce", Image: "gce", Start: startGCE,
-	// Google's hook follows a renewal only on images with dhclient, which is the harder case.
+	// On real images, Google's hostname hook runs after a DHCP renewal only with dhclient. Run it explicitly to test that harder case.
 	RenewLease: "networkctl renew eth0 && google_set_hostname",
 }
 
@@ -29,12 +29,12 @@ const (
 	gceProject = "test-project"
 	// gceProjectKey belongs to a member of the project whom no manifest names.
 	gceProjectKey = "colleague:ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8g colleague"
-	// gceColleagueHas is a command that prints that member's access to a machine: the type of the authorized key, and "root" if sudo
+	// gceShowColleagueAccess is a command that prints that member's access to a machine: the type of the authorized key, and "root" if sudo
 	// works.
-	gceColleagueHas = "echo $(grep -so ssh-ed25519 /home/colleague/.ssh/authorized_keys; runuser -u colleague -- sudo -n id -un 2>/dev/null)"
+	gceShowColleagueAccess = "echo $(grep -so ssh-ed25519 /home/colleague/.ssh/authorized_keys; runuser -u colleague -- sudo -n id -un 2>/dev/null)"
 )
 
-func startGCE(t *testing.T, _ *world) *cloud {
+func startGCE(t *testing.T, _ *testEnv) *cloud {
 	s := gcetest.Start(t, gcetest.Config{Project: gceProject, ProjectMetadata: map[string]string{"ssh-keys": gceProjectKey}})
 	return &cloud{
 		Instances: func() (all []instance) {
@@ -60,21 +60,22 @@ func startGCE(t *testing.T, _ *world) *cloud {
 				"gce": fmt.Sprintf("{project: %s, region: %s, compute: {url: %q}, unauthenticated: true}", gceProject, gcetest.Region, s.URL),
 			},
 			Bakes: true,
-			// Only the guest can learn of it, so the replacement shows that its agent has asked the metadata server.
+			// The preemption is announced only through the metadata server, so a replacement shows that the agent read it there.
 			Reclaim: func(name string) error { s.AnnouncePreemption(name); return nil },
 			Checks: []check{
 				{"ip -4 -o address show eth0 | grep -o '/[0-9]*'; cat /sys/class/net/eth0/mtu", "/32\n1460"},
 				{"hostname; grep -c 'Added by Google' /etc/hosts", "app-1\n2"},
 				{"systemctl is-system-running --wait; systemctl is-active google-guest-agent google-startup-scripts", "running\nactive\nactive"},
-				{gceColleagueHas, ""},
+				{gceShowColleagueAccess, ""},
 			},
-			After: map[string]func(*journey){"disks": func(j *journey) { gceEndProjectKeys(j, s) }},
+			After: map[string]func(*journey){"disks": func(j *journey) { gceCheckProjectKeys(j, s) }},
 		},
 	}
 }
 
-// gceInstance has the product name that cloud-init's DataSourceGCE.py asks for. A disk's serial is its device name, as
-// 65-gce-disk-naming.rules of GoogleCloudPlatform/guest-configs expects. The data disks are in reverse, so only that name tells them apart.
+// gceInstance describes the virtual hardware of an instance. It has the product name that cloud-init's DataSourceGCE.py expects. A
+// disk's serial is its device name, as 65-gce-disk-naming.rules of GoogleCloudPlatform/guest-configs expects. The data disks are
+// attached in reverse order, to catch code that relies on their order.
 func gceInstance(s *gcetest.Server, i *compute.Instance) instance {
 	made := instance{
 		ID: i.Name, Running: i.Status == "RUNNING", Restarts: s.Resets(i.Name) + s.Starts(i.Name), Cards: []card{gceCard(i)},
@@ -110,9 +111,9 @@ func gceCard(i *compute.Instance) card {
 	}
 }
 
-// gceEndProjectKeys first lets the project-wide SSH keys onto the machine, as earlier releases did, and then blocks them. `provider
+// gceCheckProjectKeys first lets the project-wide SSH keys onto the machine, as earlier releases did, and then blocks them. `provider
 // check` must report each state.
-func gceEndProjectKeys(j *journey, s *gcetest.Server) {
+func gceCheckProjectKeys(j *journey, s *gcetest.Server) {
 	name := j.guest().instance().ID
 	for _, step := range []struct{ block, has, finding string }{
 		{"false", "ssh-ed25519 root", "still give root on app-1"},
@@ -120,12 +121,12 @@ func gceEndProjectKeys(j *journey, s *gcetest.Server) {
 	} {
 		s.SetMetadata(name, "block-project-ssh-keys", step.block)
 		j.eventually("Google's agent has followed the metadata", func() error {
-			if got := j.sh("set +e; " + gceColleagueHas); got != step.has {
+			if got := j.sh("set +e; " + gceShowColleagueAccess); got != step.has {
 				return fmt.Errorf("the colleague has %q, want %q", got, step.has)
 			}
 			return nil
 		})
-		if out, err := j.try("provider", "check", "gce", "--pool", "app"); err != nil || !strings.Contains(out, step.finding) {
+		if out, err := j.tryCLI("provider", "check", "gce", "--pool", "app"); err != nil || !strings.Contains(out, step.finding) {
 			j.t.Errorf("the provider's check does not say %q: %v\n%s", step.finding, err, out)
 		}
 	}

@@ -16,7 +16,8 @@ import (
 // shutdownLimit is how long a guest may ignore its power button before it loses power.
 const shutdownLimit = 2 * time.Minute
 
-// A guest is the QEMU virtual machine that backs one instance of a fake cloud.
+// A guest is the QEMU virtual machine that backs one instance of a fake cloud. The supervisor (supervisor_test.go) stores the
+// instance's latest state in wanted, and the guest starts, stops and changes its disks to match.
 type guest struct {
 	cloud *runningCloud
 	// dir has the files console and events, and the socket for testdata/shell.
@@ -71,8 +72,8 @@ func (g *guest) reportIfFailed() {
 	}
 }
 
-// follow gives the guest power whenever its instance should run, until ctx ends.
-func (g *guest) follow(ctx context.Context) error {
+// syncPowerState runs QEMU whenever the instance should be running, and reports power-offs to the fake cloud, until ctx ends.
+func (g *guest) syncPowerState(ctx context.Context) error {
 	if err := os.Mkdir(g.dir, 0o700); err != nil {
 		return err
 	}
@@ -107,7 +108,8 @@ func (g *guest) shouldShutDown(atPowerOn instance) bool {
 	return !now.Running || now.Restarts != atPowerOn.Restarts
 }
 
-// runUntilOff runs QEMU once.
+// runUntilOff runs one QEMU process until it exits. If the cloud stops or restarts the instance, it presses the power button and allows
+// shutdownLimit for a clean shutdown.
 func (g *guest) runUntilOff(ctx context.Context, i instance) error {
 	q := &emulator{guest: g, plugged: map[string]*pluggedDisk{}}
 	defer q.close()
@@ -115,30 +117,30 @@ func (g *guest) runUntilOff(ctx context.Context, i instance) error {
 		return err
 	}
 	g.cloud.world.t.Logf("%s %s has power; its directory is %s", time.Now().Format(time.TimeOnly), i.ID, g.dir)
-	var overdue <-chan time.Time
+	var shutdownDeadline <-chan time.Time
 	for {
 		select {
 		case <-q.exited:
 			return q.failure
-		case <-overdue:
+		case <-shutdownDeadline:
 			return nil
 		case <-ctx.Done():
-			if overdue == nil {
+			if shutdownDeadline == nil {
 				return nil
 			}
-			// The cloud has already reported a clean stop, and an image may depend on it.
+			// Let the shutdown finish, because the cloud has already reported a clean stop and an image may be copied from the disk.
 			pollUntil(shutdownLimit, q.hasExited)
 			return nil
 		case <-time.After(pollInterval):
 		}
 		var err error
 		switch {
-		case overdue != nil:
+		case shutdownDeadline != nil:
 		case g.shouldShutDown(i):
-			overdue = time.After(shutdownLimit)
+			shutdownDeadline = time.After(shutdownLimit)
 			err = q.runMonitorCommand("system_powerdown")
 		default:
-			err = q.followDisks(g.instance().Disks)
+			err = q.syncDisks(g.instance().Disks)
 		}
 		// A command also fails if the guest switches itself off just then.
 		if err != nil && !pollUntil(5*time.Second, q.hasExited) {

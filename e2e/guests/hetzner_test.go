@@ -42,10 +42,10 @@ func TestPrivateHetzner(t *testing.T) {
 
 type hetznerProject struct {
 	*hetznertest.Server
-	world *world
+	world *testEnv
 }
 
-func startHetzner(t *testing.T, w *world) *cloud {
+func startHetzner(t *testing.T, w *testEnv) *cloud {
 	h := hetznerProject{hetznertest.New(hetznertest.Config{Boot: 3 * time.Second, RealGuests: true}), w}
 	h.Do(func(p *hetznertest.Project) {
 		p.Networks[0].Routes = []schema.NetworkRoute{{Destination: "0.0.0.0/0", Gateway: "10.0.15.254"}}

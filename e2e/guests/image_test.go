@@ -22,7 +22,8 @@ const (
 		"initcall_blacklist=ftrace_check_for_weak_functions,tracer_init_tracefs,trace_eval_init,init_kprobe_trace,slab_sysfs_init"
 )
 
-// A bootImage has the paths of a raw disk and of what starts it, and the kernel's arguments.
+// A bootImage contains what QEMU needs to boot a guest directly: the paths of a raw disk, a kernel and an initrd, and the kernel's
+// command line.
 type bootImage struct{ Disk, Kernel, Initrd, Arguments string }
 
 // debianDisk returns the path of the default image of the provider qemu.
@@ -32,10 +33,11 @@ func debianDisk() (string, error) {
 	return built.Path, err
 }
 
-// image returns a profile's image, and builds the layers that are not in the cache.
-func (w *world) image(p profile) bootImage {
+// image returns the boot image that imitates a cloud's stock image. It applies the scripts "base", "quick" and those in p.Image, all
+// from testdata/images, to Debian's image. Each step's result is cached.
+func (w *testEnv) image(p profile) bootImage {
 	path, err := debianDisk()
-	w.check(err)
+	w.must(err)
 	var dir string
 	for name := range strings.FieldsSeq("base quick " + p.Image) {
 		dir = w.run("testdata/make-image", imageCache, w.cachedMirror, path, name)

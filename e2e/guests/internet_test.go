@@ -21,8 +21,9 @@ const (
 	wrongClockAddress = "198.51.100.9"
 )
 
-// startInternet serves what a Debian machine expects of the internet: names, time and packages.
-func (w *world) startInternet() {
+// startInternet starts the fake public services that a Debian guest needs in the test's isolated network: DNS, NTP and a package
+// mirror.
+func (w *testEnv) startInternet() {
 	w.addAddress(internetAddress)
 	w.addAddress(wrongClockAddress)
 	w.addName("mirror.example.org", internetAddress)
@@ -39,20 +40,20 @@ func (w *world) startInternet() {
 }
 
 // addAddress gives the namespace an address that answers DNS and NTP.
-func (w *world) addAddress(address string) {
+func (w *testEnv) addAddress(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.addresses[address] {
 		return
 	}
 	w.addresses[address] = true
-	w.check(ownAddress(netip.MustParseAddr(address)))
+	w.must(addLoopbackAddress(netip.MustParseAddr(address)))
 	clock, err := net.ListenPacket("udp4", address+":123")
-	w.check(err)
+	w.must(err)
 	udp, err := net.ListenPacket("udp4", address+":53")
-	w.check(err)
+	w.must(err)
 	tcp, err := net.Listen("tcp4", address+":53")
-	w.check(err)
+	w.must(err)
 	w.t.Cleanup(func() { clock.Close(); udp.Close(); tcp.Close() })
 	var timeServer ntp.Responder
 	if address == wrongClockAddress {
@@ -64,14 +65,14 @@ func (w *world) addAddress(address string) {
 }
 
 // addName publishes a name to the guests of all clouds.
-func (w *world) addName(name, address string) {
+func (w *testEnv) addName(name, address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.names[name] = address
 }
 
 // resolve returns the address that a name has for a client, or "".
-func (w *world) resolve(client, name string) string {
+func (w *testEnv) resolve(client, name string) string {
 	if g := w.guestAt(client); g != nil && g.cloud.Names[name] != "" {
 		return g.cloud.Names[name]
 	}
@@ -83,7 +84,7 @@ func (w *world) resolve(client, name string) string {
 	return w.names[name]
 }
 
-func (w *world) answerName(response dns.ResponseWriter, query *dns.Msg) {
+func (w *testEnv) answerName(response dns.ResponseWriter, query *dns.Msg) {
 	reply := new(dns.Msg).SetReply(query)
 	reply.RecursionAvailable = true
 	if query.IsEdns0() != nil {

@@ -11,16 +11,17 @@ import (
 	"time"
 )
 
-// A journey is the scenario that every cloud runs. It applies the pool that `provisionr init` prints, and takes it through stages such
-// as adding disks, rebooting and replacing the machine.
+// A journey is the scenario that every fake cloud runs. It applies the pool that `provisionr init` prints, and takes its machine,
+// app-1, through stages such as adding disks, rebooting and replacement. After each stage the pool must be proven (`provisionr verify`
+// passes), and the data on its kept disks, which outlive a machine, must be intact.
 type journey struct {
 	*cluster
-	world *world
+	world *testEnv
 	cloud *runningCloud
 	// manifest grows from stage to stage.
 	manifest string
-	// data checks the files on the kept disks. It is empty until the pool has those.
-	data []check
+	// dataChecks verify the files on the kept disks. The list is empty until ensureDisks has run.
+	dataChecks []check
 	// baked says whether new machines must boot from a baked image.
 	baked bool
 	// began is when the current stage began.
@@ -29,11 +30,11 @@ type journey struct {
 
 // startJourney starts a cloud, and a cluster that has its Provider and Network.
 func startJourney(t *testing.T, p profile) *journey {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	cloud := w.start(p)
 	j := &journey{cluster: startCluster(t, w, cloud), world: w, cloud: cloud}
 	j.manifest = j.initManifest(cloud)
-	j.pv("apply", "-f", j.saveManifest(j.manifest), "--only", "Provider,Network", "--yes")
+	j.cli("apply", "-f", j.saveManifest(j.manifest), "--only", "Provider,Network", "--yes")
 	return j
 }
 
@@ -61,7 +62,7 @@ func (j *journey) stage(t *testing.T, name string, act func()) {
 		j.cluster, j.began = c, time.Now()
 		act()
 		j.awaitProven()
-		j.expect(slices.Concat(j.data, j.cloud.Account.Checks)...)
+		j.expect(slices.Concat(j.dataChecks, j.cloud.Account.Checks)...)
 		if after := j.cloud.Account.After[name]; after != nil {
 			after(j)
 		}
@@ -93,7 +94,7 @@ func (j *journey) plan(c *cluster) {
 		last = withSettings(last, spotCapacity)
 	}
 	for _, manifest := range []string{j.manifest, last} {
-		if _, err := c.try("plan", "-f", c.saveManifest(manifest)); !foundChanges(err) {
+		if _, err := c.tryCLI("plan", "-f", c.saveManifest(manifest)); !foundChanges(err) {
 			c.t.Fatalf("want a plan with changes, got %v", err)
 		}
 	}
@@ -102,29 +103,29 @@ func (j *journey) plan(c *cluster) {
 // applyDefaults applies the unmodified manifest, checks that app-1 reaches app-2 and that SSH works, and then scales the pool to one
 // machine.
 func (j *journey) applyDefaults() {
-	j.follow("apply", "-f", j.saveManifest(j.manifest), "--yes")
+	j.cliWithProgress("apply", "-f", j.saveManifest(j.manifest), "--yes")
 	j.awaitProven()
 	j.expect(check{
 		Command: `bash -c 'exec 3<>/dev/tcp/app-2.provisionr.internal/80; printf "GET /\r\n" >&3; grep -o "Hello from app-2" <&3'`,
 		Want:    "Hello from app-2",
 	})
-	if out, err := j.try("ssh", "admin@app-1", "--", "sudo -n id -un"); out != "root\n" {
+	if out, err := j.tryCLI("ssh", "admin@app-1", "--", "sudo -n id -un"); out != "root\n" {
 		j.t.Errorf("sudo over SSH prints %q, want root: %v", out, err)
 	}
-	j.follow("scale", "app", "1", "--yes", "--wait")
+	j.cliWithProgress("scale", "app", "1", "--yes", "--wait")
 }
 
 // ensureDisks gives the pool its kept disks and writes to them, unless that has been done.
 func (j *journey) ensureDisks() {
-	if len(j.data) == 0 {
+	if len(j.dataChecks) == 0 {
 		j.apply(twoKeptDisks...)
 		j.awaitProven()
-		j.data = j.writeData()
+		j.dataChecks = j.writeData()
 	}
 }
 
 func (j *journey) reboot() {
-	j.expectAnotherBoot(func() { j.pv("machine", "reboot", "app-1") })
+	j.expectAnotherBoot(func() { j.cli("machine", "reboot", "app-1") })
 }
 
 // stopAndStart switches the machine off from inside. The server must start it through the cloud's API.
@@ -135,7 +136,8 @@ func (j *journey) stopAndStart() {
 	}
 }
 
-// expectAnotherBoot expects the same machine back after an interruption. New host keys would show that cloud-init took it for another.
+// expectAnotherBoot calls interrupt, and checks that the same machine boots again. New SSH host keys would mean that cloud-init mistook
+// it for a new instance.
 func (j *journey) expectAnotherBoot(interrupt func()) {
 	j.ensureDisks()
 	const identity = "cat /etc/machine-id /etc/ssh/ssh_host_*_key.pub; hostname"
@@ -148,6 +150,7 @@ func (j *journey) expectAnotherBoot(interrupt func()) {
 	j.expect(sameIdentity, check{"journalctl -b -q -o cat _PID=1 | grep 'ordering cycle'", ""})
 }
 
+// bake enables baking, which builds an image with the pool's packages installed, and waits for the result.
 func (j *journey) bake() {
 	j.ensureDisks()
 	j.apply("bake: true")
@@ -162,7 +165,8 @@ func (j *journey) bake() {
 	})
 }
 
-// replace asks for another machine, on spot capacity if there is any. That must come after the stop, which ends a spot instance on EC2.
+// replace replaces app-1, and checks that the new machine has the same packages but a new identity. If the cloud has spot capacity,
+// switching to it causes the replacement. This stage must follow "stop", because powering off terminates an EC2 spot instance.
 func (j *journey) replace() {
 	j.ensureDisks()
 	const packages, identity = "dpkg-query --show", "cat /etc/machine-id; cut -d' ' -f2 /etc/ssh/ssh_host_*_key.pub"
@@ -170,7 +174,7 @@ func (j *journey) replace() {
 	if j.cloud.Account.Reclaim != nil {
 		j.apply(spotCapacity)
 	} else {
-		j.pv("machine", "replace", "app-1", "--yes")
+		j.cli("machine", "replace", "app-1", "--yes")
 	}
 	after := j.awaitMachine("app-1 is another machine", func(m machine) bool { return m.Metadata != before.Metadata })
 	if j.baked && after.Status.Launch.BakedFrom == "" {
@@ -184,7 +188,7 @@ func (j *journey) replace() {
 	}
 }
 
-// renewLease expects that a renewal leaves nothing to repair, and that nothing has been repaired.
+// renewLease renews the machine's DHCP lease, and checks that this changes no setting that the agent manages.
 func (j *journey) renewLease() {
 	j.ensureDisks()
 	renewed := time.Now()
@@ -193,10 +197,11 @@ func (j *journey) renewLease() {
 	} else {
 		j.must(err)
 	}
-	if _, err := j.try("plan", "--machines", "app"); err != nil {
+	if _, err := j.tryCLI("plan", "--machines", "app"); err != nil {
 		j.t.Errorf("the machine differs after the renewal: %v", err)
 	}
-	// Repairs are reported in order. Once this one has arrived, any that the renewal caused have arrived too.
+	// Delete a managed file as a marker. Repairs are reported in order, so any repair that the renewal caused arrives before the
+	// marker's.
 	const page = "/var/www/html/index.html"
 	ofPage := func(message string) bool { return strings.Contains(message, page) }
 	j.sh("rm " + page)

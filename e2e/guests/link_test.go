@@ -13,7 +13,8 @@ import (
 // linksMade numbers the links of the namespace.
 var linksMade atomic.Int32
 
-// A link connects one card of a guest to the namespace while the guest has power.
+// A link is the TAP device and DHCP server that connect one network card of a QEMU guest to the test's network namespace. It exists
+// while the guest is powered on.
 type link struct {
 	card
 	name string
@@ -27,8 +28,8 @@ func macOf(address netip.Addr) string {
 	return append(net.HardwareAddr{2, 0}, address.AsSlice()...).String()
 }
 
-// ownAddress gives the namespace an address.
-func ownAddress(address netip.Addr) error {
+// addLoopbackAddress adds an address to the namespace's loopback interface. It rejects the addresses of real clouds' services.
+func addLoopbackAddress(address netip.Addr) error {
 	for _, prefix := range vendorAddresses {
 		if prefix.Contains(address) {
 			return fmt.Errorf("%s is a vendor's fixed address, which may appear only inside a guest; use servicesAddress", address)
@@ -41,7 +42,7 @@ func ownAddress(address netip.Addr) error {
 func (g *guest) openLink(c card) (*link, error) {
 	c.MAC, c.Model, c.MTU = cmp.Or(c.MAC, macOf(c.Address.Addr())), cmp.Or(c.Model, "virtio-net-pci"), cmp.Or(c.MTU, 1500)
 	l := &link{card: c, name: fmt.Sprint("guest", linksMade.Add(1))}
-	if err := ownAddress(c.Gateway); err != nil {
+	if err := addLoopbackAddress(c.Gateway); err != nil {
 		return nil, err
 	}
 	const script = `link=$1 mtu=$2 gateway=$3 address=$4

@@ -76,7 +76,7 @@ func TestLookalikes(t *testing.T) {
 			p.Image = system.image
 			j := startJourney(t, p)
 			defer j.explainFailure()
-			j.follow("apply", "-f", j.saveManifest(lookalikePool), "--yes")
+			j.cliWithProgress("apply", "-f", j.saveManifest(lookalikePool), "--yes")
 			expectLookalikeWorks(j, system.checks)
 
 			const hostKeys = "cat /etc/ssh/ssh_host_*_key.pub"
@@ -94,7 +94,7 @@ func expectLookalikeWorks(j *journey, checks []check) {
 	j.t.Helper()
 	j.awaitProven()
 	j.expect(slices.Concat(checks, lookalikeChecks, j.cloud.Account.Checks)...)
-	if out, err := j.try("ssh", "ops@app-1", "--", "sudo -n id -un"); out != "root\n" {
+	if out, err := j.tryCLI("ssh", "ops@app-1", "--", "sudo -n id -un"); out != "root\n" {
 		j.t.Errorf("sudo over SSH prints %q, want root: %v", out, err)
 	}
 	// Nothing listens on either port, so the port that the firewalls allow refuses the connection, and the other times out.

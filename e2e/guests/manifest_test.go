@@ -20,7 +20,7 @@ const spotCapacity = "spot: {fallback: true}"
 // initManifest returns what `provisionr init` prints for a cloud, with the account's values in the lines that ask for them.
 func (c *cluster) initManifest(cloud *runningCloud) string {
 	c.t.Helper()
-	manifest := c.pv("init", "--provider", cloud.profile.Name, "--out", "-")
+	manifest := c.cli("init", "--provider", cloud.profile.Name, "--out", "-")
 	for field, value := range cloud.Account.FillIn {
 		line := regexp.MustCompile(`(?m)^ +` + field + `: (.*) # FILL IN`).FindStringSubmatchIndex(manifest)
 		if line == nil {
@@ -46,6 +46,6 @@ func (c *cluster) saveManifest(manifest string) string {
 // applyToOneMachine applies a manifest whose pool is scaled to one machine, and waits for the rollout.
 func (c *cluster) applyToOneMachine(manifest string) {
 	c.t.Helper()
-	c.pv("apply", "-f", c.saveManifest(manifest), "--set", "app.size=1", "--yes", "--no-wait")
-	c.follow("wait", "pool/app")
+	c.cli("apply", "-f", c.saveManifest(manifest), "--set", "app.size=1", "--yes", "--no-wait")
+	c.cliWithProgress("wait", "pool/app")
 }

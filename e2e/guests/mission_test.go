@@ -15,7 +15,7 @@ import (
 // TestOneManifest applies one manifest to each cloud in turn, and changes only its provider. The pool must bring its data along, and have
 // the same proofs and package versions as on the first cloud. Each cloud is a subtest and one boot; -run may select any two or more.
 func TestOneManifest(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	var clouds []*runningCloud
 	for _, p := range []profile{ec2Profile, hetznerProfile, openstackProfile, vsphereProfile, gceProfile, azureProfile} {
 		clouds = append(clouds, w.start(p))
@@ -38,7 +38,8 @@ func TestOneManifest(t *testing.T) {
 			got := c.outcome()
 			if data == nil {
 				first = got
-				// Without the lock, every later machine would get these. Google's gets that cloud-init before its agent starts.
+				// Publish newer packages. Later machines would install them if the pool's package lock, its record of exact versions,
+				// did not work. The Compute Engine guest even installs the newer cloud-init before its agent starts.
 				newerNginx = w.publishNewer("nginx-light")
 				w.publishNewer("cloud-init")
 			}
@@ -49,7 +50,7 @@ func TestOneManifest(t *testing.T) {
 			data = c.writeData()
 		})
 	}
-	if out, err := c.try("lock", "update", "app", "--dry-run"); !foundChanges(err) || !strings.Contains(out, newerNginx) {
+	if out, err := c.tryCLI("lock", "update", "app", "--dry-run"); !foundChanges(err) || !strings.Contains(out, newerNginx) {
 		t.Errorf("the last machine is not offered nginx-light %s, so the lock has not been tested: %v", newerNginx, err)
 	}
 }
@@ -65,7 +66,7 @@ func (c *cluster) connectClouds(clouds []*runningCloud) (pool string) {
 	for _, cloud := range clouds {
 		objects := strings.Split(c.initManifest(cloud), "---\n")
 		network := withSettings(objects[1], fmt.Sprintf("routedTo: [%s]", strings.Join(networks, ", ")))
-		c.pv("apply", "-f", c.saveManifest(objects[0]+"---\n"+network), "--yes")
+		c.cli("apply", "-f", c.saveManifest(objects[0]+"---\n"+network), "--yes")
 		networks = append(networks, cloud.profile.Name)
 
 		perProvider += "    " + cloud.profile.Name + ":\n"

@@ -31,25 +31,25 @@ const (
 	neutronURL  = "http://127.0.0.1:9696/v2.0"
 )
 
-// A novaLab is an administrator's handle on the real OpenStack that tools/openstack starts. It runs in its own namespaces, with one
-// network link to the test's namespace (the world).
+// A novaLab is an administrator's client for the real OpenStack that tools/openstack starts. OpenStack runs in its own namespaces, with
+// one network link to the test's namespace.
 type novaLab struct {
-	*world
+	*testEnv
 	// files is the directory with its credentials, its logs and its network namespace.
 	files string
 	token string
 }
 
 // startNovaLab starts an OpenStack that has the network and the image which `provisionr init` suggests.
-func startNovaLab(w *world) *novaLab {
+func startNovaLab(w *testEnv) *novaLab {
 	image := w.image(profile{})
-	l := &novaLab{world: w}
+	l := &novaLab{testEnv: w}
 	l.launch()
 	l.connect()
 	l.signIn()
 	l.addImage(image)
-	l.awaitMention(novaURL+"/os-hypervisors/detail", "QEMU")
-	l.awaitMention(neutronURL+"/agents", "neutron-linuxbridge-agent")
+	l.awaitResponseContaining(novaURL+"/os-hypervisors/detail", "QEMU")
+	l.awaitResponseContaining(neutronURL+"/agents", "neutron-linuxbridge-agent")
 	l.awaitDHCPAgent()
 	l.post(novaURL+"/flavors", `{"flavor": {"name": "m1.guest", "vcpus": 1, "ram": 1024, "disk": 10}}`)
 	network := l.post(neutronURL+"/networks", `{"network": {"name": "private", "shared": true, "mtu": 1450,
@@ -72,11 +72,11 @@ func (l *novaLab) launch() {
 	cmd := commandInHostNetwork("../../tools/openstack", "guests")
 	cmd.Stderr = os.Stderr
 	input, err := cmd.StdinPipe()
-	l.check(err)
+	l.must(err)
 	output, err := cmd.StdoutPipe()
-	l.check(err)
-	l.check(cmd.Start())
-	l.t.Cleanup(func() { l.check(errors.Join(input.Close(), cmd.Wait())) })
+	l.must(err)
+	l.must(cmd.Start())
+	l.t.Cleanup(func() { l.must(errors.Join(input.Close(), cmd.Wait())) })
 	line, err := bufio.NewReader(output).ReadString('\n')
 	if err != nil {
 		l.t.Fatal("OpenStack did not start")
@@ -85,7 +85,8 @@ func (l *novaLab) launch() {
 	l.t.Logf("OpenStack's logs are in %s/log", l.files)
 }
 
-// connect makes the world the gateway of the guests' network, and offers the APIs there at the addresses in OpenStack's catalogue.
+// connect makes the test's namespace the gateway of the guests' network, and proxies the APIs into it at the addresses in OpenStack's
+// catalogue.
 func (l *novaLab) connect() {
 	l.run("nsenter", "--net="+l.files+"/net", "ip", "link", "set", "nova0", "netns", fmt.Sprint(os.Getpid()))
 	l.run("ip", "address", "add", novaGateway+"/24", "dev", "nova0")
@@ -140,16 +141,16 @@ func (l *novaLab) addImage(image bootImage) {
 
 func (l *novaLab) upload(path, properties string) (id string) {
 	file, err := os.Open(path)
-	l.check(err)
+	l.must(err)
 	defer file.Close()
 	id = l.post(glanceURL+"/images", `{"visibility": "public", "container_format": "bare", %s}`, properties).ID
 	l.call("PUT", glanceURL+"/images/"+id+"/file", "application/octet-stream", file)
 	return id
 }
 
-// awaitMention waits until a list of the API contains a word.
-func (l *novaLab) awaitMention(url, word string) {
-	for deadline := time.Now().Add(clusterPatience); !strings.Contains(l.get(url), word); time.Sleep(3 * time.Second) {
+// awaitResponseContaining waits until a list of the API contains a word.
+func (l *novaLab) awaitResponseContaining(url, word string) {
+	for deadline := time.Now().Add(waitTimeout); !strings.Contains(l.get(url), word); time.Sleep(3 * time.Second) {
 		if time.Now().After(deadline) {
 			l.t.Fatalf("%s does not list %s", url, word)
 		}
@@ -159,9 +160,9 @@ func (l *novaLab) awaitMention(url, word string) {
 // awaitDHCPAgent waits until the DHCP agent takes messages. The API lists it earlier, but it misses a network that is created then,
 // and no server on that network ever starts.
 func (l *novaLab) awaitDHCPAgent() {
-	started := pollUntil(clusterPatience, func() bool {
+	started := pollUntil(waitTimeout, func() bool {
 		log, err := os.ReadFile(l.files + "/log/neutron.log")
-		l.check(err)
+		l.must(err)
 		return strings.Contains(string(log), "DHCP agent started")
 	})
 	if !started {
@@ -177,7 +178,7 @@ type novaCreated struct {
 
 func (l *novaLab) post(url, format string, args ...any) (created novaCreated) {
 	answer, _ := l.call("POST", url, "application/json", strings.NewReader(fmt.Sprintf(format, args...)))
-	l.check(json.Unmarshal(answer, &created))
+	l.must(json.Unmarshal(answer, &created))
 	return created
 }
 
@@ -188,14 +189,14 @@ func (l *novaLab) get(url string) string {
 
 func (l *novaLab) call(method, url, contentType string, body io.Reader) ([]byte, http.Header) {
 	request, err := http.NewRequestWithContext(l.t.Context(), method, url, body)
-	l.check(err)
+	l.must(err)
 	request.Header.Set("Content-Type", contentType)
 	request.Header.Set("X-Auth-Token", l.token)
 	response, err := http.DefaultClient.Do(request)
-	l.check(err)
+	l.must(err)
 	defer response.Body.Close()
 	answer, err := io.ReadAll(response.Body)
-	l.check(err)
+	l.must(err)
 	if response.StatusCode >= http.StatusBadRequest {
 		l.t.Fatalf("%s %s: %s\n%s", method, url, response.Status, answer)
 	}

@@ -14,30 +14,30 @@ import (
 
 // TestNova proves the pool of `provisionr init` on a real OpenStack: Nova boots the guests, and Neutron connects and filters them.
 func TestNova(t *testing.T) {
-	w := newWorld(t)
+	w := newTestEnv(t)
 	lab := startNovaLab(w)
 	openstack := &runningCloud{cloud: &cloud{Account: lab.account()}, profile: profile{Name: "openstack"}}
 	c := startCluster(t, w, openstack)
 	defer c.explainFailure()
 	manifest := c.initManifest(openstack)
-	c.follow("apply", "-f", c.saveManifest(manifest), "--yes")
+	c.cliWithProgress("apply", "-f", c.saveManifest(manifest), "--yes")
 	c.awaitProven()
 
 	t.Run("guest", func(t *testing.T) {
-		c := c.in(t)
+		c := c.forTest(t)
 		c.expect(
 			check{"cat /sys/class/dmi/id/product_name", "OpenStack Nova"},
 			check{"readlink /run/cloud-init/cloud-id", "/run/cloud-init/cloud-id-configdrive"},
 			check{"cat /sys/class/net/eth0/mtu", "1450"},
 		)
-		if console := c.pv("console", "app-1"); !strings.Contains(console, "Cloud-init") {
+		if console := c.cli("console", "app-1"); !strings.Contains(console, "Cloud-init") {
 			t.Errorf("the console does not show the boot:\n%s", console)
 		}
 	})
-	t.Run("groups", func(t *testing.T) { novaFilters(c.in(t), manifest) })
-	t.Run("stop", func(t *testing.T) { novaStartsAgain(c.in(t)) })
+	t.Run("groups", func(t *testing.T) { checkSecurityGroups(c.forTest(t), manifest) })
+	t.Run("stop", func(t *testing.T) { checkRestartAfterPowerOff(c.forTest(t)) })
 
-	c.follow("delete", "pool", "app", "--yes", "--wait")
+	c.cliWithProgress("delete", "pool", "app", "--yes", "--wait")
 	lab.signIn() // The first token may have expired.
 	c.eventually("nothing of the pool is left", func() error {
 		for _, url := range []string{novaURL + "/servers/detail?all_tenants=1", neutronURL + "/ports", neutronURL + "/security-groups"} {
@@ -59,17 +59,18 @@ const novaArrivals = `table ip arrivals {
 	}
 }`
 
-// novaFilters shows that Neutron admits what the pool's rules allow and nothing else, as the rules change.
-func novaFilters(c *cluster, manifest string) {
+// checkSecurityGroups shows that Neutron admits what the pool's rules allow and nothing else, as the rules change.
+func checkSecurityGroups(c *cluster, manifest string) {
 	c.sh("nft '" + novaArrivals + "'")
+	// The initial manifest opens only port 80, and only to the pool's network.
 	novaAwaitArrivals(c, "neighbour:80", "peer:80")
 
 	const rule = `ports: ["80"], from: [network]}`
 	changed := strings.Replace(manifest, rule, `ports: ["80"], from: [any]}`+"\n"+`      - {name: peers, ports: ["8080"], from: ["pool:app"]}`, 1)
-	c.follow("apply", "-f", c.saveManifest(changed), "--yes")
+	c.cliWithProgress("apply", "-f", c.saveManifest(changed), "--yes")
 	novaAwaitArrivals(c, "neighbour:80", "peer:80", "peer:8080", "stranger:80")
 
-	c.follow("apply", "-f", c.saveManifest(manifest), "--yes")
+	c.cliWithProgress("apply", "-f", c.saveManifest(manifest), "--yes")
 	novaAwaitArrivals(c, "neighbour:80", "peer:80")
 }
 
@@ -95,7 +96,7 @@ func novaAwaitArrivals(c *cluster, want ...string) {
 					conn.Close()
 				}
 			}
-			c.pv("exec", "app-2", "--", "sh", "-c", fmt.Sprintf("timeout 3 bash -c ': </dev/tcp/%s/%s' || true", target, port))
+			c.cli("exec", "app-2", "--", "sh", "-c", fmt.Sprintf("timeout 3 bash -c ': </dev/tcp/%s/%s' || true", target, port))
 		}
 		var got []string
 		for _, match := range element.FindAllStringSubmatch(c.sh("nft list set ip arrivals seen"), -1) {
@@ -110,9 +111,9 @@ func novaAwaitArrivals(c *cluster, want ...string) {
 	})
 }
 
-// novaStartsAgain switches a guest off from inside. Nova must notice, and the server must have it start the same machine.
-func novaStartsAgain(c *cluster) {
-	c.follow("scale", "app", "1", "--yes", "--wait")
+// checkRestartAfterPowerOff switches a guest off from inside. Nova must notice, and the server must have it start the same machine.
+func checkRestartAfterPowerOff(c *cluster) {
+	c.cliWithProgress("scale", "app", "1", "--yes", "--wait")
 	before := c.machine()
 	c.sh("systemd-run --on-active=3 --timer-property=AccuracySec=1 systemctl poweroff")
 	after := c.awaitMachine("app-1 has booted again", func(m machine) bool { return m.Status.Agent.BootID != before.Status.Agent.BootID })

@@ -36,7 +36,7 @@ const (
 	neutronResolver = "10.3.0.2"
 )
 
-func startOpenStack(t *testing.T, w *world) *cloud {
+func startOpenStack(t *testing.T, w *testEnv) *cloud {
 	stack := openstacktest.New()
 	stack.NetworkName, stack.Subnet = "private", netip.MustParsePrefix("10.3.0.0/24")
 	stack.AddRouter(openstacktest.Object{"network_id": "public"})

@@ -46,13 +46,13 @@ func (c *cluster) machine() machine {
 	return c.awaitMachine("app-1 is ready", func(machine) bool { return true })
 }
 
-// awaitProven waits until the pool is up to date, and its machines have repeated every proof with success.
+// awaitProven waits until the pool "app" is up to date and `provisionr verify` confirms that its machines match the manifest.
 func (c *cluster) awaitProven() {
 	c.t.Helper()
 	c.eventually("the pool is proven", func() error {
-		_, err := c.try("wait", "pool/app", "--timeout", "1m")
+		_, err := c.tryCLI("wait", "pool/app", "--timeout", "1m")
 		if err == nil {
-			_, err = c.try("verify", "app")
+			_, err = c.tryCLI("verify", "app")
 		}
 		return err
 	})
@@ -67,7 +67,7 @@ type event struct {
 // eventsSince returns the messages of the events with a reason.
 func (c *cluster) eventsSince(since time.Time, reason string) (messages []string) {
 	c.t.Helper()
-	for stream := json.NewDecoder(strings.NewReader(c.pv("events", "--since", "1d", "-o", "json"))); stream.More(); {
+	for stream := json.NewDecoder(strings.NewReader(c.cli("events", "--since", "1d", "-o", "json"))); stream.More(); {
 		var e event
 		c.must(stream.Decode(&e))
 		if e.Reason == reason && (e.Time.After(since) || e.LastTime.After(since)) {
@@ -88,14 +88,14 @@ func (c *cluster) findEvent(since time.Time, reason string) error {
 // sh runs a shell command as root on app-1, through its agent.
 func (c *cluster) sh(command string) string {
 	c.t.Helper()
-	return strings.TrimSpace(c.pv("exec", "app-1", "--", "sh", "-ec", command))
+	return strings.TrimSpace(c.cli("exec", "app-1", "--", "sh", "-ec", command))
 }
 
 // expect runs checks on app-1.
 func (c *cluster) expect(checks ...check) {
 	c.t.Helper()
 	for _, check := range checks {
-		out, err := c.try("exec", "app-1", "--", "sh", "-c", "(\n"+check.Command+"\n) || true")
+		out, err := c.tryCLI("exec", "app-1", "--", "sh", "-c", "(\n"+check.Command+"\n) || true")
 		if got := strings.TrimSpace(out); err != nil {
 			c.t.Error(err)
 		} else if got != check.Want {

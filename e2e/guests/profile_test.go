@@ -32,7 +32,7 @@ type profile struct {
 	// RenewLease is a shell command that makes a guest renew its leases. The default asks systemd-networkd.
 	RenewLease string
 	// Start starts the fake cloud. The whole test process is inside the namespace, so the fake cloud may listen on loopback.
-	Start func(t *testing.T, w *world) *cloud
+	Start func(t *testing.T, w *testEnv) *cloud
 }
 
 // A cloud is the interface to a running fake cloud. Its functions are called from several goroutines, and only Instances is required.
@@ -51,7 +51,7 @@ type cloud struct {
 	// QEMUEnv is added to the environment of QEMU.
 	QEMUEnv []string
 
-	// Account is what the journey needs to use the cloud as a customer.
+	// Account contains the credentials, settings and checks that the common test scenario (journey_test.go) uses for this cloud.
 	Account account
 }
 
@@ -111,7 +111,7 @@ type lease struct {
 	NoRouter bool
 	// Routes are option 121.
 	Routes []route
-	// DNS and NTP are IPv4 addresses. Use servicesAddress, or an address given to world.addAddress.
+	// DNS and NTP are IPv4 addresses. Use servicesAddress, or an address given to testEnv.addAddress.
 	DNS, NTP         []string
 	Hostname, Domain string
 	// Options are any others, by their code.

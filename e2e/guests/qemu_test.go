@@ -17,7 +17,8 @@ import (
 	"time"
 )
 
-// An emulator is one run of QEMU.
+// An emulator is one QEMU process, from power-on to power-off. It runs a guest, the virtual machine behind an instance of a fake cloud,
+// and hot-plugs disks as the cloud's API attaches and detaches them.
 type emulator struct {
 	guest   *guest
 	links   []*link
@@ -117,16 +118,16 @@ func (q *emulator) takeDisk(d disk, root bool) (p *pluggedDisk, err error) {
 	return p, nil
 }
 
-// followDisks pulls out, plugs in and grows disks until the running guest has the wanted ones.
-func (q *emulator) followDisks(wanted []disk) (err error) {
+// syncDisks detaches, attaches and grows disks so that the running guest's disks match wanted.
+func (q *emulator) syncDisks(wanted []disk) (err error) {
 	for id, p := range q.plugged {
 		if !slices.ContainsFunc(wanted, func(d disk) bool { return d.ID == id }) {
-			err = errors.Join(err, q.pullOut(p))
+			err = errors.Join(err, q.detachDisk(p))
 		}
 	}
 	for _, d := range wanted {
 		if p := q.plugged[d.ID]; p == nil {
-			err = errors.Join(err, q.plugIn(d))
+			err = errors.Join(err, q.attachDisk(d))
 		} else if d.GiB > p.GiB {
 			p.GiB = d.GiB
 			err = errors.Join(err, q.runMonitorCommand(fmt.Sprintf("block_resize %s %dG", p.name(), d.GiB)))
@@ -135,7 +136,7 @@ func (q *emulator) followDisks(wanted []disk) (err error) {
 	return err
 }
 
-func (q *emulator) plugIn(d disk) error {
+func (q *emulator) attachDisk(d disk) error {
 	p, err := q.takeDisk(d, false)
 	if err != nil {
 		return err
@@ -143,13 +144,14 @@ func (q *emulator) plugIn(d disk) error {
 	return errors.Join(q.runMonitorCommand(fmt.Sprintf("drive_add 0 %q", p.drive())), q.runMonitorCommand(fmt.Sprintf("device_add %q", p.device())))
 }
 
-// pullOut asks the guest to give up a disk, and releases the disk if it has. Until then, followDisks calls it again.
-func (q *emulator) pullOut(p *pluggedDisk) error {
+// detachDisk requests the hot-unplug of a disk, and releases the disk's file if the guest has completed it. Until then, syncDisks keeps
+// calling it.
+func (q *emulator) detachDisk(p *pluggedDisk) error {
 	// The answer does not matter: QEMU refuses while the last request is pending, and once the device is gone.
-	if _, err := q.monitorCommand("device_del " + p.name()); err != nil {
+	if _, err := q.monitorOutput("device_del " + p.name()); err != nil {
 		return err
 	}
-	drives, err := q.monitorCommand("info block")
+	drives, err := q.monitorOutput("info block")
 	if err == nil && !strings.Contains(drives, p.path+" ") {
 		q.guest.record("%s is pulled out", p.ID)
 		delete(q.plugged, p.ID)
@@ -161,15 +163,15 @@ func (q *emulator) pullOut(p *pluggedDisk) error {
 // runMonitorCommand runs a command of QEMU's monitor that must succeed.
 func (q *emulator) runMonitorCommand(command string) error {
 	q.guest.record("%s", command)
-	answer, err := q.monitorCommand(command)
+	answer, err := q.monitorOutput(command)
 	if err == nil && answer != "" && answer != "OK" {
 		return fmt.Errorf("%s: %s", command, answer)
 	}
 	return err
 }
 
-// monitorCommand runs a command in QEMU's human monitor (HMP), which takes devices in the same syntax as the command line, and returns its output.
-func (q *emulator) monitorCommand(command string) (answer string, err error) {
+// monitorOutput runs a command in QEMU's human monitor (HMP), which takes devices in the same syntax as the command line, and returns its output.
+func (q *emulator) monitorOutput(command string) (answer string, err error) {
 	if q.monitor == nil {
 		pollUntil(time.Minute, func() bool {
 			q.monitor, err = net.Dial("unix", filepath.Join(q.guest.dir, "monitor"))

@@ -14,20 +14,21 @@ import (
 // pollInterval is how often the harness polls state that has no notifications, such as a fake cloud's instances.
 const pollInterval = 250 * time.Millisecond
 
-// A runningCloud is a fake cloud with a guest behind each of its instances.
+// A runningCloud connects a fake cloud API to real virtual machines. The fake only keeps records of instances. runningCloud polls those
+// records and runs a QEMU guest for each, so that an instance which Provisionr launches through the API really boots.
 type runningCloud struct {
 	*cloud
 	profile profile
-	world   *world
+	world   *testEnv
 	image   bootImage
 	disks   *diskStore
 }
 
-// start starts a cloud, which runs until the world's test ends.
-func (w *world) start(p profile) *runningCloud {
+// start starts a cloud, which runs until the test ends.
+func (w *testEnv) start(p profile) *runningCloud {
 	c := &runningCloud{profile: p, world: w, image: w.image(p)}
 	c.disks = &diskStore{dir: filepath.Join(w.dir, p.Name), image: c.image.Disk, files: map[string]*diskFile{}}
-	w.check(os.Mkdir(c.disks.dir, 0o700))
+	w.must(os.Mkdir(c.disks.dir, 0o700))
 	c.cloud = p.Start(w.t, w)
 	// The test's context would end before the cleanups that want to look at the guests.
 	ctx, cancel := context.WithCancel(context.Background())
@@ -40,15 +41,16 @@ func (w *world) start(p profile) *runningCloud {
 	return c
 }
 
-// supervise creates a guest for each new instance, tells it of changes, and ends it with its instance.
+// supervise polls the fake cloud until ctx ends. It creates a guest for each new instance, passes the latest state to existing guests,
+// and stops the guests of deleted instances.
 func (c *runningCloud) supervise(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
 	for ; ctx.Err() == nil; time.Sleep(pollInterval) {
 		instances := c.Instances()
-		// The copies are listed second, so that they include all that these instances start from.
+		// List images and snapshots after the instances, so that every image that a listed instance boots from is included.
 		if c.Copies != nil {
-			c.disks.noteCopies(c.Copies())
+			c.disks.queueCopies(c.Copies())
 		}
 		for _, g := range c.guests() {
 			if !slices.ContainsFunc(instances, func(i instance) bool { return i.ID == g.instance().ID }) {
@@ -63,7 +65,7 @@ func (c *runningCloud) supervise(ctx context.Context) {
 			life, end := context.WithCancel(ctx)
 			g := c.addGuest(i, end)
 			running.Go(func() {
-				if err := g.follow(life); err != nil {
+				if err := g.syncPowerState(life); err != nil {
 					c.world.t.Errorf("the guest of %s: %v", i.ID, err)
 				}
 				g.reportIfFailed()

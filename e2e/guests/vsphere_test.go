@@ -24,7 +24,7 @@ var vsphereProfile = profile{Name: "vsphere", Image: "vsphere", KernelArguments:
 // TestVSphere runs the common scenario (see runJourney) on QEMU guests behind a simulated vCenter.
 func TestVSphere(t *testing.T) { runJourney(t, vsphereProfile) }
 
-func startVSphere(t *testing.T, w *world) *cloud {
+func startVSphere(t *testing.T, w *testEnv) *cloud {
 	vcenter := vspheretest.New(t)
 	vcenter.RealGuests = true
 	vcenter.AddTemplate(t, "debian-12-1", "debian12_64Guest")

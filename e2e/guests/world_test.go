@@ -14,10 +14,12 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/need"
 )
 
-// vendorAddresses are the fixed addresses of the clouds' services. Nothing outside a guest may have or use one.
+// vendorAddresses are the fixed addresses of real clouds' services, such as instance metadata. They must never be used outside a guest,
+// so that a test cannot reach a real service. Each guest redirects them to the fake services.
 var vendorAddresses = []netip.Prefix{netip.MustParsePrefix("169.254.0.0/16"), netip.MustParsePrefix("168.63.129.16/32")}
 
-// worldRules drops and counts packets for the vendors' addresses, and takes those that a guest has redirected to the services.
+// worldRules is an nftables ruleset. It drops and counts any packet for vendorAddresses that escapes a guest, and delivers the packets
+// that a guest has redirected to the fake services.
 const worldRules = `table ip world {
 	counter escaped {}
 	chain guard {
@@ -30,9 +32,9 @@ const worldRules = `table ip world {
 	}
 }`
 
-// A world is the environment in the test's network namespace: a fake internet (DNS, NTP and a package mirror) and any number of fake
+// A testEnv is the environment in the test's network namespace: a fake internet (DNS, NTP and a package mirror) and any number of fake
 // clouds with their QEMU guests. Only one can exist at a time.
-type world struct {
+type testEnv struct {
 	t *testing.T
 	// dir has the mirror, and a directory for each cloud.
 	dir          string
@@ -44,16 +46,16 @@ type world struct {
 	guests    []*guest
 }
 
-func newWorld(t *testing.T) *world {
+func newTestEnv(t *testing.T) *testEnv {
 	need.Program(t, "qemu-system-x86_64", "qemu-img", "nft", "gpg", "/usr/bin/python3")
-	w := &world{t: t, names: map[string]string{}, addresses: map[string]bool{}}
+	w := &testEnv{t: t, names: map[string]string{}, addresses: map[string]bool{}}
 	var err error
 	w.dir, err = os.MkdirTemp("", "guests") // The path of t.TempDir can be too long for a socket.
-	w.check(err)
-	t.Cleanup(func() { w.check(os.RemoveAll(w.dir)) })
+	w.must(err)
+	t.Cleanup(func() { w.must(os.RemoveAll(w.dir)) })
 
 	w.run("ip", "link", "set", "lo", "up")
-	w.check(os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0))
+	w.must(os.WriteFile("/proc/sys/net/ipv4/ip_forward", []byte("1"), 0))
 	w.run("nft", worldRules)
 	t.Cleanup(func() {
 		if counter := w.run("nft", "list counter ip world escaped"); !strings.Contains(counter, "packets 0 ") {
@@ -61,7 +63,7 @@ func newWorld(t *testing.T) *world {
 		}
 		w.run("nft", "delete table ip world")
 	})
-	w.check(ownAddress(netip.MustParseAddr(serversAddress)))
+	w.must(addLoopbackAddress(netip.MustParseAddr(serversAddress)))
 	w.startInternet()
 	w.addAddress(servicesAddress)
 	w.serve(servicesAddress+":80", http.HandlerFunc(w.answerMetadata))
@@ -69,7 +71,7 @@ func newWorld(t *testing.T) *world {
 }
 
 // answerMetadata passes a request to the cloud of the guest that has sent it.
-func (w *world) answerMetadata(response http.ResponseWriter, r *http.Request) {
+func (w *testEnv) answerMetadata(response http.ResponseWriter, r *http.Request) {
 	address, _, _ := net.SplitHostPort(r.RemoteAddr)
 	g := w.guestAt(address)
 	if g == nil || g.cloud.Metadata == nil {
@@ -81,7 +83,7 @@ func (w *world) answerMetadata(response http.ResponseWriter, r *http.Request) {
 }
 
 // guestAt returns the newest guest that has an address, or nil.
-func (w *world) guestAt(address string) (found *guest) {
+func (w *testEnv) guestAt(address string) (found *guest) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, g := range w.guests {
@@ -95,9 +97,9 @@ func (w *world) guestAt(address string) (found *guest) {
 }
 
 // serve answers HTTP until the test ends, and returns the address.
-func (w *world) serve(address string, handler http.Handler) string {
+func (w *testEnv) serve(address string, handler http.Handler) string {
 	listener, err := net.Listen("tcp4", address)
-	w.check(err)
+	w.must(err)
 	server := &http.Server{Handler: handler}
 	go server.Serve(listener)
 	w.t.Cleanup(func() { server.Close() })
@@ -105,14 +107,14 @@ func (w *world) serve(address string, handler http.Handler) string {
 }
 
 // run is runProgram for a program that must succeed.
-func (w *world) run(name string, args ...string) string {
+func (w *testEnv) run(name string, args ...string) string {
 	w.t.Helper()
 	out, err := runProgram(name, args...)
-	w.check(err)
+	w.must(err)
 	return out
 }
 
-func (w *world) check(err error) {
+func (w *testEnv) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
