@@ -43,6 +43,7 @@ type Cluster struct {
 // NewCluster reserves directories, subnets and the ports of three servers for a cluster, but does not start it.
 func NewCluster(t testing.TB) *Cluster {
 	t.Helper()
+	// The arguments are offsets from the first port. The methods in api.go, such as APIAddress and DNSPort, compute the same offsets.
 	port := porttest.Reserve(t, 1, 2, 10, 11, 12, 20, 21, 22, 50, 1050, 2050)
 	dir := t.TempDir()
 	return &Cluster{T: t, Dir: dir, DataParent: dir, Port: int(port), Subnet: porttest.ReserveSubnet(t), SecondSubnet: porttest.ReserveSubnet(t)}

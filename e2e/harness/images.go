@@ -36,15 +36,15 @@ type PoolImage struct{ URL, Sha256 string }
 // kernel, with the given kernel arguments.
 func BuildImage(t testing.TB, arguments string, scripts ...string) PoolImage {
 	const fastEmulationArgs = " mitigations=off norandmaps no5lvl noxsave clearcpuid=smap,smep,erms"
-	disk, path := lookalikeDisk(t, append([]string{"partitioned"}, scripts...)...), filepath.Join(t.TempDir(), "image.qcow2")
+	disk, path := deriveImage(t, append([]string{"partitioned"}, scripts...)...), filepath.Join(t.TempDir(), "image.qcow2")
 	RunOnHost(t, filepath.Join(imageScripts, "bootable"), disk.Path, path, arguments+fastEmulationArgs)
 	sum := strings.Fields(RunOnHost(t, "sha256sum", path))[0]
 	t.Cleanup(func() { _ = os.Remove(filepath.Join(HostCache, "images", sum)) }) // The provider may have cached a copy.
 	return PoolImage{path, sum}
 }
 
-// lookalikeDisk applies the named scripts of testdata/lookalikes to Debian's image, in order, and returns the resulting image.
-func lookalikeDisk(t testing.TB, names ...string) image.Image {
+// deriveImage applies the named scripts of testdata/lookalikes to Debian's image, in order, and returns the resulting image.
+func deriveImage(t testing.TB, names ...string) image.Image {
 	disk := DebianImage(t)
 	for _, script := range slices.Compact(names) {
 		out := RunOnHost(t, filepath.Join(imageScripts, "derive"), disk.Path, filepath.Join(imageScripts, script), filepath.Join(HostCache, "lookalikes"))

@@ -23,8 +23,9 @@ var statedOutput = regexp.MustCompile(` # .*prints "([^"]+)"`)
 
 var needsConfirmation = regexp.MustCompile(`^provisionr (apply|unprotect|delete \w+|rollout undo|machine (remove|replace)|backup restore)`)
 
-// FollowPage saves a page's manifests and runs its commands, in a directory that contains a copy of the examples. Both the page and the
-// examples are passed through edit. docs/contributing/manual.md describes the conventions.
+// FollowPage tests a page of the manual by doing what a reader would: it saves the page's manifests and runs its shell commands, in a
+// directory with copies of the examples that the page mentions. page is relative to docs/. edit adapts the page and the examples to the
+// test, for example by replacing a server's address. See RunLine for how a command states its expected result.
 func (c *Cluster) FollowPage(t *testing.T, page string, edit *strings.Replacer) {
 	dir := t.TempDir()
 	read := func(path string) string {
@@ -58,7 +59,8 @@ func (c *Cluster) FollowPage(t *testing.T, page string, edit *strings.Replacer) 
 		}
 		for line := range strings.Lines(body) {
 			if strings.HasPrefix(line, "provisionr dns ds ") {
-				// The first key is created in the background, faster than a reader types.
+				// The zone's first DNSSEC key is created in the background. A person would not notice the delay, but a script must
+				// wait.
 				c.Eventually("the zone has a key", time.Minute, func() error {
 					_, err := c.TryCLI(strings.Fields(line)[1:4]...)
 					return err

@@ -9,13 +9,15 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
-// DrainQuickly gives the default zone a TTL of one second, which is how long a leaving machine then waits for its clients.
+// DrainQuickly speeds up tests that remove machines. A machine that is removed from DNS keeps serving for the records' TTL, so this
+// sets the default zone's TTL to one second.
 func (c *Cluster) DrainQuickly() {
 	const zone = "apiVersion: provisionr/v1\nkind: Zone\nmetadata: {name: default}\nspec: {domain: %s, ttl: 1}\n"
 	c.CLI("apply", "-f", c.WriteManifest(fmt.Sprintf(zone, c.Settings()["DOMAIN"])), "--yes")
 }
 
-// DisableBaking turns off baked images for the local provider. Baking is on by default, so each caller should say why it turns it off.
+// DisableBaking stops the local provider from building images with a pool's packages preinstalled. Baking is on by default, so each
+// caller should say why it turns it off.
 func (c *Cluster) DisableBaking() {
 	c.T.Helper()
 	const provider = "{apiVersion: provisionr/v1, kind: Provider, metadata: {name: local}, spec: {local: {owner: s1}, bake: false}}"
