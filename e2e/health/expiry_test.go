@@ -29,6 +29,7 @@ const expiringKeysFormat = checkedPoolManifest +
 // checkExpiryWarnings gives the pool of TestChecks an apt signing key and a certificate that expire in 20 days. The metrics, the CLI
 // and the console must warn of both, and the warnings must end when they are renewed.
 func checkExpiryWarnings(t *testing.T, d *harness.Cluster) {
+	// The key was created 300 days ago, and expires in 20.
 	key := expirytest.NewKey(t, -300, 20)
 	serveEmptyRepository(t, d.Subnet.Gateway(), key)
 	applyCredentials := func(certificateDays int, key expirytest.Key) {
@@ -55,6 +56,7 @@ func checkExpiryWarnings(t *testing.T, d *harness.Cluster) {
 	keyWarning, certificateWarning := "key "+key.ID()+" expires on 20", "the certificate expires on 20"
 
 	applyCredentials(20, key)
+	// Each of the two machines has two warnings, and stays ready.
 	awaitText("/metrics", metrics, `pool_warnings{kind="expiry",pool="app"} 4`, `pool_ready_machines{pool="app"} 2`)
 	awaitText("verify", func() string { return d.CLI("verify", "app") }, keyWarning, "in signedBy", certificateWarning, "in the secret www-tls")
 	awaitText("status", func() string { return d.CLI("status") }, certificateWarning, "provisionr secret set www-tls")

@@ -26,16 +26,38 @@ func (s statusViews) list() []string {
 }
 
 var (
-	healthy = statusViews{"exit 0, proven", "ready, pool ready", "exit 0", "ready, proven", "ready, proven", "listed"}
-	broken  = statusViews{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "not listed"}
-	// mismatched is the status after a failed proof that leaves the services and health checks working. The machine stays in DNS.
-	mismatched = statusViews{"exit 1, failed", "degraded, pool degraded", "exit 1", "degraded, failed", "degraded, failed", "listed"}
+	healthy = statusViews{
+		verify: "exit 0, proven", get: "ready, pool ready", wait: "exit 0",
+		metrics: "ready, proven", console: "ready, proven", dns: "listed",
+	}
+	// broken is the status of a machine that cannot serve its clients, and is therefore removed from DNS.
+	broken = statusViews{
+		verify: "exit 1, failed", get: "degraded, pool degraded", wait: "exit 1",
+		metrics: "degraded, failed", console: "degraded, failed", dns: "not listed",
+	}
+	// mismatched is the status of a machine that differs from its manifest while its services and health checks work. It stays in DNS.
+	mismatched = statusViews{
+		verify: "exit 1, failed", get: "degraded, pool degraded", wait: "exit 1",
+		metrics: "degraded, failed", console: "degraded, failed", dns: "listed",
+	}
 	// An unresponsive agent alone (silent) does not remove the machine from DNS, but it does if the service is down as well (dead).
-	silent = statusViews{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "listed"}
-	dead   = statusViews{"exit 1, missing", "unreachable, pool degraded", "exit 1", "unreachable, missing", "unreachable, missing", "not listed"}
-	// These two faults cause a warning, and leave the machine ready.
-	jobFailed  = statusViews{"exit 1, failed", "ready, pool ready, job", "exit 0", "ready, failed, job", "ready, failed, warn", "listed"}
-	nearlyFull = statusViews{"exit 0, proven", "ready, pool ready, disk", "exit 0", "ready, proven, disk", "ready, proven, warn", "listed"}
+	silent = statusViews{
+		verify: "exit 1, missing", get: "unreachable, pool degraded", wait: "exit 1",
+		metrics: "unreachable, missing", console: "unreachable, missing", dns: "listed",
+	}
+	dead = statusViews{
+		verify: "exit 1, missing", get: "unreachable, pool degraded", wait: "exit 1",
+		metrics: "unreachable, missing", console: "unreachable, missing", dns: "not listed",
+	}
+	// A failed timer job and a nearly full disk cause a warning, and leave the machine ready.
+	jobFailed = statusViews{
+		verify: "exit 1, failed", get: "ready, pool ready, job", wait: "exit 0",
+		metrics: "ready, failed, job", console: "ready, failed, warn", dns: "listed",
+	}
+	nearlyFull = statusViews{
+		verify: "exit 0, proven", get: "ready, pool ready, disk", wait: "exit 0",
+		metrics: "ready, proven, disk", console: "ready, proven, warn", dns: "listed",
+	}
 )
 
 // readViews reads the machine's status from every interface. `verify` makes the agents repeat their proofs, so it runs only if

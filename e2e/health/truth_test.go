@@ -19,7 +19,7 @@ import (
 // caseFunctions.
 type truthCase struct {
 	name string
-	// proofs names the proofs that the difference concerns, separated by spaces.
+	// proofs names the affected proofs, separated by spaces. A proof is the agent's check of one part of the manifest, such as "files".
 	proofs string
 	// want is the status that every interface must report. Default: mismatched.
 	want statusViews
@@ -67,6 +67,7 @@ func TestTruth(t *testing.T) {
 	}
 }
 
+// TestTruthCoversEveryProof requires that each kind of proof is made to fail by at least one case of TestTruth.
 func TestTruthCoversEveryProof(t *testing.T) {
 	var falsified []string
 	for _, l := range truthPools() {
