@@ -101,6 +101,8 @@ spec:
       - {name: web, ports: ["80", "443", "8080", "8099"], to: [any]}
 `
 
+// TestAssumptions tests every assumption that works in a container. An assumption is something that the manifest requires of each
+// machine, such as a package, file or service.
 func TestAssumptions(t *testing.T) {
 	t.Parallel()
 	testAssumptions(t, harness.StartCluster(t))
@@ -251,6 +253,7 @@ spec:
 	d.CLI("exec", "full-1", "--", "sh", "-c", "echo thesis >/home/ada/thesis")
 	d.CLI("apply", "-f", d.WriteManifest(emptied+placement), "--yes", "--timeout", "6m")
 	for _, c := range []struct{ command, want string }{
+		// The accounts are gone, but ada's home directory stays because it contains her own file.
 		{"getent passwd ada ops; getent group crew; ls /home", "ada\n"},
 		{"ls -d /etc/full /opt/app /opt/app.tar /usr/local/bin/hello /etc/systemd/system/*full*", ""},
 		{"systemctl is-active full full-talk.socket work@1", "inactive\ninactive\ninactive\n"},

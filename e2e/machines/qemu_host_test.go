@@ -18,11 +18,11 @@ func checkKernelSettings(t *testing.T, d *harness.Cluster) {
 		t.Errorf("transparent huge pages = %s, want madvise", modes)
 	}
 	for _, c := range []struct{ name, command, want, drift string }{
-		{"sysctl", "cat /proc/sys/vm/swappiness", "11", "echo 60 > /proc/sys/vm/swappiness"},
-		{"module", "grep -c ^dummy /proc/modules", "1", "modprobe -r dummy"},
-		{"timezone", "date +%Z | grep -c CES*T", "1", "ln -sf /usr/share/zoneinfo/UTC /etc/localtime"},
-		{"swap", "grep -c swapfile /proc/swaps", "1", "swapoff -a"},
-		{"filesystem", "findmnt -no FSTYPE /data", "ext4", "umount /data"},
+		{name: "sysctl", command: "cat /proc/sys/vm/swappiness", want: "11", drift: "echo 60 > /proc/sys/vm/swappiness"},
+		{name: "module", command: "grep -c ^dummy /proc/modules", want: "1", drift: "modprobe -r dummy"},
+		{name: "timezone", command: "date +%Z | grep -c CES*T", want: "1", drift: "ln -sf /usr/share/zoneinfo/UTC /etc/localtime"},
+		{name: "swap", command: "grep -c swapfile /proc/swaps", want: "1", drift: "swapoff -a"},
+		{name: "filesystem", command: "findmnt -no FSTYPE /data", want: "ext4", drift: "umount /data"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if got := strings.TrimSpace(d.CLI("exec", "vm-1", "--", "sh", "-c", c.command)); got != c.want {
