@@ -147,7 +147,8 @@ func TestPackageLockOfPostgreSQL(t *testing.T) {
 	})
 }
 
-// expectExit runs the CLI, and expects an exit code and a text in its output.
+// expectExit runs the CLI, and expects an exit code and a text in its output. Code 1 means a failure or refusal, and code 2 that
+// updates or changes are pending.
 func expectExit(d *harness.Cluster, code int, text string, args ...string) {
 	d.T.Helper()
 	if got, out := d.CLIExitCode(args...); got != code || !strings.Contains(out, text) {
