@@ -35,7 +35,8 @@ import (
 // patience bounds the wait for one manifest to take effect on a busy host.
 const patience = 3 * time.Minute
 
-// cluster is one server and a cloud, in this process.
+// cluster is a real Provisionr server, a simulated cloud and real agents on simulated machines, all in this process. It records what
+// each agent has applied, so that tests can compare a plan with its actual effects.
 type cluster struct {
 	t     *testing.T
 	api   *client.Client
@@ -66,7 +67,7 @@ func newCluster(t *testing.T) *cluster {
 	}}
 	c.cloud.Capabilities.SettleWindow = time.Millisecond
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
-		c.ok(os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
+		c.must(os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 	}
 	// The process id keeps two runs on one host apart.
 	address := netip.AddrFrom4([4]byte{127, 94, byte(os.Getpid() >> 8), byte(os.Getpid()) | 1})
@@ -94,17 +95,17 @@ func newCluster(t *testing.T) *cluster {
 	}
 	t.Cleanup(func() {
 		c.cloud.Close()
-		c.ok(<-ended)
+		c.must(<-ended)
 	})
 	certificate, err := tls.X509KeyPair(admin.Certificate, admin.Key)
-	c.ok(err)
+	c.must(err)
 	c.api, err = client.Connect(client.Config{Servers: []string{address.String() + ":7443"}, CA: admin.Roots, Certificate: &certificate})
-	c.ok(err)
+	c.must(err)
 	t.Cleanup(func() { c.api.Close() })
 	return c
 }
 
-func (c *cluster) ok(err error) {
+func (c *cluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
@@ -116,36 +117,36 @@ func (c *cluster) ok(err error) {
 func (c *cluster) supervise(ctx context.Context, config agent.Config) error {
 	resources := config.Parts.Resources
 	config.Parts.Resources = func(s *agentdesired.State, h *host.Host) []converge.Resource {
-		return append(resources(s, h), witness{c, appliedState{s, h.Root}})
+		return append(resources(s, h), stateRecorder{c, appliedState{s, h.Root}})
 	}
 	return simulated.RunAgent(ctx, config)
 }
 
-// witness is a fake resource whose Apply records the desired state in cluster.agents.
-type witness struct {
+// stateRecorder is a fake resource whose Apply records the desired state in cluster.agents.
+type stateRecorder struct {
 	*cluster
 	appliedState
 }
 
-func (witness) Name() string { return "witness/state" }
+func (stateRecorder) Name() string { return "witness/state" }
 
-func (w witness) Check(context.Context) (diff converge.Diff, _ error) {
+func (w stateRecorder) Check(context.Context) (diff converge.Diff, _ error) {
 	if noted, ok := w.agents.Load(w.state.Machine.GetMachineId()); !ok || !slices.Equal(noted.(appliedState).state.Hash, w.state.Hash) {
 		diff.Text = "another state"
 	}
 	return diff, nil
 }
 
-func (w witness) Apply(context.Context) error {
+func (w stateRecorder) Apply(context.Context) error {
 	w.agents.Store(w.state.Machine.GetMachineId(), w.appliedState)
 	return nil
 }
 
-// settle waits until nothing is left to do.
+// settle waits until all pools are ready, and the cloud and all agents match the last manifest.
 func (c *cluster) settle() {
 	c.t.Helper()
 	deadline, ticks := time.After(patience), time.Tick(20*time.Millisecond)
-	for err := c.busy(); err != nil; err = c.busy() {
+	for err := c.unfinishedWork(); err != nil; err = c.unfinishedWork() {
 		select {
 		case <-deadline:
 			c.t.Fatalf("the cluster does not settle: %v", err)
@@ -154,8 +155,8 @@ func (c *cluster) settle() {
 	}
 }
 
-// busy returns an error that describes unfinished work, or nil if the cluster has settled.
-func (c *cluster) busy() error {
+// unfinishedWork returns an error that describes unfinished work, or nil if the cluster has settled.
+func (c *cluster) unfinishedWork() error {
 	s, size, compiler := c.store.Read(), 0, new(desired.Compiler)
 	for p := range s.Pools() {
 		name := p.GetMetadata().GetName()

@@ -18,7 +18,7 @@ const (
 	sha256 = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
 )
 
-// longFile has more lines between the two given ones than any excerpt would show.
+// longFile returns quoted file content whose first and last lines are too far apart for one excerpt of a diff to show both.
 func longFile(first, last string) string {
 	return fmt.Sprintf("%q", first+"\n"+strings.Repeat("option unchanged\n", 40)+last+"\n")
 }
@@ -131,7 +131,7 @@ func randomFirewall(random *rand.Rand) string {
 // object names a document of a manifest.
 type object struct{ kind, name string }
 
-// manifest holds the fields of each object's spec, in YAML's flow style.
+// manifest is a randomly generated manifest for testing plans. It maps each object to the fields of its spec, in YAML's flow style.
 type manifest map[object]map[string]string
 
 var (
@@ -172,7 +172,8 @@ func firstManifest(random *rand.Rand) manifest {
 	return m
 }
 
-// next returns a manifest with a few changes. With many, a line of the plan could cover for a missing one by accident.
+// next returns a copy of m with a few random changes. It makes only a few, because in a long plan an unrelated line could accidentally
+// satisfy the check for a missing line.
 func (m manifest) next(random *rand.Rand) manifest {
 	next := manifest{}
 	for o, fields := range m {
@@ -192,7 +193,7 @@ func (m manifest) next(random *rand.Rand) manifest {
 		case n < 2:
 			next[o]["firewall"] = randomFirewall(random)
 		case n < 4:
-			// These are the fields that reach other pools.
+			// Changes to these fields can affect other pools, through templates and firewall rules.
 			next.edit(random, o, map[string][]string{"size": poolChoices["size"], "roles": poolChoices["roles"], "files": poolChoices["files"]})
 		case n < 5:
 			next[o]["files"] = pick(random, poolChoices["files"][:2]) // These differ in distant lines.

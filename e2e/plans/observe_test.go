@@ -18,7 +18,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// observation is a snapshot of what exists on the machines, in the cloud and in DNS.
+// observation is a snapshot of what exists on the machines, in the cloud and in DNS. The test takes one before and one after applying a
+// manifest, and checks that the plan announced every difference between them.
 type observation struct {
 	// machines are the cloud's instances by slot.
 	machines map[string]*machine
@@ -34,7 +35,7 @@ type machine struct {
 	id, slot, pool string
 	address        netip.Addr
 	*desired.State
-	// files are the generated ones that exist on its disk, by path.
+	// files contains, by path, the files on the machine's disk that the random manifests can affect.
 	files map[string]file
 	// items are the entries of its desired state.
 	items map[item]string
@@ -68,7 +69,7 @@ func (c *cluster) observe() observation {
 
 func (c *cluster) records() map[record]bool {
 	listed, err := c.api.Infra.ListRecords(c.t.Context(), &provisionrv1.ListRecordsRequest{})
-	c.ok(err)
+	c.must(err)
 	all := map[record]bool{}
 	for _, r := range listed.Records {
 		if slices.Contains([]string{"A", "CNAME", "SRV", "TXT"}, r.Type) {
@@ -83,12 +84,12 @@ func (c *cluster) read(path string) (file, bool) {
 	if os.IsNotExist(err) {
 		return file{}, false
 	}
-	c.ok(err)
+	c.must(err)
 	if target, err := os.Readlink(path); err == nil {
 		return file{content: target, mode: fs.ModeSymlink}, true
 	}
 	content, err := os.ReadFile(path)
-	c.ok(err)
+	c.must(err)
 	return file{string(content), info.Mode()}, true
 }
 
@@ -134,7 +135,7 @@ func (p packet) String() string {
 
 // admits reports whether the machine's own firewall, according to its desired state, accepts p.
 func (m *machine) admits(p packet) bool {
-	matching := func(drop bool) bool {
+	hasMatchingRule := func(drop bool) bool {
 		return slices.ContainsFunc(m.Pool.GetFirewall().GetRules(), func(r *agentv1.FirewallRule) bool {
 			within := func(ports *agentv1.PortRange) bool {
 				return ports.GetFirst() <= uint32(p.port) && uint32(p.port) <= ports.GetLast()
@@ -145,7 +146,8 @@ func (m *machine) admits(p packet) bool {
 		})
 	}
 	vpn := p.protocol == "udp" && uint32(p.port) == m.Machine.GetVpn().GetPort()
-	return !m.Pool.GetFirewall().GetEnabled() || !matching(true) && (vpn || matching(false))
+	// An enabled firewall accepts a packet if no drop rule matches, and it is VPN traffic or an allow rule matches.
+	return !m.Pool.GetFirewall().GetEnabled() || !hasMatchingRule(true) && (vpn || hasMatchingRule(false))
 }
 
 // admits reports whether the pool's firewall group in the cloud accepts p.

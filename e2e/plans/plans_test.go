@@ -37,7 +37,7 @@ func TestWhatIsApprovedHappens(t *testing.T) {
 	c, random := newCluster(t), rand.New(rand.NewPCG(*seed, 0))
 	was := firstManifest(random)
 	_, err := c.change(nil, was)
-	c.ok(err)
+	c.must(err)
 	before, seen := c.observe(), map[string]int{}
 	for done := 0; done < *pairs; {
 		is := was.next(random)
@@ -66,19 +66,19 @@ func TestWhatIsApprovedHappens(t *testing.T) {
 	}
 }
 
-// change plans and applies the manifest is. If is lacks an object of was, it plans and deletes that object instead. It returns an error
-// if the plan refuses the change, and fails the test if the plan and the request disagree about that.
-func (c *cluster) change(was, is manifest) ([]*provisionrv1.Change, error) {
+// change plans and applies the manifest next. If next lacks an object of previous, it plans and deletes that object instead. It returns
+// an error if the plan refuses the change, and fails the test if the plan and the request disagree about that.
+func (c *cluster) change(previous, next manifest) ([]*provisionrv1.Change, error) {
 	ctx := c.t.Context()
-	objects, err := client.ParseManifest("generated.yaml", []byte(is.String()))
-	c.ok(err)
+	objects, err := client.ParseManifest("generated.yaml", []byte(next.String()))
+	c.must(err)
 	request := &provisionrv1.PlanRequest{Objects: objects}
 	commit := func() error {
 		_, err := c.api.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), &provisionrv1.ApplyRequest{Objects: objects})
 		return err
 	}
-	for o := range was {
-		if is[o] != nil {
+	for o := range previous {
+		if next[o] != nil {
 			continue
 		}
 		request = &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: o.kind, Name: o.name}}}
@@ -108,11 +108,12 @@ func (c *cluster) change(was, is manifest) ([]*provisionrv1.Change, error) {
 type review struct {
 	changes       []*provisionrv1.Change
 	before, after observation
-	// seen counts what there was to check.
+	// seen counts the checks by kind, so that the test can verify that each kind occurred.
 	seen   map[string]int
 	faults []string
 }
 
+// expect counts one check of a kind, and records a discrepancy unless the observed change was planned.
 func (r *review) expect(kind string, planned bool, format string, args ...any) {
 	if r.seen[kind]++; !planned {
 		r.faults = append(r.faults, fmt.Sprintf(format, args...))
@@ -246,7 +247,7 @@ func (r *review) checkFiles(was, is *machine) {
 		}
 		own := r.plannedFields(is, "files["+path+"]")
 		r.expect("differences", len(own) > 0 || len(r.plannedFields(is, "variables")) > 0 || r.listsIndirectEffect(is.pool, "file "+path),
-			"%s on %s changed from %v to %v without a word", path, is.slot, was.files[path], now)
+			"%s on %s changed from %v to %v without being in the plan", path, is.slot, was.files[path], now)
 		for _, f := range own {
 			if strings.HasSuffix(f.Path, ".content") && f.Before != "" && f.After != "" {
 				for line := range strings.Lines(now.content) {
@@ -262,14 +263,15 @@ var (
 	specFields = map[string]string{"maxClockOffset": "ntp", "ntpServers": "ntp", "ntpPools": "ntp", "structuredVariables": "variables"}
 	// effects maps the fields that other objects can change to the phrase that the plan uses for that effect.
 	effects = map[string]string{"firewall": "firewall rule", "zones": "for names in", "ntpServers": "new settings", "httpProxy": "new settings", "vpn": "new settings"}
-	// undone are the fields whose entries are taken off a machine when they leave its desired state, with a word for them.
+	// undone lists the fields whose entries the agent removes from a machine when they leave its desired state. The values are the
+	// plan's words for such entries.
 	undone = map[string]string{
 		"users": "account", "groups": "group", "downloads": "download", "repositories": "repository", "filesystems": "file system",
 		"modules": "module", "sysctl": "kernel", "swap": "swap", "timezone": "time zone", "locale": "locale", "vpn": "vpn",
 	}
-	// takes and opens match the parts of an entry that take something from a machine, and that give access to it.
-	takes = regexp.MustCompile(`absent: ?true|masked: ?true`)
-	opens = regexp.MustCompile(`admin: ?true|password_login: ?true|certificates: ?true|gateway: ?true|(ssh_keys|sudo): ?"[^"]*"`)
+	// removalPattern matches settings that remove something from a machine, and accessPattern matches settings that grant access to it.
+	removalPattern = regexp.MustCompile(`absent: ?true|masked: ?true`)
+	accessPattern  = regexp.MustCompile(`admin: ?true|password_login: ?true|certificates: ?true|gateway: ?true|(ssh_keys|sudo): ?"[^"]*"`)
 )
 
 // checkDesiredState checks that every change to a machine's desired state was planned.
@@ -300,12 +302,12 @@ func (r *review) checkDesiredState(was, is *machine) {
 		// A pool's own time sources hide and reveal those of its network.
 		explainedBySpec = explainedBySpec || i.field == "ntpServers" && len(r.plannedFields(is, "ntp")) > 0
 		r.expect("differences", explainedBySpec || effects[i.field] != "" && r.listsIndirectEffect(is.pool, effects[i.field]),
-			"%s changed without a word", what)
-		if !has && undone[i.field] != "" && !takes.MatchString(old) || takes.MatchString(now) && !takes.MatchString(old) {
+			"%s changed without being in the plan", what)
+		if !has && undone[i.field] != "" && !removalPattern.MatchString(old) || removalPattern.MatchString(now) && !removalPattern.MatchString(old) {
 			r.expect("deletions", r.listsLoss(is.pool, undone[i.field], name) || ofBackups && r.listsLoss(is.pool, "no longer backed up"),
 				"%s is not among the losses", what)
 		}
-		for _, access := range opens.FindAllString(now, -1) {
+		for _, access := range accessPattern.FindAllString(now, -1) {
 			if !strings.Contains(old, access) {
 				r.expect("openings", r.listsLoss(is.pool, cmp.Or(undone[i.field], i.field), name), "%s with %s is not among the losses", what, access)
 			}
@@ -332,9 +334,10 @@ func (r *review) checkNewAccess(was, is *machine) {
 			for _, p.port = range []uint16{22, 80, 81, 82, 9000, 51820, 51821, 51822} {
 				atHost, atCloud := is.admits(p) && !was.admits(p), r.after.admits(is.pool, p) && !r.before.admits(is.pool, p)
 				if atHost || atCloud {
-					// A cloud blocks more than a rule that drops a pool does.
+					// The cloud's firewall may have blocked more than the machine's own drop rule did. The plan reports the end of that
+					// separately.
 					readmitted := !atHost && was.admits(p) && r.listsLoss(is.pool, "cloud may no longer keep out")
-					r.expect("openings", r.listsLoss(is.pool, "firewall is disabled") || r.opens(is.pool, p) || readmitted,
+					r.expect("openings", r.listsLoss(is.pool, "firewall is disabled") || r.listsOpening(is.pool, p) || readmitted,
 						"%s admits %s anew (host %t, cloud %t), which is not among the losses", is.slot, p, atHost, atCloud)
 				}
 			}
@@ -342,8 +345,8 @@ func (r *review) checkNewAccess(was, is *machine) {
 	}
 }
 
-// opens reports whether a pool's losses cover a packet.
-func (r *review) opens(pool string, p packet) bool {
+// listsOpening reports whether the plan lists, among the pool's losses, a newly opened port that admits p.
+func (r *review) listsOpening(pool string, p packet) bool {
 	return slices.ContainsFunc(r.linesAbout(pool, (*provisionrv1.Change).GetLosses), func(line string) bool {
 		m := opened.FindStringSubmatch(line)
 		if m == nil || m[1] != p.protocol {

@@ -12,28 +12,31 @@ func TestProtectionIsLiftedSeparately(t *testing.T) {
 	for _, o := range []object{{"Provider", "cloud"}, {"Network", "cloud"}, {"Zone", "default"}} {
 		empty[o] = required(o)
 	}
-	with := func(size, protect string) manifest {
+	withPool := func(size, protect string) manifest {
 		m, db := maps.Clone(empty), object{"Pool", "db"}
 		m[db] = required(db)
 		m[db]["size"], m[db]["safety"] = size, "{protect: "+protect+"}"
 		return m
 	}
-	c, protected, lifted := newCluster(t), with("2", "true"), with("2", "false")
+	c, protected, lifted := newCluster(t), withPool("2", "true"), withPool("2", "false")
 	_, err := c.change(nil, protected)
-	c.ok(err)
+	c.must(err)
 	before := c.observe()
-	for _, is := range []manifest{empty, with("1", "true"), with("1", "false")} {
+	// Deleting the pool, shrinking it, and shrinking it while removing the protection must all be refused.
+	for _, is := range []manifest{empty, withPool("1", "true"), withPool("1", "false")} {
 		if _, err := c.change(protected, is); err == nil || !strings.Contains(err.Error(), "safety.protect") {
 			t.Fatalf("got %v, want a refusal of\n%s", err, is)
 		}
 	}
 
+	// Removing only the protection is allowed. The plan must list that among its losses, the effects that need the user's attention.
 	changes, err := c.change(protected, lifted)
-	c.ok(err)
+	c.must(err)
 	r := review{changes: changes, before: before, after: c.observe(), seen: map[string]int{}}
 	if r.checkAll(); len(r.faults) > 0 || len(r.changeOf("db").Machines) > 0 || !r.listsLoss("db", "safety.protect is lifted") {
 		t.Errorf("lifting must be a loss that changes no machine: %q\nthe plan: %v", r.faults, changes)
 	}
+	// The unprotected pool can be deleted.
 	_, err = c.change(lifted, empty)
-	c.ok(err)
+	c.must(err)
 }
