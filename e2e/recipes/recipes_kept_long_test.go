@@ -51,6 +51,7 @@ func TestKeptKafka(t *testing.T) {
 	d.CLI("exec", "--timeout", "10m", "peer-1", "--", "sh", "-ec", "for p in 0 1 2; do seq 1000 | "+kcat+"-P -p $p -X enable.idempotence=true; done")
 	d.WaitForOutput("leader 1, replicas: 1,", "exec", "peer-1", "--", "sh", "-c", kcat+"-L")
 	replaceGuest(d, "kafka", "machine", "replace", "kafka-1")
+	// 1501500 is three times the sum of 1 to 1000, so every partition is complete.
 	d.WaitForOutput("1501500", "exec", "peer-2", "--", "sh", "-c", kcat+"-C -e -q | jq -s add")
 }
 
@@ -71,6 +72,7 @@ func TestKeptCassandra(t *testing.T) {
 	}
 	cql("", writes...)
 	replaceGuest(d, "cassandra", "machine", "replace", "cassandra-1")
+	// 5050 is the sum of 1 to 100. Each row has one replica, so the sum is right only if the disk survived.
 	cql("5050", "SELECT sum(n) FROM k.t")
 }
 

@@ -47,9 +47,11 @@ func TestRecipeKafka(t *testing.T) {
 	d.CLI("exec", "--timeout", "5m", "kafka-1", "--", "sh", "-c",
 		"seq 1000 | kcat -b kafka.provisionr.internal -P -t numbers -X enable.idempotence=true")
 	d.ApplyAndWait(strings.Replace(text, `retentionHours: "168"`, `retentionHours: "24"`, 1))
+	// The event TurnBegun records that a machine was given permission to restart its service.
 	if n := strings.Count(d.CLI("events", "--limit", "1000"), "TurnBegun"); n != 3 {
 		t.Errorf("%d brokers restarted, want 3", n)
 	}
+	// 500500 is the sum of the messages 1 to 1000.
 	d.WaitForOutput("500500", "exec", "kafka-3", "--", "sh", "-c", "kcat -b kafka.provisionr.internal -C -t numbers -e -q | jq -s add")
 }
 
