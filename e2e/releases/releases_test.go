@@ -57,12 +57,12 @@ func TestReleases(t *testing.T) {
 			check("e2e", p.tests("e2e", "^Test(Manual|APIManual|BadInput)$"))
 			for _, suite := range []string{"examples", "script", "terminal"} {
 				check(suite, func(t *testing.T) []string {
-					failed := p.session(t, suite)
+					failed := p.runSession(t, suite)
 					if len(failed) == 0 {
 						return nil
 					}
 					// Ignore commands that also fail with the release's own programs.
-					return without(failed, own.session(t, suite))
+					return subtract(failed, own.runSession(t, suite))
 				})
 			}
 		}
@@ -76,22 +76,22 @@ func TestReleases(t *testing.T) {
 func TestUpgradeCheck(t *testing.T) {
 	for _, r := range version.Earlier {
 		t.Run(r.Version, func(t *testing.T) {
-			for _, command := range (pairing{r.Version, bin, releasetest.Dir(t, bin, r)}).session(t, "check") {
+			for _, command := range (pairing{r.Version, bin, releasetest.Dir(t, bin, r)}).runSession(t, "check") {
 				t.Errorf("failed: %s", command)
 			}
 		})
 	}
 }
 
-func without(all, some []string) []string {
+func subtract(all, some []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(some, s) })
 }
 
 func compare(t *testing.T, name string, found, listed []string) {
-	for _, d := range without(found, listed) {
+	for _, d := range subtract(found, listed) {
 		t.Errorf("fix this, or give its reason in differences.txt: %s %s", name, d)
 	}
-	for _, d := range without(listed, found) {
+	for _, d := range subtract(listed, found) {
 		t.Errorf("this no longer occurs, so remove it from differences.txt: %s %s", name, d)
 	}
 }
@@ -157,8 +157,8 @@ func (p pairing) tests(folder, pattern string) func(*testing.T) []string {
 	}
 }
 
-// session runs a suite of testdata/session, and returns the commands that fail.
-func (p pairing) session(t *testing.T, suite string) []string {
+// runSession runs a suite of testdata/session, and returns the commands that fail.
+func (p pairing) runSession(t *testing.T, suite string) []string {
 	out, err := p.run(t, ".", testdata+"/session", suite)
 	if err != nil {
 		t.Fatalf("the session did not run to its end: %v", err)
