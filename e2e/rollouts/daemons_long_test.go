@@ -73,12 +73,14 @@ func reloadWrapper(t *testing.T, r *daemonTrial) {
 		r.expectAnswer("8MB", allowedDisruption{})
 	})
 	r.step(t, "good", func() { r.applyAccepted(manifest("16MB"), "reload", "16MB") })
+	// PostgreSQL ignores the invalid value and keeps 16MB. Without a confirm command, Provisionr cannot notice that.
 	r.step(t, "ignored and unconfirmed", func() { r.applyAccepted(manifest("8MBB"), "reload", "16MB") })
 }
 
 func reloadDocumentedPostgreSQL(t *testing.T, r *daemonTrial) {
 	manifest := r.createPostgreSQL(serviceFromManual(t, "postgresql"))
 	r.step(t, "good", func() { r.applyAccepted(manifest("16MB"), "reload", "16MB") })
+	// The manual's example detects the value that PostgreSQL ignores, so the rollout halts.
 	r.step(t, "ignored", func() { r.applyRejected(manifest("8MBB"), "reload", "work_mem") })
 	r.step(t, "rebooted", r.reboot)
 	r.step(t, "undone", r.undo)

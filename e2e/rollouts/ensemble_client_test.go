@@ -115,6 +115,7 @@ func (s *zkSession) call(operation int32, body record) (record, error) {
 
 // create creates a persistent znode that everyone may access.
 func (s *zkSession) create(path string) error {
+	// The fields are the path, empty data, one ACL entry with all permissions (31) for world:anyone, and no flags.
 	_, err := s.call(zkCreate, record(nil).text(path).text("").int(1).int(31).text("world").text("anyone").int(0))
 	return err
 }

@@ -39,6 +39,7 @@ func TestEnsembleLong(t *testing.T) {
 		d.CLI("apply", "-f", d.WriteManifest(manifest), "--yes", "--no-wait")
 	}
 	d.CLI("apply", "-f", d.WriteManifest(manifest), "--yes", "--timeout", "15m")
+	// Watch up to five machines. 1053 and 2053 are the DNS ports of the second and third Provisionr servers.
 	e := watchEnsemble(t, d, "zk", 5, "1053", "2053")
 	e.awaitAllServing(3)
 	baseline := e.measureManualRestart(t)
@@ -54,7 +55,8 @@ func TestEnsembleLong(t *testing.T) {
 	var before string
 	size := 3
 	for _, change := range []struct {
-		name     string
+		name string
+		// machines is the pool's size after the change.
 		machines int
 		begin    func()
 		// check is a shell command that must succeed on every machine after the change.

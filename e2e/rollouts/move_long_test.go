@@ -22,6 +22,7 @@ func TestEnsembleMoves(t *testing.T) {
 	d.DrainQuickly()
 	d.AddFarProvider()
 	d.CLI("apply", "-f", d.WriteManifest(harness.ExampleManifest(t, "zookeeper")), "--yes", "--timeout", "15m")
+	// 1053 and 2053 are the DNS ports of the second and third Provisionr servers, which the clients use if the first is down.
 	e := watchEnsemble(t, d, "zk", 3, "1053", "2053")
 	e.awaitAllServing(3)
 	baseline := e.measureManualRestart(t)

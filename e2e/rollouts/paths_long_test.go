@@ -47,6 +47,7 @@ func TestChangesReachRunningProcesses(t *testing.T) {
 		})
 	}
 	awaitScriptPasses("test /etc/apt/preferences.d/rsync -ot /var/lib/dpkg/info/rsync.list && ss -ltn | grep :8080")
+	// Each case replaces from with to in the manifest. The plan must contain planned, and script must then succeed on the machine.
 	for _, c := range []struct{ from, to, planned, script string }{
 		{"- {path: /etc/nginx/sites-enabled/shop", "#", "restart nginx.service", "! ss -ltn | grep :8080"},
 		{"/var/lib/app", "/srv/app", "restart app.service", "runuser -u app -- grep HOME=/srv/app $app/environ"},
