@@ -57,7 +57,7 @@ func TestClusterUpKilled(t *testing.T) {
 	t.Parallel()
 	r := newRack(t, "t-killed", 3)
 	began := time.Now()
-	out := r.run(clusterUp, "3 healthy servers")
+	out := r.expectSuccess(clusterUp, "3 healthy servers")
 	copyTime, _ := time.ParseDuration(regexp.MustCompile(`copy .*\n  done in (.*)`).FindStringSubmatch(out)[1])
 	harness.PrintResult("cluster-up-beyond-copying", (time.Since(began) - copyTime).Seconds(), "s", 60)
 	r.killAt(clusterDown, "the server on s3", 0)
@@ -70,11 +70,11 @@ func TestClusterUpKilled(t *testing.T) {
 		{"asking s3", 50 * ms}, {"confirm the system", 300 * ms}, {"copy version", copyTime * 2 / 3}, {"create the cluster", 0},
 		{"create the cluster", 700 * ms}, {"join s2", 100 * ms}, {"join s2", 900 * ms}, {"join s3", 0}, {"join s3", 500 * ms}, {"connect this", 0},
 	} {
-		r.run(clusterDown, "no listed host runs a server")
+		r.expectSuccess(clusterDown, "no listed host runs a server")
 		r.killAt(clusterUp, point.line, point.after)
 		const identity = "flock /run/provisionr-cluster/step.lock cat /var/lib/provisionr/identity/member.json 2>/dev/null || true"
 		identityBefore := r.runOn(1, identity)
-		r.run(clusterUp, "3 healthy servers")
+		r.expectSuccess(clusterUp, "3 healthy servers")
 		r.expectServers(1, 2, 3)
 		if identityBefore != "" && identityBefore != r.runOn(1, identity) {
 			t.Fatal("a second cluster was created")
@@ -96,13 +96,15 @@ func TestClusterChanges(t *testing.T) {
 	r.expectRefusal(clusterUp, "another host answers")
 
 	t.Log("one server grows to three")
+	// Replacing the start of a server's line with "#" comments it out, so this file lists only s2.
 	r.writeClusterFile("- {name: s1", "#", "- {name: s3", "#")
-	r.run(clusterUp, "1 healthy server")
+	r.expectSuccess(clusterUp, "1 healthy server")
+	// This token shows at the end that the cluster's state has survived every change.
 	r.CLI("token", "create", "witness")
 	r.writeClusterFile("- {name: s1", "#", "- {name: s2", "#")
 	r.expectRefusal(clusterUp, "no listed host belongs to it")
 	r.writeClusterFile()
-	r.run(clusterUp, "copy the release of s2 to s1, s3")
+	r.expectSuccess(clusterUp, "copy the release of s2 to s1, s3")
 
 	t.Log("the host that created the cluster is lost")
 	if err := r.hosts[2].Provider.Terminate(t.Context(), r.hosts[2].ID, ""); err != nil {
@@ -110,31 +112,31 @@ func TestClusterChanges(t *testing.T) {
 	}
 	delete(r.hosts, 2)
 	r.expectRefusal(clusterUp, "cannot ask s2, so nothing was changed")
-	list := func(oldnew ...string) { r.writeClusterFile(append(oldnew, "s2.example.com", "s4.example.com")...) }
-	list()
-	r.run(clusterUp, "remove the server s2")
+	writeWithS2OnHost4 := func(oldnew ...string) { r.writeClusterFile(append(oldnew, "s2.example.com", "s4.example.com")...) }
+	writeWithS2OnHost4()
+	r.expectSuccess(clusterUp, "remove the server s2")
 	r.expectServers(1, 3, 4)
 
 	t.Log("the first host loses its data")
 	r.runOn(1, "systemctl stop provisionr && rm -r /var/lib/provisionr && systemctl start provisionr")
-	r.run(clusterUp, "join s1")
+	r.expectSuccess(clusterUp, "join s1")
 
 	t.Log("the leader moves to another host, and back")
 	r.CLI("cluster", "transfer", "s3")
-	list("s3.example.com", "s5.example.com")
-	r.run(clusterUp, "join s3")
+	writeWithS2OnHost4("s3.example.com", "s5.example.com")
+	r.expectSuccess(clusterUp, "join s3")
 	r.expectServers(1, 4, 5)
-	list()
-	r.run(clusterUp, "join s3")
+	writeWithS2OnHost4()
+	r.expectSuccess(clusterUp, "join s3")
 
 	t.Log("flags change")
-	list("servers:", "flags: [--audit-dais=3]\nservers:")
+	writeWithS2OnHost4("servers:", "flags: [--audit-dais=3]\nservers:")
 	r.expectRefusal(clusterUp, "audit-dais")
-	list("servers:", "flags: [--log-level=loud]\nservers:")
+	writeWithS2OnHost4("servers:", "flags: [--log-level=loud]\nservers:")
 	r.expectRefusal(clusterUp, "it serves again with its earlier release and flags")
 	const flagNeedingQuotes = `--plugin=odd=/a b/"$HOME"/%n\`
-	list("servers:", "flags: ['"+flagNeedingQuotes+"']\nservers:")
-	r.run(clusterUp, "restart s1, s2, s3")
+	writeWithS2OnHost4("servers:", "flags: ['"+flagNeedingQuotes+"']\nservers:")
+	r.expectSuccess(clusterUp, "restart s1, s2, s3")
 	if line := r.runOn(3, "cat /proc/$(systemctl show -P MainPID provisionr)/cmdline"); !strings.Contains(line, "\x00"+flagNeedingQuotes+"\x00") {
 		t.Errorf("the server runs as %q, want the argument %q", line, flagNeedingQuotes)
 	}
@@ -144,16 +146,16 @@ func TestClusterChanges(t *testing.T) {
 		r.runOn(n, "systemctl stop provisionr; "+fmt.Sprintf(filter, "ip saddr "+h.Subnet.Gateway()+" tcp dport 7443 drop"))
 	}
 	r.CLI("context", "delete", "prod")
-	r.run(clusterUp, "commands go through ssh")
+	r.expectSuccess(clusterUp, "commands go through ssh")
 	r.expectServers(1, 3, 4)
 
 	t.Log("three shrink to one, which advertises a name beside systemd-resolved")
 	r.writeClusterFile("- {name: s2", "#", "- {name: s3", "#")
-	r.run(clusterUp, "1 healthy server")
+	r.expectSuccess(clusterUp, "1 healthy server")
 	// No resolver asks the network for this name (RFC 7686).
 	r.runOn(1, "echo 127.0.1.1 s1.onion >>/etc/hosts && systemctl start systemd-resolved")
 	r.writeClusterFile("- {name: s2", "#", "- {name: s3", "#", "s1.example.com", "s1.example.com, advertise: s1.onion")
-	r.run(clusterUp, "1 healthy server")
+	r.expectSuccess(clusterUp, "1 healthy server")
 	if harness.RunOnHost(t, "dig", "+short", "@"+r.hosts[1].Address, "ns-s1.provisionr.internal") != r.hosts[1].Address {
 		t.Error("the server does not answer with its own address")
 	}
@@ -162,10 +164,10 @@ func TestClusterChanges(t *testing.T) {
 	r.CLI("cluster", "snapshot", "save", r.path("snapshot"))
 	harness.RunOnHost(t, "scp", "-F", r.path("ssh_config"), r.path("snapshot"), "s1.example.com:/root")
 	r.runOn(1, "cp -r /var/lib/provisionr/identity /opt/provisionr/*/provisionr /root")
-	r.run(clusterDown, "no listed host runs a server")
+	r.expectSuccess(clusterDown, "no listed host runs a server")
 	r.runOn(1, "rm -r /var/lib/provisionr && cd /root && ./provisionr server restore snapshot --identity identity --yes")
-	list()
-	r.run(clusterUp, "start it on the data that is there")
+	writeWithS2OnHost4()
+	r.expectSuccess(clusterUp, "start it on the data that is there")
 	r.expectServers(1, 3, 4)
 	r.WaitForOutput("witness", "token", "list")
 }
@@ -188,7 +190,7 @@ func TestClusterUpgrade(t *testing.T) {
 		}
 		r.runOn(n, fmt.Sprintf("provisionr server setup --name s%d --advertise %s --audit-days 33 %s", n, r.hosts[n].Address, entry))
 	}
-	if out := r.run(clusterUp, "take --bootstrap from s1"); strings.Contains(out, "restart") {
+	if out := r.expectSuccess(clusterUp, "take --bootstrap from s1"); strings.Contains(out, "restart") {
 		t.Error("servers that match the file were restarted")
 	}
 	r.runOn(1, "! grep bootstrap /etc/default/provisionr")
@@ -203,7 +205,7 @@ func TestClusterUpgrade(t *testing.T) {
 	// The baseline for the upgrade is the slowest write while a server is killed.
 	stop := r.startWriter()
 	r.runOn(1, "systemctl kill --signal=KILL provisionr")
-	r.run(clusterUp, "3 healthy servers")
+	r.expectSuccess(clusterUp, "3 healthy servers")
 	electionPause := stop()
 
 	t.Log("the new version does not start on the second server")
@@ -216,20 +218,20 @@ func TestClusterUpgrade(t *testing.T) {
 	r.expectRefusal(clusterFinish, "without --finish")
 	r.runOn(3, "rm "+breakingDropIn)
 	r.killAt(clusterUpgrade, "restarting s3", time.Second)
-	r.run(clusterUpgrade, "0 differences")
+	r.expectSuccess(clusterUpgrade, "0 differences")
 	expectVersions(version.Current, 3, last.Level)
 	r.runOn(1, `test -s /var/lib/provisionr/before-upgrade.snapshot && grep -q audit-days=33 /proc/$(systemctl show -P MainPID provisionr)/cmdline`)
 	pause := stop()
 
 	t.Log("a host is replaced, and then all go back")
 	r.writeClusterFile("s3.example.com", "s4.example.com")
-	r.run(clusterUp, "--back")
+	r.expectSuccess(clusterUp, "--back")
 	stop = r.startWriter()
-	r.run(clusterBack, "s3 runs version "+last.Version)
+	r.expectSuccess(clusterBack, "s3 runs version "+last.Version)
 	expectVersions(last, 3, last.Level)
 
-	r.run(clusterUpgrade, "--finish")
-	r.run(clusterFinish, fmt.Sprint("feature level ", version.Current.Level))
+	r.expectSuccess(clusterUpgrade, "--finish")
+	r.expectSuccess(clusterFinish, fmt.Sprint("feature level ", version.Current.Level))
 	expectVersions(version.Current, 3, version.Current.Level)
 	r.expectRefusal(clusterBack, "cannot go back")
 	harness.PrintResult("cluster-upgrade-longest-write", max(pause, stop()).Seconds(), "s", electionPause.Round(time.Millisecond).Seconds())
@@ -237,9 +239,9 @@ func TestClusterUpgrade(t *testing.T) {
 	t.Log("the server starts with its data and flags after its package is purged")
 	r.runOn(2, `rm -r /usr/bin/provisionr /usr/share/provisionr /usr/lib/systemd/system/provisionr.service &&
 		sh /tmp/old/packaging/postremove purge && systemctl is-enabled provisionr && systemctl stop provisionr`)
-	r.run(clusterUp, "3 healthy servers")
+	r.expectSuccess(clusterUp, "3 healthy servers")
 	r.runOn(2, `grep -q audit-days=33 /proc/$(systemctl show -P MainPID provisionr)/cmdline`)
-	r.run(clusterDown, "the package provisionr")
+	r.expectSuccess(clusterDown, "the package provisionr")
 }
 
 // startWriter creates users until stop is called. stop checks that no write failed or was lost, and returns the slowest write's

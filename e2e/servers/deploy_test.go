@@ -22,7 +22,7 @@ type rack struct {
 	hosts            map[int]*harness.UnmanagedMachine
 	// program is the CLI binary that the workstation runs.
 	program string
-	// output accumulates the output of run and expectRefusal.
+	// output accumulates the output of expectSuccess and expectRefusal.
 	output string
 }
 
@@ -81,8 +81,8 @@ func (r *rack) command(ref string, more ...string) *exec.Cmd {
 	return cmd
 }
 
-// run runs a command of the manual, which must succeed and print want.
-func (r *rack) run(ref, want string, more ...string) string {
+// expectSuccess runs a command of the manual, which must succeed and print want.
+func (r *rack) expectSuccess(ref, want string, more ...string) string {
 	r.t.Helper()
 	out, err := r.command(ref, more...).CombinedOutput()
 	if r.output += string(out); err != nil || !strings.Contains(string(out), want) {
@@ -123,9 +123,9 @@ func (r *rack) expectServers(hosts ...int) {
 func TestClusterUp(t *testing.T) {
 	t.Parallel()
 	r := newRack(t, "t-up", 3)
-	r.run(clusterUp, "keep for a restore")
+	r.expectSuccess(clusterUp, "keep for a restore")
 	r.expectServers(1, 2, 3)
-	if again := r.run(clusterUp, "3 healthy servers"); strings.Contains(again, "plan for") {
+	if again := r.expectSuccess(clusterUp, "3 healthy servers"); strings.Contains(again, "plan for") {
 		t.Error("the second run had something to do")
 	}
 	token := r.runOn(2, `tr '\0' '\n' </proc/$(systemctl show -P MainPID provisionr)/environ | sed -n s/^PROVISIONR_JOIN_TOKEN=//p`)
@@ -141,7 +141,7 @@ func TestClusterUp(t *testing.T) {
 	r.WaitForOutput("db-1", "get", "machines")
 	r.expectRefusal(clusterDown, "pools still have 1 machine")
 	r.CLI("delete", "pool", "db", "--yes", "--wait")
-	r.run(clusterDown, "network/rack")
+	r.expectSuccess(clusterDown, "network/rack")
 	for n := range r.hosts {
 		r.runOn(n, "! systemctl cat provisionr && ! pgrep -u provisionr && ! ls /opt/provisionr && ls /var/lib/provisionr/removed-*/raft")
 	}

@@ -39,6 +39,7 @@ func TestContainerImage(t *testing.T) {
 	// The image has no tzdata, so check that a time zone works anyway.
 	i.spec = `  rollout: {windows: [{from: "00:00", to: "24:00", timezone: Europe/Berlin}]}`
 	i.await("cluster info")
+	// The server must not run as root, and the image needs CA certificates and a writable /tmp.
 	s.expectOn(host, "stat -c %u /proc/$(podman inspect -f '{{.State.Pid}}' s1)", "65532")
 	s.expectOn(host, "cd $(podman mount s1) && test -s etc/ssl/certs/ca-certificates.crt && stat -c %a tmp", "1777")
 	machine := s.bootHost(2)

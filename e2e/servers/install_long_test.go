@@ -20,6 +20,7 @@ func TestInstall(t *testing.T) {
 		buildRelease(t, again)
 		harness.RunOnHost(t, "sh", "-c", `cd "$1" && sha256sum --check "$2/SHA256SUMS"`, "sh", again, dist)
 	})
+	// The web console bundles the CodeMirror editor, so the SBOM and the licence file must list it.
 	t.Run("editor", func(t *testing.T) {
 		harness.RunOnHost(t, "sh", "-ec", `grep -q pkg:npm/%40codemirror/view "$1"/provisionr_*_amd64.cdx.json
 			tar -xzOf "$1"/provisionr_*_amd64.tar.gz --wildcards '*/editor-licenses.txt' | grep -c ^@codemirror/view`, "sh", dist)

@@ -41,7 +41,7 @@ func TestProduction(t *testing.T) {
 		harness.RunOnHost(t, "sh", "-c", `tar -xzf "$0"/provisionr-cli_*_linux_"$1".tar.gz -C "$2" --strip-components=1`, dist, runtime.GOARCH, r.Dir)
 		r.program = r.path("bin/provisionr")
 		r.expectRefusal(clusterUp, "give --release")
-		r.run(clusterUp, "1 healthy server", "--release", dist)
+		r.expectSuccess(clusterUp, "1 healthy server", "--release", dist)
 	})
 	s := newSite(t, dist)
 	s1, s2, s3, machine := s.bootHost(1), s.bootHost(2), s.bootHost(3), s.bootHost(11)
