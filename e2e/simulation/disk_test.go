@@ -13,19 +13,20 @@ import (
 	"time"
 )
 
-// diskFault decides the outcome of each fsync in a directory. Dir is a pointer because a server's directory changes when it crashes.
+// diskFault makes the fsyncs below a directory fail, stall or crash their process. sync receives the file's base name and returns the
+// error to inject, or 0. dir is a pointer because a simulated server gets a new directory when it crashes.
 type diskFault struct {
 	dir  *string
 	sync func(file string) syscall.Errno
 }
 
-func (w *world) injectDiskFault(f diskFault) (repair func()) {
+func (w *simulation) injectDiskFault(f diskFault) (repair func()) {
 	w.diskFaults[&f] = true
 	return func() { delete(w.diskFaults, &f) }
 }
 
 // sync replaces every fsync in the process, and returns the error that the active disk faults inject.
-func (w *world) sync(fd uintptr) (errno syscall.Errno) {
+func (w *simulation) sync(fd uintptr) (errno syscall.Errno) {
 	if len(w.diskFaults) == 0 {
 		return 0
 	}

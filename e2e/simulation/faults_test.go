@@ -83,7 +83,7 @@ var faults = []fault{
 
 func nothing() {}
 
-func (w *world) isServer(address netip.Addr) bool {
+func (w *simulation) isServer(address netip.Addr) bool {
 	return slices.ContainsFunc(w.members, func(m *member) bool { return m.address == address })
 }
 
@@ -93,7 +93,8 @@ func partition(blocks func(victim *member, from, to netip.Addr) bool) func(*memb
 	}
 }
 
-// onMachine picks a slot of the busy pool, and does nothing if no machine runs in it.
+// onMachine adapts a machine fault for the table above. It chooses a random slot of busyPool, the only pool whose machines may be
+// damaged, and does nothing if the slot is empty.
 func onMachine(inject func(*machine, *rand.Rand) func()) func(*member, *rand.Rand) func() {
 	return func(m *member, random *rand.Rand) func() {
 		slot := fmt.Sprint(busyPool, "-", 1+random.IntN(*poolSize))

@@ -74,7 +74,7 @@ func (m *member) checkHistory(store *state.Store, ended <-chan struct{}) {
 }
 
 // converged returns nil if pools, clouds, servers and DNS all match what the operator requested, and otherwise the difference.
-func (w *world) converged() error {
+func (w *simulation) converged() error {
 	s := w.state()
 	if err := errors.Join(w.poolsConverged(s), w.cloudConverged(s)); err != nil {
 		return err
@@ -97,7 +97,7 @@ func (w *world) converged() error {
 	return nil
 }
 
-func (w *world) poolsConverged(s *state.Snapshot) (err error) {
+func (w *simulation) poolsConverged(s *state.Snapshot) (err error) {
 	for name, p := range w.pools {
 		if status := poolview.Of(s, s.Pool(name)).Status(); status.GetState() != "ready" || int(status.GetReady()) != p.size {
 			err = errors.Join(err, fmt.Errorf("pool %s of size %d: %v; rollout %v", name, p.size, status, s.Pool(name).GetRollout()))
@@ -122,7 +122,7 @@ func (w *world) poolsConverged(s *state.Snapshot) (err error) {
 	return err
 }
 
-func (w *world) cloudConverged(s *state.Snapshot) error {
+func (w *simulation) cloudConverged(s *state.Snapshot) error {
 	instances := w.instances()
 	for _, i := range instances {
 		slot, version := i.Request.GetSlot(), fmt.Sprint("v", w.pools[i.Request.GetPool()].version)

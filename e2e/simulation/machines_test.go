@@ -24,9 +24,10 @@ import (
 // interruption is how long a restart of the service, or a workflow's command, takes.
 const interruption = 8 * time.Second
 
-// machine is the actual state of a simulated instance, independent of the servers' records.
+// machine is the actual state of a simulated instance, independent of the servers' records. It runs the real agent with a fake service,
+// and reports a violation if the servers terminate or restart it without cause, or interrupt too many machines of a pool at once.
 type machine struct {
-	*world
+	*simulation
 	sim.Machine
 	cloud *sim.Cloud
 	// votes is set while it runs the service of quorumPool.
@@ -37,14 +38,14 @@ type machine struct {
 	root string
 	// version is the one that its service runs.
 	version string
-	// commands are those that it has started.
+	// commands is the set of workflow commands that the machine has started, to detect a repeated one.
 	commands  map[string]bool
 	killAgent func()
 }
 
 // boot runs an instance's agent until the instance is terminated, and then checks that the termination was justified.
-func (w *world) boot(ctx context.Context, cloud *sim.Cloud, instance sim.Machine) error {
-	m, id := &machine{world: w, Machine: instance, cloud: cloud, commands: map[string]bool{}, killAgent: func() {}}, instance.Request.GetMachineId()
+func (w *simulation) boot(ctx context.Context, cloud *sim.Cloud, instance sim.Machine) error {
+	m, id := &machine{simulation: w, Machine: instance, cloud: cloud, commands: map[string]bool{}, killAgent: func() {}}, instance.Request.GetMachineId()
 	if launches := cloud.Launched(id); launches != 1 {
 		w.violation("machine %s was launched %d times", id, launches)
 	}
@@ -59,8 +60,8 @@ func (w *world) boot(ctx context.Context, cloud *sim.Cloud, instance sim.Machine
 		w.violation("%s was terminated although nothing was wrong with it", instance.Request.GetSlot())
 	}
 	reason := w.state().Machine(id).GetStatus().GetReason()
-	forItsStop := strings.Contains(reason, "could not be started") || strings.Contains(reason, "the instance is not running")
-	if forItsStop && !m.destroyed && state.Served(w.state().Machine(id)) {
+	deletedBecauseStopped := strings.Contains(reason, "could not be started") || strings.Contains(reason, "the instance is not running")
+	if deletedBecauseStopped && !m.destroyed && state.Served(w.state().Machine(id)) {
 		w.violation("%s was lost although it could be started: %s", instance.Request.GetSlot(), reason)
 	}
 	return err
@@ -173,7 +174,7 @@ func (s service) Interrupts(context.Context) (string, error) {
 }
 
 func (s service) Apply(ctx context.Context) error {
-	// A machine that has never been ready needs no turn.
+	// Restarting a machine that has never been ready affects no clients, so it is not counted as an interruption.
 	if state.Served(s.state().Machine(s.Request.GetMachineId())) {
 		if err := s.interrupt(ctx, "restart for "+s.wanted); err != nil {
 			return err

@@ -14,8 +14,10 @@ import (
 	"github.com/provisionr/provisionr/server/cluster"
 )
 
-// maintain performs one random maintenance task: it transfers leadership, rotates the certificate authority, or replaces a server.
-func (w *world) maintain(random *rand.Rand) {
+// maintain performs one random maintenance task on the simulated cluster, while faults are being injected. It transfers leadership,
+// rotates the certificate authority, or replaces a server, with or without destroying its disk first. Transfers and rotations may be
+// refused; the simulation's invariants must be true either way.
+func (w *simulation) maintain(random *rand.Rand) {
 	// The first server owns the cloud's machines, so it cannot be removed.
 	victim := w.members[1+random.IntN(len(w.members)-1)]
 	switch random.IntN(4) {
@@ -39,7 +41,7 @@ func (w *world) maintain(random *rand.Rand) {
 	}
 }
 
-func (w *world) callCluster(what string, request func(context.Context, provisionrv1.ClusterServiceClient) error) error {
+func (w *simulation) callCluster(what string, request func(context.Context, provisionrv1.ClusterServiceClient) error) error {
 	return w.call(what, func(ctx context.Context, api *grpc.ClientConn, _ string) error {
 		return request(ctx, provisionrv1.NewClusterServiceClient(api))
 	})
@@ -79,7 +81,7 @@ func (m *member) replace(random *rand.Rand) {
 	}
 }
 
-func (w *world) joinToken() (token string) {
+func (w *simulation) joinToken() (token string) {
 	if err := w.callCluster("create a join token", func(ctx context.Context, c provisionrv1.ClusterServiceClient) error {
 		resp, err := c.CreateJoinToken(ctx, &provisionrv1.CreateJoinTokenRequest{})
 		token = resp.GetToken()

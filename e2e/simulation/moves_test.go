@@ -17,17 +17,18 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// providers each have a network of their name. All pools begin at the first.
+// providers names the two simulated clouds between which pools move. Each has a network of the same name. All pools start at the first.
 var providers = []string{"cloud", "abroad"}
 
-// quorumSpec is the rest of quorumPool's manifest. leaveWithin outlasts every fault, so that no hand-over happens unconfirmed.
+// quorumSpec contains the extra settings of quorumPool, whose members must be replaced one at a time. leaveWithin is longer than any
+// fault, so a replacement never takes over before the old member has confirmed that it stopped.
 const quorumSpec = `
   services: [{name: member}]
   rollout: {membersAtOnce: 1, leaveWithin: 2h}
 `
 
 // move sends a pool to the other provider or undoes its last move, whether or not that has ended.
-func (w *world) move(random *rand.Rand) {
+func (w *simulation) move(random *rand.Rand) {
 	if random.IntN(4) == 0 {
 		w.counts["undos"]++
 		_ = w.call("undo "+quorumPool, func(ctx context.Context, api *grpc.ClientConn, id string) error {
@@ -42,14 +43,14 @@ func (w *world) move(random *rand.Rand) {
 	w.applyPool(name)
 }
 
-func (w *world) instances() (all []sim.Instance) {
+func (w *simulation) instances() (all []sim.Instance) {
 	for _, name := range providers {
 		all = append(all, w.clouds[name].Instances()...)
 	}
 	return all
 }
 
-func (w *world) anyCloud(random *rand.Rand) *sim.Cloud {
+func (w *simulation) anyCloud(random *rand.Rand) *sim.Cloud {
 	return w.clouds[providers[random.IntN(len(providers))]]
 }
 
@@ -73,7 +74,8 @@ func (s membership) Apply(context.Context) error {
 	return nil
 }
 
-// setVoting starts or stops a member. No slot may have two, and none may stop while another slot has none.
+// setVoting starts or stops the machine's ensemble member, and checks two invariants: a slot never has two voting machines, and a
+// member does not stop while another slot has no voter.
 func (m *machine) setVoting(votes bool) {
 	if m.votes == votes {
 		return
@@ -116,7 +118,7 @@ func (m *member) checkSlotNames(set *zone.Set) {
 	}
 }
 
-func (w *world) isSlot(name string) bool {
+func (w *simulation) isSlot(name string) bool {
 	pool, _, numbered := strings.Cut(name, "-")
 	return numbered && w.pools[pool] != nil
 }

@@ -20,14 +20,15 @@ const retransmit = time.Second
 
 const fnvPrime = 1099511628211
 
-// network is TCP in memory. Its lock guards all hosts and connections.
+// network simulates TCP in memory for the deterministic simulation. Injected faults can block, delay or reset the traffic between any
+// two addresses. mu guards all endpoints and connections.
 type network struct {
 	mu        sync.Mutex
 	random    *rand.Rand
 	listeners map[string]*listener
 	faults    map[*linkFault]bool
 	messages  int
-	// trace is a hash of when each message was sent, and of how many random choices the runtime had made by then.
+	// trace is a hash of each message's time and the runtime's random state. Two runs with the same seed must have the same trace.
 	trace uint64
 }
 
@@ -61,7 +62,7 @@ func (n *network) link(from, to netip.Addr) (sum linkFault) {
 	return sum
 }
 
-// endpoint is the access of one process to the network.
+// endpoint is one simulated process's view of the network. Killing it disconnects the process, as a crash would.
 type endpoint struct {
 	*network
 	address netip.Addr

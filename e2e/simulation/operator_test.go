@@ -16,8 +16,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The machines of busyPool are scaled, replaced, moved, cut off and destroyed. Those of steadyPool must survive the whole run, and those
-// of quorumPool are only moved.
+// The simulation has three pools. The machines of busyPool are scaled, replaced, moved, partitioned and destroyed. The machines of
+// steadyPool must survive the whole run, and quorumPool is only moved between clouds.
 const busyPool, steadyPool, quorumPool = "web", "db", "zk"
 
 const infrastructure = `
@@ -42,7 +42,8 @@ spec:
         steps: [{run: [/bin/patch, "{{ .Params.id }}"]}]
 `
 
-// pool is what the operator has asked for.
+// pool is the spec that the simulated operator last requested, which the cluster must eventually match. budget is its maxUnavailable,
+// and version is the content of its one file.
 type pool struct {
 	size, budget, version int
 	// abroad selects the second provider. extraSpec is appended to the pool's manifest.
@@ -53,7 +54,7 @@ type pool struct {
 }
 
 // call repeats a request with one ID, at one server after another, until it is accepted or refused.
-func (w *world) call(what string, request func(ctx context.Context, api *grpc.ClientConn, id string) error) (err error) {
+func (w *simulation) call(what string, request func(ctx context.Context, api *grpc.ClientConn, id string) error) (err error) {
 	w.requests++
 	number := w.requests
 	for try := 0; try < 1000 && !w.t.Failed() && sleep(w.t.Context(), time.Second); try++ {
@@ -69,7 +70,7 @@ func (w *world) call(what string, request func(ctx context.Context, api *grpc.Cl
 	return err
 }
 
-func (w *world) apply(what, manifest string) {
+func (w *simulation) apply(what, manifest string) {
 	objects, err := spec.Parse("simulation.yaml", []byte(manifest))
 	if err == nil {
 		err = w.call("apply "+what, func(ctx context.Context, api *grpc.ClientConn, id string) error {
@@ -82,7 +83,7 @@ func (w *world) apply(what, manifest string) {
 	}
 }
 
-func (w *world) applyPool(name string) {
+func (w *simulation) applyPool(name string) {
 	p, at := w.pools[name], providers[0]
 	if p.abroad {
 		at = providers[1]
@@ -101,7 +102,7 @@ spec:
 }
 
 // change makes one random change. The servers may refuse a run or a replacement, for example while the last one is under way.
-func (w *world) change(random *rand.Rand) {
+func (w *simulation) change(random *rand.Rand) {
 	name := []string{busyPool, steadyPool}[random.IntN(2)]
 	switch random.IntN(6) {
 	case 0:
@@ -129,7 +130,7 @@ func (w *world) change(random *rand.Rand) {
 }
 
 // unblockAsOperator does what the manual leaves to a person: it skips commands whose result is unknown, and resumes halted rollouts.
-func (w *world) unblockAsOperator() {
+func (w *simulation) unblockAsOperator() {
 	s := w.state()
 	for run := range s.Runs() {
 		if name := run.GetMetadata().GetName(); run.GetState() == runstate.Paused {

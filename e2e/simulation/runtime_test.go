@@ -11,7 +11,8 @@ import (
 	_ "unsafe" // for go:linkname
 )
 
-// bubbleRandom is the state of the generator behind every random choice of the runtime. See tools/simulate/overlay.
+// bubbleRandom is the state of the generator behind all random choices of the Go runtime. The simulation is built with a patched
+// runtime (tools/simulate/overlay) that exposes it, so that one seed determines a whole run.
 //
 //go:linkname bubbleRandom runtime.bubbleRandom
 var bubbleRandom uint64
@@ -33,8 +34,9 @@ func seedRuntime(t *testing.T, seed uint64) {
 	}
 }
 
-// collectGarbage replaces the automatic collector, which would reorder goroutines. It wakes at odd times, when all others are blocked.
-func (w *world) collectGarbage() {
+// collectGarbage runs the garbage collector at deterministic points, because automatic collections would reorder goroutines. Its
+// interval is deliberately not round, so that it wakes while all other goroutines are blocked.
+func (w *simulation) collectGarbage() {
 	for last := 0; sleep(w.t.Context(), time.Second+7919*time.Nanosecond); {
 		if w.net.messages-last >= messagesPerCollection {
 			random := bubbleRandom

@@ -31,9 +31,10 @@ import (
 // raftTimeout is six times the real one, because heartbeats would otherwise take most of the CPU time.
 const raftTimeout = 3 * time.Second
 
-// member is one simulated server, which keeps its identity across crashes and restarts.
+// member is one Provisionr server in the simulation. It runs the real server code in this process, on the simulated network, and keeps
+// its identity across crashes and restarts.
 type member struct {
-	*world
+	*simulation
 	address netip.Addr
 	config  server.Config
 	api     *grpc.ClientConn
@@ -49,7 +50,7 @@ type member struct {
 	zones *zone.Set
 }
 
-func (w *world) startCluster() {
+func (w *simulation) startCluster() {
 	programs := w.t.TempDir()
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
 		w.check(os.WriteFile(filepath.Join(programs, name), []byte(name), 0o600))
@@ -57,7 +58,7 @@ func (w *world) startCluster() {
 	var admin server.Credentials
 	for i := range byte(3) {
 		name, address := fmt.Sprint("s", i+1), netip.AddrFrom4([4]byte{127, 90, 0, i + 1})
-		m := &member{world: w, address: address, config: server.Config{
+		m := &member{simulation: w, address: address, config: server.Config{
 			Name: name, DataDir: w.t.TempDir(), CacheDir: programs, AgentDir: programs, Version: "simulated",
 			Listen: []netip.Addr{address}, Advertise: address.String(), Logger: w.log.With("at", name),
 			Bootstrap: i == 0, Admin: func(c server.Credentials) error { admin = c; return nil },
@@ -95,7 +96,7 @@ type lastingCloud struct{ *sim.Provider }
 
 func (lastingCloud) Run(context.Context) error { return nil }
 
-func (w *world) startServers() {
+func (w *simulation) startServers() {
 	for _, m := range w.members {
 		m.start()
 	}
@@ -120,7 +121,7 @@ func (m *member) start() {
 		Zones:  func(set *zone.Set) { m.checkZones(m.zones, set); m.zones = set },
 		Raft:   m.adjustRaft, FleetInterval: raftTimeout,
 
-		AuditPlans: func(difference string) { m.world.t.Error(difference) },
+		AuditPlans: func(difference string) { m.simulation.t.Error(difference) },
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	m.process, m.cancel, m.ended, m.zones, m.diskFailed = process, cancel, make(chan struct{}), nil, false
@@ -151,7 +152,7 @@ func (m *member) stop() {
 func (m *member) adjustRaft(c *consensus.Config) {
 	m.store = c.Store
 	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaseTimeout, c.CommitInterval = raftTimeout, raftTimeout, raftTimeout, raftTimeout/6
-	// A server that was away for a few minutes needs a snapshot, and with most seeds much sooner.
+	// Take Raft snapshots very often, so that a server that was down briefly must catch up from a snapshot.
 	c.SnapshotThreshold = []uint64{128, 16, 2}[*seed%3]
 	go m.checkHistory(c.Store, m.ended)
 }
@@ -171,7 +172,7 @@ func (m *member) kill() {
 }
 
 // state returns the newest state that any server has.
-func (w *world) state() *state.Snapshot {
+func (w *simulation) state() *state.Snapshot {
 	newest := w.members[0].store.Read()
 	for _, m := range w.members[1:] {
 		if s := m.store.Read(); s.Version().GetIndex() > newest.Version().GetIndex() {

@@ -40,16 +40,16 @@ const (
 	patience = 90 * time.Minute
 )
 
-// world is the state of one simulation run. It needs no lock, because the patched runtime runs one goroutine at a time, without
+// simulation is the state of one simulation run. It needs no lock, because the patched runtime runs one goroutine at a time, without
 // preemption.
-type world struct {
+type simulation struct {
 	t       *testing.T
 	log     *slog.Logger
 	net     *network
 	clouds  map[string]*sim.Cloud
 	members []*member
 	pools   map[string]*pool
-	// requests counts those of the operator.
+	// requests counts the operator's API requests, to give each a unique ID.
 	requests   int
 	diskFaults map[*diskFault]bool
 	machines   map[string]*machine
@@ -65,7 +65,7 @@ func TestSimulation(t *testing.T) {
 	defer allowAbandonedFutures()
 	synctest.Test(t, func(t *testing.T) {
 		seedRuntime(t, *seed)
-		began, w := time.Now(), newWorld(t, *seed)
+		began, w := time.Now(), newSimulation(t, *seed)
 		defer func() {
 			fmt.Printf("seed %d: %.2f hours, trace %016x, %d messages, %v\n", *seed, time.Since(began).Hours(), w.net.trace, w.net.messages, w.counts)
 		}()
@@ -87,17 +87,17 @@ func TestSimulation(t *testing.T) {
 	})
 }
 
-// allowAbandonedFutures tolerates goroutines that are left after a run, because Raft never answers some requests that its shutdown
-// overtakes. A deadlock during the run has another message.
+// allowAbandonedFutures suppresses synctest's panic about goroutines that remain after the run, because Raft never completes some
+// requests that are in flight at its shutdown. A deadlock during the run panics with a different message.
 func allowAbandonedFutures() {
 	if r := recover(); r != nil && !strings.Contains(fmt.Sprint(r), "main bubble goroutine has exited") {
 		panic(r)
 	}
 }
 
-func newWorld(t *testing.T, seed uint64) *world {
+func newSimulation(t *testing.T, seed uint64) *simulation {
 	log, err := os.CreateTemp("", fmt.Sprintf("simulation-%d-*.log", seed))
-	w := &world{
+	w := &simulation{
 		t: t, log: slog.New(slog.NewTextHandler(log, nil)), machines: map[string]*machine{}, counts: map[string]int{},
 		diskFaults: map[*diskFault]bool{}, history: map[[2]uint64]*provisionrv1.Event{},
 		net: &network{random: rand.New(rand.NewPCG(seed, 0)), listeners: map[string]*listener{}, faults: map[*linkFault]bool{}},
@@ -130,7 +130,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 	return w
 }
 
-func (w *world) shutDown() {
+func (w *simulation) shutDown() {
 	for _, name := range providers {
 		w.clouds[name].Close()
 	}
@@ -143,7 +143,7 @@ func (w *world) shutDown() {
 	time.Sleep(10 * time.Minute)
 }
 
-func (w *world) logEvents() {
+func (w *simulation) logEvents() {
 	for e := range w.state().Events(0) {
 		record := slog.NewRecord(e.GetTime().AsTime(), slog.LevelInfo, "event", 0)
 		record.Add("reason", e.GetReason(), "slot", e.GetSlot(), "text", e.GetMessage())
@@ -152,7 +152,7 @@ func (w *world) logEvents() {
 }
 
 // storm injects overlapping faults while the operators make changes. It returns when all are repaired and acknowledged.
-func (w *world) storm(random *rand.Rand) {
+func (w *simulation) storm(random *rand.Rand) {
 	type step struct {
 		at time.Duration
 		do func()
@@ -193,7 +193,7 @@ func (w *world) storm(random *rand.Rand) {
 }
 
 // awaitConvergence waits for convergence, and ends the run if any invariant was violated.
-func (w *world) awaitConvergence() {
+func (w *simulation) awaitConvergence() {
 	w.log.Info("calm")
 	for deadline := time.Now().Add(patience); !w.t.Failed(); w.unblockAsOperator() {
 		w.startServers() // One may have been about to exit when its disk was repaired.
@@ -208,11 +208,11 @@ func (w *world) awaitConvergence() {
 }
 
 // violation fails the run from any goroutine.
-func (w *world) violation(format string, args ...any) {
+func (w *simulation) violation(format string, args ...any) {
 	w.t.Errorf("%s: %s", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
-func (w *world) check(err error) {
+func (w *simulation) check(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)

@@ -43,15 +43,16 @@ spec:
 // drainTakes is how long beforeLeaving runs: most of the shortest notice.
 const drainTakes = 20 * time.Second
 
-// TestSpot reclaims the machines of a pool with kept disks and of one without. Each that has been in its pool's shared name must be out of
-// it on every server, and must have finished beforeLeaving, when its instance ends.
+// TestSpot checks that spot machines are drained before the cloud reclaims them, in pools with and without persistent disks. When an
+// instance that has served clients ends, every server must have removed it from the pool's shared DNS name, and its drain command
+// (beforeLeaving) must have finished. The cloud first gives two minutes' notice, and then only 30 seconds.
 // Safeguard: A reclaimed machine leaves the shared names before it ends.
 func TestSpot(t *testing.T) {
 	cryptotest.SetGlobalRandom(t, *seed)
 	defer allowAbandonedFutures()
 	synctest.Test(t, func(t *testing.T) {
 		seedRuntime(t, *seed)
-		w := newWorld(t, *seed)
+		w := newSimulation(t, *seed)
 		cloud := w.clouds[providers[0]]
 		cloud.ReclaimPerHour, cloud.Boot = 15, w.bootSpot
 		go w.collectGarbage()
@@ -73,13 +74,13 @@ func TestSpot(t *testing.T) {
 
 // spotMachine records whether a simulated spot instance has served clients, and whether it finished beforeLeaving in time.
 type spotMachine struct {
-	*world
+	*simulation
 	sim.Machine
 	served, drained bool
 }
 
-func (w *world) bootSpot(ctx context.Context, instance sim.Machine) error {
-	m, slot := &spotMachine{world: w, Machine: instance}, instance.Request.GetSlot()
+func (w *simulation) bootSpot(ctx context.Context, instance sim.Machine) error {
+	m, slot := &spotMachine{simulation: w, Machine: instance}, instance.Request.GetSlot()
 	go func() {
 		for !m.served && sleep(ctx, time.Second) {
 			m.served = m.inSharedName()
