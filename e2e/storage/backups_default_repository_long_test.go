@@ -32,6 +32,7 @@ func TestDefaultRepository(t *testing.T) {
 	// Set a default repository, and move the existing pool to it. That must not restart its service.
 	d.SetSecret("backup-key", "0123456789abcdef0123456789abcdef")
 	d.ExpectOutput("--move notes", "backup", "default", url)
+	// Without --yes, the move is refused with a warning about the old snapshots.
 	d.ExpectFailure("restores no longer look", "backup", "default", "--move", "notes")
 	d.ExpectOutput(url+"/notes", "backup", "default", "--move", "notes", "--yes")
 	d.CLI("backup", "run", "notes")

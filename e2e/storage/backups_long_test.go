@@ -203,6 +203,8 @@ func TestBackupRepositories(t *testing.T) {
 	d.ExpectFailure("sftp-1 is not in pool rest", "workflow", "run", "backups-rest-restore", "-p", "machine=sftp-1", "-p", "snapshot=latest")
 }
 
+// TestBackupsFollowAMove checks that a pool with startFrom: self has its data after a move to another provider, and that switching to a
+// new repository resets the pool's backup status.
 func TestBackupsFollowAMove(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)

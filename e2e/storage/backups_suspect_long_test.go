@@ -24,6 +24,7 @@ spec:
   services: [{name: redis-server}]
   backups: {paths: [/var/lib/redis], before: redis-cli save}
 `)
+	// Store 1,234 keys and back them up. The replacement starts empty, and is backed up too.
 	d.CLI(harness.ShellArgs("kv-1", "redis-cli mset $(seq 2468)")...)
 	d.CLI("backup", "run", "kv")
 	d.ReplaceAndWait("kv", "kv-1")
@@ -32,6 +33,7 @@ spec:
 	d.ExpectOutput("is kept until", "status")
 	d.ExpectFailure("far less data", "backup", "restore", "kv-1", "--yes")
 
+	// Accepting the small snapshot ends the warning, but the full snapshot must still be there.
 	d.CLI("backup", "accept", "kv-1")
 	d.WaitForOutput("Nothing needs a person", "status")
 	list := d.CLI("backup", "list", "kv")

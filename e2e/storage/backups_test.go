@@ -28,6 +28,7 @@ spec:
 %s
 `
 
+// TestBackups takes one machine through a backup, a restore, a trial restore on a temporary machine (a drill), and a replacement.
 func TestBackups(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)

@@ -152,6 +152,8 @@ func (w *walk) reorderInPlace() {
 	w.expectPhrases(err.Error(), "add new disks at the end")
 }
 
+// pause submits a change while the rollout is paused. The model is not updated, because the change must not reach a machine until
+// resume.
 func (w *walk) pause() {
 	w.CLI("rollout", "pause", "db")
 	w.submitChange()
@@ -163,6 +165,7 @@ func (w *walk) resume() {
 	w.awaitRollout()
 }
 
+// hold submits a change while db-1 is on an operator's hold, which must keep the change from the machine until release.
 func (w *walk) hold() {
 	w.CLI("machine", "hold", "db-1", "--reason", "looking around")
 	w.submitChange("the change waits for a hold")
@@ -174,6 +177,7 @@ func (w *walk) release() {
 	w.awaitRollout()
 }
 
+// changeFirstWave submits a change to two machines. The pool pauses between waves, so only db-1 may get the change.
 func (w *walk) changeFirstWave() {
 	w.submitChange()
 	w.awaitStatus("waiting for approval")

@@ -31,7 +31,8 @@ type (
 	story   []episode
 )
 
-// stories has the steps that replace or add machines. Together they boot eight machines, so each story runs only once.
+// stories contains the steps that replace or add machines. Together they boot eight machines, so each story runs only once. The steps'
+// methods are in the other walk_*_test.go files.
 var stories = []story{
 	{
 		{{"scale up", (*walk).scaleUp}, {"change the first wave", (*walk).changeFirstWave}, {"approve", (*walk).resume},
