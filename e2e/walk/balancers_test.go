@@ -7,7 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// groupsOf returns the load balancer groups that may still send requests to m.
+// groupsOf returns the simulated load balancer groups that may still send requests to m. The random walk uses it to check that
+// Provisionr drains a machine, by removing it from all groups, before it stops the machine's service.
 func (w *walk) groupsOf(m *machine) []string {
 	return slices.DeleteFunc([]string{"sim-a", "sim-b", "sim-c"}, func(group string) bool {
 		return w.clouds[m.provider].Target(group, m.id) == provisionrv1.Membership_STATE_OUT

@@ -51,7 +51,7 @@ func isExempt(name string) bool {
 
 // Every script command (verb) must succeed in every-verb.txt, and every mutating API method must be either called by it or exempt.
 func TestEveryVerbIsWalked(t *testing.T) {
-	counts := play(t, readScript("testdata/every-verb.txt")).counts
+	counts := runScript(t, readScript("testdata/every-verb.txt")).counts
 	for _, v := range verbs() {
 		if counts["steps: "+v.name] == 0 {
 			t.Errorf("%q does not succeed in testdata/every-verb.txt", v.name)
@@ -77,9 +77,9 @@ func TestEveryFieldIsWalked(t *testing.T) {
 	counts := map[string]int{}
 	for _, pattern := range slices.Compact(slices.Concat(slices.CompactFunc(slices.Clone(edits), slices.Equal)...)) {
 		for _, e := range expand(pattern) {
-			r := play(t, []string{"order 1", "apply db " + e})
-			if r.counts["steps: apply"] == 0 || r.broken != "" {
-				t.Errorf("a new pool with %q is refused or fails: %s %s", e, r.broken, r.detail)
+			r := runScript(t, []string{"order 1", "apply db " + e})
+			if r.counts["steps: apply"] == 0 || r.failedCheck != "" {
+				t.Errorf("a new pool with %q is refused or fails: %s %s", e, r.failedCheck, r.detail)
 			}
 			maps.Copy(counts, r.counts)
 		}
@@ -104,7 +104,7 @@ func fieldName(f protoreflect.FieldDescriptor) string {
 	return string(f.Parent().Name() + "." + f.Name())
 }
 
-// countFields counts those that are set in a spec which the servers have accepted.
+// countFields records which fields are set in a spec that the servers have accepted, for TestEveryFieldIsWalked.
 func (w *walk) countFields(s *provisionrv1.PoolSpec) {
 	_ = protorange.Range(s.ProtoReflect(), func(at protopath.Values) error {
 		if f := at.Index(-1).Step.FieldDescriptor(); f != nil {

@@ -17,12 +17,12 @@ type disk struct {
 	label          string
 	// stamp identifies the last write, of which no two are alike. It is 0 on an empty disk.
 	stamp int
-	// writtenOff is the machine that may still write here, although the slot has gone on without this disk.
-	writtenOff *machine
+	// staleWriter is a machine whose writes to this disk are ignored, because the slot has since continued on another disk.
+	staleWriter *machine
 }
 
-// torn is the stamp of a disk whose copy is incomplete.
-const torn = -1
+// incompleteCopy is the stamp of a disk whose copy is incomplete.
+const incompleteCopy = -1
 
 func diskKey(provider, slot string, set, number uint32) string {
 	return fmt.Sprintln(provider, slot, set, number)
@@ -32,12 +32,12 @@ func (d *disk) String() string {
 	return fmt.Sprintf("{disk %d at %s, kept %t, %q, write %d}", d.number, d.provider, d.kept, d.label, d.stamp)
 }
 
-// volume is one file system of a slot, on whichever disk.
+// volume tracks the latest data of one file system of a slot, such as "data" of db-1, as it passes between disks and machines.
 type volume struct {
-	// The last write, where it went and who made it.
-	stamp int
-	on    *disk
-	by    *machine
+	// stamp identifies the last write, which lastWriter made to lastDisk.
+	stamp      int
+	lastDisk   *disk
+	lastWriter *machine
 	// The operator has accepted that it starts empty, or with older data.
 	mayBeLost, mayBeOutdated bool
 }
@@ -45,9 +45,10 @@ type volume struct {
 // slot tracks a slot's data, and which losses the operator has been told about since its pool last settled.
 type slot struct {
 	volumes map[string]*volume
-	// mayGo means that the loss of its machine was accepted, and mayWait that a plan warned of a wait.
-	mayGo, mayWait bool
-	faults         int
+	// mayLoseMachine is set if the operator has accepted the deletion of the slot's machine. mayWait is set if a plan warned that the
+	// slot has to wait.
+	mayLoseMachine, mayWait bool
+	faults                  int
 	// needsApproval means that `cluster resume` has said that its machine stays until its loss is approved.
 	needsApproval bool
 }
@@ -64,27 +65,27 @@ func (w *walk) slot(name string) *slot {
 	return w.slots[name]
 }
 
-// write has a machine's service check that each file system has the slot's last write, and add one.
+// write simulates one write by m's service to each mounted disk. It first checks that the disk contains the slot's previous write.
 func (w *walk) write(m *machine) {
 	m.served = true
 	for _, d := range m.disks {
 		v := w.slot(m.slot).volumes[d.label]
-		if d.writtenOff == m && v.mayBeOutdated && w.holder(m.slot) == m && !slices.Contains(w.machines, v.by) {
-			d.writtenOff = nil // Its replacement was called off.
+		if d.staleWriter == m && v.mayBeOutdated && w.holder(m.slot) == m && !slices.Contains(w.machines, v.lastWriter) {
+			d.staleWriter = nil // Its replacement was called off.
 		}
-		if d.writtenOff == m || !m.hasMounted(d) {
+		if d.staleWriter == m || !m.hasMounted(d) {
 			continue
 		}
 		if d.stamp != v.stamp {
 			w.checkLoss(m, d, v)
-			if v.by != m && v.on != nil {
-				v.on.writtenOff = v.by
+			if v.lastWriter != m && v.lastDisk != nil {
+				v.lastDisk.staleWriter = v.lastWriter
 			}
-		} else if v.by != m && v.on != nil {
+		} else if v.lastWriter != m && v.lastDisk != nil {
 			w.count("seen", "data that reached the next machine")
 		}
 		w.stamp++
-		d.stamp, v.stamp, v.on, v.by = w.stamp, w.stamp, d, m
+		d.stamp, v.stamp, v.lastDisk, v.lastWriter = w.stamp, w.stamp, d, m
 	}
 }
 
@@ -101,15 +102,15 @@ func (m *machine) hasMounted(d *disk) bool {
 func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 	const found = "%s (%.6s) serves from %v, but write %d went to %v"
 	switch {
-	case d.stamp == torn:
-		w.fail("a service starts on half a copy", found, m.slot, m.id, d, v.stamp, v.on)
+	case d.stamp == incompleteCopy:
+		w.fail("a service starts on half a copy", found, m.slot, m.id, d, v.stamp, v.lastDisk)
 	case d.stamp != 0 && !v.mayBeOutdated:
-		w.fail("outdated data returns unannounced", found, m.slot, m.id, d, v.stamp, v.on)
+		w.fail("outdated data returns unannounced", found, m.slot, m.id, d, v.stamp, v.lastDisk)
 	case d.stamp != 0:
 		w.count("seen", "named returns of outdated data")
-	case !v.on.kept: // The data was deleted with its machine: see checkDeletion.
+	case !v.lastDisk.kept: // The data was deleted with its machine: see checkDeletion.
 	case !v.mayBeLost:
-		w.fail("a service starts empty unannounced", found, m.slot, m.id, d, v.stamp, v.on)
+		w.fail("a service starts empty unannounced", found, m.slot, m.id, d, v.stamp, v.lastDisk)
 	default:
 		w.count("seen", "named losses of kept data")
 	}
@@ -121,14 +122,14 @@ var repaired = regexp.MustCompile(`the agent (is|has been) .*silent|could not be
 // checkDeletion fails the test if a machine that has served is deleted without an announcement or a fault that justifies it.
 func (w *walk) checkDeletion(m *machine) {
 	switch status := w.Read().Machine(m.id).GetStatus(); {
-	case w.frozen() && !m.mayBeDeleted:
+	case w.pausedAfterRestore() && !m.mayBeDeleted:
 		w.fail("a machine is deleted during a recovery", "%s (%.6s)", m.slot, m.id)
 	case !m.served, m.mayBeDeleted:
 	case m.off && repaired.MatchString(status.GetReason()):
 		w.fail("a stopped machine that can be started is lost", "%s (%.6s): %s", m.slot, m.id, status.GetReason())
 	case strings.Contains(status.GetReason(), "the provider did not launch it in time"):
 		w.count("seen", "launches that stayed unanswered") // It has had no name, and no clients.
-	case w.slot(m.slot).mayGo, w.pools[m.launch.Pool].deletionsAnnounced:
+	case w.slot(m.slot).mayLoseMachine, w.pools[m.launch.Pool].deletionsAnnounced:
 		w.count("seen", "named losses of machines")
 	default:
 		w.fail("a machine is deleted unannounced", "%s (%.6s): %s", m.slot, m.id, status.GetReason())
@@ -137,13 +138,14 @@ func (w *walk) checkDeletion(m *machine) {
 
 // acceptTotalLoss accepts the loss of all that a slot has.
 func (s *slot) acceptTotalLoss() {
-	s.mayGo = true
+	s.mayLoseMachine = true
 	for _, v := range s.volumes {
 		v.mayBeLost = true
 	}
 }
 
-// isOnlyCopy reports whether a disk is the only one with a last write whose loss nobody has accepted.
+// isOnlyCopy reports whether deleting d would lose data without consent: no other disk has the slot's latest write, and the operator
+// has not accepted its loss.
 func (w *walk) isOnlyCopy(d *disk) bool {
 	v := w.slot(d.slot).volumes[d.label]
 	for _, other := range w.disks {

@@ -11,7 +11,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// releaseDisks runs `delete disk` with a slot's name. That deletes no disk, but lets the slot start without its old data.
+// releaseDisks runs `delete disk` with a slot's name, which deletes nothing but lets the slot start without its old data.
+//
+// It is one of the random walk's commands for kept disks, which belong to a slot such as db-1 and outlive its machines. These commands
+// check that the servers never let an operator delete needed data by mistake.
 func (w *walk) releaseDisks(name, flag string) error {
 	_, err := w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: name, Abandon: flag == "--abandon"})
 	if err == nil {
@@ -20,7 +23,8 @@ func (w *walk) releaseDisks(name, flag string) error {
 	return err
 }
 
-// deleteSupersededDisks deletes the disks that a provider's audit calls superseded.
+// deleteSupersededDisks deletes the disks that a provider's audit reports as superseded, meaning that the slot's data has moved to
+// newer disks.
 func (w *walk) deleteSupersededDisks(at string) error {
 	return w.deleteDisks(at, func(e *provisionrv1.AuditEntry) bool { return strings.Contains(e.State, "superseded") })
 }

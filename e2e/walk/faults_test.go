@@ -13,7 +13,18 @@ import (
 	"github.com/provisionr/provisionr/server/provider/sim"
 )
 
-// injectMachineFault injects a fault into a machine. target is "SLOT" for the slot's current machine, or "SLOT replacement".
+// injectMachineFault runs the script command "fault". target is "SLOT" for the slot's current machine, or "SLOT replacement" for the
+// machine that is about to take over. The faults are:
+//
+//   - busy: the machine reports a running job.
+//
+//   - dies: the instance stops and cannot be started.
+//
+//   - vanishes: the instance disappears from the cloud.
+//
+//   - silent: only the agent stops responding.
+//
+//   - spot, maintenance: the cloud announces that it will remove the instance in two minutes.
 func (w *walk) injectMachineFault(fault, target string) error {
 	m := w.holder(target)
 	if slot, replacement := strings.CutSuffix(target, " replacement"); replacement {
@@ -60,7 +71,8 @@ func (w *walk) switchOff(slot string) error {
 	return nil
 }
 
-// mayBeReplacedWhenOff reports whether a machine that is off may be replaced for that: its pool says so, or it has never been ready.
+// mayBeReplacedWhenOff reports whether the servers may replace a stopped machine instead of starting it: if its pool sets whenStopped
+// to replace or has a jobs.done command, or if the machine has never been ready.
 func (w *walk) mayBeReplacedWhenOff(m *machine) bool {
 	s := w.Read().Pool(m.launch.Pool).GetSpec()
 	neverReady := w.Read().Machine(m.id).GetStatus().GetProvenGeneration() == 0
@@ -95,7 +107,7 @@ func (w *walk) setCloudFault(how, name string) error {
 // loseProvider powers off all machines of a cloud and runs `provider lost`, which accepts the loss of their data.
 func (w *walk) loseProvider(name string) error {
 	_ = w.setCloudFault("down", name)
-	w.followClouds()
+	w.syncWithClouds()
 	for _, m := range w.machines {
 		if m.provider == name && !m.launch.ForImage {
 			w.clouds[name].PowerOff(m.id)

@@ -11,15 +11,16 @@ import (
 // resolvingTakes is how long a package lock stays pending. It is long enough for other steps of a script to run meanwhile.
 const resolvingTakes = 30 * time.Second
 
-// resolveLocks commits an empty package lock (the list of exact package versions) for each pending generation that m could resolve. It
-// replaces the leader's real resolver, which needs signed indexes and files on disk.
+// resolveLocks fakes the resolution of package locks. A lock lists a pool's exact package versions, and each version of the pool's spec
+// that uses locking waits for one. The leader's real resolver needs signed indexes and files on disk, so this function commits an empty
+// lock instead, provided that m has the platform and apt settings of the waiting spec.
 func (w *walk) resolveLocks(m *machine) {
 	s := w.Read()
-	made := s.Machine(m.id).GetSpec()
-	for r := range s.Revisions(made.GetPool()) {
+	machineSpec := s.Machine(m.id).GetSpec()
+	for r := range s.Revisions(machineSpec.GetPool()) {
 		pending := state.Locked(r.Spec) && r.PackageLock == ""
-		able := state.SamePlatform(r.Spec, made) && state.SameAptSettings(r.Spec, s.PoolOf(s.Machine(m.id)).GetSpec())
-		if !pending || !able || time.Since(r.At.AsTime()) < resolvingTakes {
+		canResolve := state.SamePlatform(r.Spec, machineSpec) && state.SameAptSettings(r.Spec, s.PoolOf(s.Machine(m.id)).GetSpec())
+		if !pending || !canResolve || time.Since(r.At.AsTime()) < resolvingTakes {
 			continue
 		}
 		lock := &provisionrv1.PackageLock{Inputs: state.LockInputs(r.Spec)}

@@ -27,19 +27,22 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// machine models an instance and its agent. It is the actual state, against which the servers' claims are checked.
+// machine models an instance and its agent in the random walk. At each tick it fetches its desired state from the real compiler, mounts
+// its model disks, starts or stops one model service, and reports back. It is the actual state, against which the servers' claims are
+// checked.
 type machine struct {
 	id, slot, provider string
 	launch             *provisionrv1.LaunchRequest
 	disks              []*disk
-	// off is set once it has stopped, and silent while only its agent has. It is taken away at reclaimed, if that is set.
+	// off is set while the instance is stopped, and silent while only its agent is. reclaimed, if set, is when the cloud removes the
+	// instance.
 	off, silent     bool
 	reclaimed       time.Time
 	boots, restarts int
 	// mayBeDeleted is set once a fault or the operator has justified deleting the machine.
 	mayBeDeleted bool
 
-	// The desired state, as of seen.
+	// desired is the desired state that was compiled from the cluster state seen. own and pool are its decoded components.
 	seen    *state.Snapshot
 	desired *agentv1.Desired
 	own     *agentv1.MachineComponent
@@ -49,8 +52,8 @@ type machine struct {
 	mounts map[string]*disk
 	config string
 	served bool
-	// busy is until when its agent waits for the service to restart.
-	busy time.Time
+	// busyUntil is when the service's current restart ends. The agent does nothing until then.
+	busyUntil time.Time
 	// status is the outcome of the last run. foreign is the disk that it refused to overwrite, if any.
 	status  *provisionrv1.AgentStatus
 	foreign *disk
@@ -79,8 +82,8 @@ func (w *walk) machine(id string) *machine {
 // holder returns the machine that has a slot's name, or nil.
 func (w *walk) holder(slot string) *machine { return w.machine(w.Read().Slot(slot).GetHolder()) }
 
-// followClouds boots the instances that are new, and drops those that are gone.
-func (w *walk) followClouds() {
+// syncWithClouds boots the instances that are new, and drops those that are gone.
+func (w *walk) syncWithClouds() {
 	var present []*machine
 	for _, name := range providers {
 		for _, i := range w.clouds[name].Instances() {
@@ -127,8 +130,8 @@ func (w *walk) boot(at string, r *provisionrv1.LaunchRequest) *machine {
 	return m
 }
 
-// work simulates one tick of a machine. A command that is refused is retried at the next tick.
-func (w *walk) work(m *machine) {
+// simulateTick simulates one tick of a machine. A command that is refused is retried at the next tick.
+func (w *walk) simulateTick(m *machine) {
 	if !m.reclaimed.IsZero() && time.Now().After(m.reclaimed) {
 		w.clouds[m.provider].Remove(reconciletest.ClusterID, m.id)
 		m.off = true
@@ -158,7 +161,7 @@ func (w *walk) work(m *machine) {
 		w.Connect(m.id, true)
 		seen := &raftlogv1.SessionSeen{Id: m.id, KeyFingerprint: m.id}
 		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SessionSeen{SessionSeen: seen}})
-	case time.Now().Before(m.busy):
+	case time.Now().Before(m.busyUntil):
 	case m.seen != w.Read(), m.own.GetCopy().GetReceives() && !m.copied.GetDone():
 		w.Connect(m.id, true)
 		w.runAgent(m)
@@ -171,11 +174,11 @@ func (w *walk) work(m *machine) {
 	}
 }
 
-// restartTakes makes a turn long enough for other things to happen in it.
+// restartTakes is the duration of a service restart. It is long enough for other steps of a script to run meanwhile.
 const restartTakes = 20 * time.Second
 
 func (w *walk) runAgent(m *machine) {
-	if w.keepsConfiguration(m) || !w.fetch(m) {
+	if w.keepsConfiguration(m) || !w.fetchDesiredState(m) {
 		return
 	}
 	before := m.config
@@ -184,14 +187,14 @@ func (w *walk) runAgent(m *machine) {
 		w.checkReconfiguration(m, before)
 	}
 	if before != "" && m.config != "" && m.config != before {
-		m.busy, m.seen = time.Now().Add(restartTakes), nil
+		m.busyUntil, m.seen = time.Now().Add(restartTakes), nil
 		w.reportBusy(m)
 		return
 	}
 	if m.foreign != nil {
 		w.pools[m.launch.Pool].mayHalt = true
 	}
-	w.receive(m)
+	w.receiveDiskCopy(m)
 	w.report(m)
 }
 
@@ -208,8 +211,8 @@ const badConfig = "bad"
 
 func (m *machine) serves() bool { return m != nil && !m.off && m.config != "" && m.config != badConfig }
 
-// fetch reports whether the machine has a desired state.
-func (w *walk) fetch(m *machine) bool {
+// fetchDesiredState compiles and stores m's current desired state, and reports whether that succeeded.
+func (w *walk) fetchDesiredState(m *machine) bool {
 	m.seen = w.Read()
 	compiled, err := w.compiler.Compile(m.seen, m.id)
 	if err != nil {
@@ -325,8 +328,9 @@ func (m *machine) findDisks() (mounts map[string]*disk, failure *provisionrv1.Fa
 // A pass of a copy takes passTicks, and its failure is reported after failTicks.
 const passTicks, failTicks = 4, 8
 
-// receive follows agent/transfer: the replacement pulls by mount point, and gets the final pass only from a holder that has converged.
-func (w *walk) receive(m *machine) {
+// receiveDiskCopy advances the copy of data to a replacement machine by one tick. As in agent/transfer, the replacement pulls each
+// mount point, and gets the final pass only once the old machine has applied its desired state.
+func (w *walk) receiveDiskCopy(m *machine) {
 	order := m.own.Copy
 	if !order.GetReceives() || !m.status.Converged || m.copied.GetDone() {
 		return
@@ -347,7 +351,7 @@ func (w *walk) receive(m *machine) {
 		case !slices.Contains(from.own.Copy.Paths, path), from.mounts[path] == nil, m.mounts[path] == nil:
 			fails(path + " is not mounted")
 		case m.copying < passTicks:
-			m.mounts[path].stamp = torn
+			m.mounts[path].stamp = incompleteCopy
 		default:
 			m.mounts[path].stamp = from.mounts[path].stamp
 			continue

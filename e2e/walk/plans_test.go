@@ -17,10 +17,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pool is what plans have told the simulated operator about a pool. The checks compare it with what then happens.
+// pool records what the simulated operator has been told about a pool. The random walk reads each plan (the preview of a change) as a
+// person would, and later checks it against what happened. For example, after the line "machine db-1 is replaced", deleting that
+// machine is allowed; without such a line or a fault, the deletion fails the test.
 type pool struct {
 	name string
-	// spec is the last one seen, which outlasts the pool.
+	// spec is the pool's last known spec. It remains after the pool is deleted.
 	spec *provisionrv1.PoolSpec
 	// deletionsAnnounced is set if a plan has announced a rule that deletes machines later, such as a ttl or autoscaling.
 	deletionsAnnounced bool
@@ -32,7 +34,7 @@ type pool struct {
 	// protected means that the operator has set safety.protect. protectedSize is the largest size since then.
 	protected     bool
 	protectedSize uint32
-	// predictions are those of the plan that led to generation.
+	// predictions come from the last executed plan, and generation is the version of the spec that the plan created.
 	generation  uint64
 	predictions []prediction
 }
@@ -45,14 +47,14 @@ type prediction struct {
 
 // These patterns extract slots and announced losses from the text of plans and API responses, as an operator would read them.
 var (
-	slotName    = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
-	slotRanges  = regexp.MustCompile(`\b(db|web)-\[([\d,-]+)\]`)
-	machineGoes = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
-	machinesGo  = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
-	dataStays   = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
-	dataReturns = regexp.MustCompile(`(?:gets the outdated|may be outdated on) kept disk (\d)(?: \((\S+)\))?`)
-	startsEmpty = regexp.MustCompile(`^what is in (.+) on .* does not move`)
-	movesTo     = regexp.MustCompile(` will move from .*? to (.*)`)
+	slotName              = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
+	slotRanges            = regexp.MustCompile(`\b(db|web)-\[([\d,-]+)\]`)
+	announcesDeletion     = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
+	announcesDeletionRule = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
+	announcesMissingData  = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
+	announcesOutdatedData = regexp.MustCompile(`(?:gets the outdated|may be outdated on) kept disk (\d)(?: \((\S+)\))?`)
+	startsEmpty           = regexp.MustCompile(`^what is in (.+) on .* does not move`)
+	movesTo               = regexp.MustCompile(` will move from .*? to (.*)`)
 )
 
 // slotsIn returns the slots that a sentence names, one by one or as in db-[1-3,5].
@@ -69,12 +71,12 @@ func slotsIn(sentence string) []string {
 	return names
 }
 
-// acceptLosses notes the losses that a sentence names.
+// acceptLosses parses a sentence of a plan or response, and marks the machines and data that it mentions as allowed to be lost.
 func (w *walk) acceptLosses(sentence string) {
 	w.log("  loss: %s", sentence)
 	for _, name := range slotsIn(sentence) {
 		s := w.slot(name)
-		s.mayGo = s.mayGo || machineGoes.MatchString(sentence)
+		s.mayLoseMachine = s.mayLoseMachine || announcesDeletion.MatchString(sentence)
 		for label, v := range s.volumes {
 			names := func(match []string) bool {
 				return path.Base(match[2]) == label || match[2] == "" && w.hasLabel(name, match[1], label)
@@ -83,13 +85,13 @@ func (w *walk) acceptLosses(sentence string) {
 			switch {
 			case strings.Contains(sentence, "returns to the old disks"):
 				v.mayBeLost, v.mayBeOutdated = true, true
-			case strings.HasPrefix(sentence, "the replacement of") && v.by != nil && v.by != w.holder(name):
-				v.mayBeOutdated = true // What it has written beside the holder goes with it.
+			case strings.HasPrefix(sentence, "the replacement of") && v.lastWriter != nil && v.lastWriter != w.holder(name):
+				v.mayBeOutdated = true // The replacement made the last write, which is lost with it.
 			case strings.Contains(sentence, "leaves the data behind"), empty != nil && strings.Contains(empty[1], label):
 				v.mayBeLost = true
 			}
-			v.mayBeLost = v.mayBeLost || slices.ContainsFunc(dataStays.FindAllStringSubmatch(sentence, -1), names)
-			v.mayBeOutdated = v.mayBeOutdated || slices.ContainsFunc(dataReturns.FindAllStringSubmatch(sentence, -1), names)
+			v.mayBeLost = v.mayBeLost || slices.ContainsFunc(announcesMissingData.FindAllStringSubmatch(sentence, -1), names)
+			v.mayBeOutdated = v.mayBeOutdated || slices.ContainsFunc(announcesOutdatedData.FindAllStringSubmatch(sentence, -1), names)
 		}
 	}
 }
@@ -115,23 +117,25 @@ func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut 
 	for _, line := range c.Losses {
 		w.acceptLosses(line)
 	}
-	w.noteProtection(p, c)
-	p.deletionsAnnounced = p.deletionsAnnounced || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), machinesGo.MatchString)
+	w.recordProtection(p, c)
+	p.deletionsAnnounced = p.deletionsAnnounced || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), announcesDeletionRule.MatchString)
 	for _, line := range c.Warnings {
 		for _, name := range slotsIn(line) {
 			s := w.slot(name)
 			s.mayWait = s.mayWait || strings.Contains(line, "has to wait")
-			s.mayGo = s.mayGo || machineGoes.MatchString(line)
+			s.mayLoseMachine = s.mayLoseMachine || announcesDeletion.MatchString(line)
 			p.mayHalt = p.mayHalt || s.mayWait
 		}
 	}
 	p.spec = cmp.Or(stored.GetSpec(), p.spec)
-	p.mayHalt = p.mayHalt || isBad(p.spec)
+	p.mayHalt = p.mayHalt || hasCrashingConfig(p.spec)
 	p.generation, p.predictions = stored.GetMetadata().GetGeneration(), w.predictions(before, c)
 	return nil
 }
 
-func isBad(s *provisionrv1.PoolSpec) bool { return s != nil && s.Files[0].GetContent() == badConfig }
+func hasCrashingConfig(s *provisionrv1.PoolSpec) bool {
+	return s != nil && s.Files[0].GetContent() == badConfig
+}
 
 func (w *walk) predictions(before *state.Snapshot, c *provisionrv1.Change) (all []prediction) {
 	for _, line := range c.Machines {
@@ -180,12 +184,12 @@ func (w *walk) checkSettled(p *pool) {
 	expiresOrShrinks := !p.protected && (cmp.Or(s.GetTtl(), s.GetMachineTtl()) != nil || s.GetScaling() != nil)
 	p.deletionsAnnounced = p.deletionsAnnounced && (expiresOrShrinks || s.GetSpot().GetReturnAfter() != nil)
 	for _, m := range w.machinesOf(p.name) {
-		if lacks := w.lacks(m, s); lacks != "" {
+		if lacks := w.unmetRequirement(m, s); lacks != "" {
 			w.fail("a settled pool differs from its spec", "%s (%.6s) lacks its %s", m.slot, m.id, lacks)
 			return
 		}
 		slot := w.slot(m.slot)
-		slot.mayGo, slot.mayWait, slot.needsApproval, slot.faults, m.mayBeDeleted = false, false, false, 0, false
+		slot.mayLoseMachine, slot.mayWait, slot.needsApproval, slot.faults, m.mayBeDeleted = false, false, false, 0, false
 		for _, f := range s.Filesystems {
 			if m.mounts[f.Path].kept && s.Hardware.Disks[f.Disk-1].Keep {
 				slot.volumes[f.Label].mayBeLost, slot.volumes[f.Label].mayBeOutdated = false, false
@@ -198,8 +202,8 @@ func (w *walk) machinesOf(pool string) []*machine {
 	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.launch.Pool != pool || m.launch.ForImage })
 }
 
-// lacks names something that a spec asks for and a machine does not have, or returns "".
-func (w *walk) lacks(m *machine, s *provisionrv1.PoolSpec) string {
+// unmetRequirement names something that a spec asks for and a machine does not have, or returns "".
+func (w *walk) unmetRequirement(m *machine, s *provisionrv1.PoolSpec) string {
 	switch {
 	case !m.serves(), s.Files[0].Secret == "" && m.config != s.Files[0].GetContent():
 		return "service"

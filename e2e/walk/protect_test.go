@@ -11,9 +11,10 @@ func (w *walk) protect(name string) error { return w.apply(name, "safety.protect
 
 func (w *walk) unprotect(name string) error { return w.apply(name, "safety.protect: false") }
 
-// noteProtection updates whether the operator believes that a pool has safety.protect, after plan c was executed. The operator relies
-// on the protection until a plan lists its removal as a loss.
-func (w *walk) noteProtection(p *pool, c *provisionrv1.Change) {
+// recordProtection updates the test's model of safety.protect after plan c was executed. That setting forbids deleting or shrinking a
+// pool. The model considers the pool protected until a plan explicitly lists the removal of the protection as a loss. One plan must not
+// both remove the protection and shrink the pool.
+func (w *walk) recordProtection(p *pool, c *provisionrv1.Change) {
 	stored := w.Read().Pool(p.name).GetSpec()
 	lifts := slices.ContainsFunc(c.Losses, func(line string) bool { return strings.HasPrefix(line, "safety.protect is lifted") })
 	switch {

@@ -13,16 +13,18 @@ func (server) MAC(purpose string, data []byte) ([]byte, error) {
 	return append([]byte(purpose), data...), nil
 }
 
-// showReceipt mimics server/machine/session. A machine presents its receipt, a signed statement of its identity, so that the servers
-// can recreate its record if a restored snapshot lacks it.
+// showReceipt simulates a machine that connects and presents its receipt, as server/machine/session handles it. A receipt is a signed
+// record of the machine's identity, which the servers issued earlier. If the cluster has been restored from a snapshot that predates
+// the machine, the receipt lets the servers recreate the machine's record.
 func (w *walk) showReceipt(m *machine) {
 	if c := receipt.TakeBack(w.Read(), m.receipt); c != nil && w.Do(c) == nil && w.Read().UnknownInstance(m.id) == nil {
 		w.count("seen", "machines taken back after a restore")
 	}
 }
 
-// keepsConfiguration compares m's receipt with a restored state. It reports whether the servers withhold m's desired state, so that m
-// keeps its current configuration.
+// keepsConfiguration reports whether the servers withhold m's desired state after a restore, so that the outdated snapshot does not
+// revert m's configuration. It first lets the servers compare m's receipt with the restored state. If the desired state is withheld, m
+// reports its existing status instead of applying anything.
 func (w *walk) keepsConfiguration(m *machine) bool {
 	if c, _ := w.notary.Compare(w.Read(), m.id, m.receipt, nil); c != nil { // After an error, the next change brings another try.
 		_ = w.Do(c)

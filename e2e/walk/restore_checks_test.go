@@ -5,13 +5,17 @@ import (
 	"time"
 )
 
-// frozen reports whether the cluster is paused after a restore from a snapshot, and all earlier calls to clouds have ended.
-func (w *walk) frozen() bool { return w.Read().Recovering() && time.Since(w.restoredAt) > tick }
+// pausedAfterRestore reports whether the cluster must not act because it was restored from a snapshot, which may be out of date. It is
+// false for the first tick after the restore, while earlier calls to the clouds can still arrive. The checks in this file verify that a
+// restore never changes machines without the operator's consent.
+func (w *walk) pausedAfterRestore() bool {
+	return w.Read().Recovering() && time.Since(w.restoredAt) > tick
+}
 
 // checkLaunch fails the test if a new instance is launched while the cluster is paused after a restore, or beside a serving machine of
 // the same slot whose record the restore has lost.
 func (w *walk) checkLaunch(m *machine) {
-	if w.frozen() {
+	if w.pausedAfterRestore() {
 		w.fail("a machine is launched during a recovery", "%s (%.6s)", m.slot, m.id)
 	}
 	for _, other := range w.machines {
@@ -39,6 +43,7 @@ func (w *walk) checkReconfiguration(m *machine, before string) {
 func (w *walk) checkRestoredRuns() {
 	w.mu.Lock()
 	acted := ""
+	// Each run has an increasing number, its mark. w.marks lists the slots on which each run has executed its command.
 	for mark, slots := range w.marks {
 		if must(strconv.Atoi(mark)) <= w.stampAtRestore && len(slots) > len(w.marksAtRestore[mark]) {
 			acted = slots[len(slots)-1]

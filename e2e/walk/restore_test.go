@@ -25,14 +25,18 @@ type snapshot struct {
 	pools map[string]pool
 }
 
-// restores is what the walk remembers about snapshots.
+// restores is the state of the script commands that test disaster recovery. A script saves a snapshot of the cluster, makes further
+// changes, and restores the now outdated snapshot. The simulated operator then reapplies the lost manifests ("catch up") and resumes
+// the cluster, as the manual says.
 type restores struct {
-	// needsReceipts is false for a script that restores nothing, which saves the time to issue them.
+	// needsReceipts is true if the script saves a snapshot. Only then do machines get receipts, the signed records that identify them
+	// after a restore, because issuing them takes time.
 	needsReceipts bool
 	saved         *snapshot
 	// lost is the state that a restore has replaced, until the operator has caught up with it.
 	lost *state.Snapshot
-	// The time of the last restore, and the stamp and the marks of runs at that time.
+	// These are the time of the last restore, and the values of walk.stamp and walk.marks at that time. checkRestoredRuns uses the
+	// latter two to detect an old workflow run that executes further commands.
 	restoredAt     time.Time
 	stampAtRestore int
 	marksAtRestore map[string][]string
@@ -61,11 +65,11 @@ func (w *walk) restoreState(how string) error {
 		m.seen = nil
 		w.Connect(m.id, false)
 	}
-	w.followClouds()
-	w.noteRestore()
+	w.syncWithClouds()
+	w.rewindExpectations()
 	w.Restore(prepareForRestore(w.saved.state, replaced))
 	time.Sleep(tick) // Calls that had left the servers still reach clouds and agents.
-	w.followClouds()
+	w.syncWithClouds()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.marksAtRestore = maps.Clone(w.marks)
@@ -88,8 +92,9 @@ func prepareForRestore(saved, replaced *state.Snapshot) *state.Snapshot {
 	return must(scratch, consensus.BeginRecovery(scratch, replaced, caller)).Read()
 }
 
-// noteRestore tells the checks what the operator expects of a restore: later plans and runs are forgotten, and the earlier rules are back.
-func (w *walk) noteRestore() {
+// rewindExpectations adapts the test's model to a restore: it forgets later plans and runs, and reinstates the pools' rules from the
+// time of the snapshot.
+func (w *walk) rewindExpectations() {
 	w.lost, w.runs, w.restoredAt, w.marksAtRestore = cmp.Or(w.lost, w.Read()), nil, time.Now(), nil
 	w.stampAtRestore = w.stamp
 	for name, p := range w.pools {
@@ -127,7 +132,7 @@ func (w *walk) catchUp(string) (err error) {
 	return err
 }
 
-// resumeCluster resumes with the fingerprint of a dry run, and accepts what that has shown.
+// resumeCluster previews `cluster resume`, executes exactly what was previewed, and records the announced losses as accepted.
 func (w *walk) resumeCluster(string) error {
 	shown, err := w.ResumeCluster(w.ctx, &provisionrv1.ResumeClusterRequest{DryRun: true})
 	if err != nil {
@@ -143,7 +148,7 @@ func (w *walk) resumeCluster(string) error {
 			w.pools[d.Pool].mayHalt = true // The restored spec may ask for disks that the machine lacks.
 		}
 		if d.Loss {
-			w.slot(d.Name).mayGo = true
+			w.slot(d.Name).mayLoseMachine = true
 			w.acceptLosses(d.OnResume)
 		}
 		for _, m := range w.machines {
@@ -156,7 +161,8 @@ func (w *walk) resumeCluster(string) error {
 	return nil
 }
 
-// handleRestore ends a recovery as the manual says, or else deletes an instance that could not be taken back. It reports whether it did.
+// handleRestore takes the operator's next step after a restore: catching up, resuming, or deleting an instance whose record could not
+// be recreated. It reports whether there was such a step.
 func (w *walk) handleRestore() bool {
 	s := w.Read()
 	switch {
@@ -172,7 +178,7 @@ func (w *walk) handleRestore() bool {
 			w.log("  unknown: %v", u)
 			w.count("waits", "an unknown instance until delete machine")
 			if m.mayBeDeleted = true; m.served {
-				w.writeOff(m)
+				w.acceptLossOfWrites(m)
 			}
 			w.step("delete machine " + u.Id)
 			return true
@@ -181,7 +187,8 @@ func (w *walk) handleRestore() bool {
 	return false
 }
 
-// approveAfterRestore runs an advised command that approves a loss of which `cluster resume` has told, and reports whether there was one.
+// approveAfterRestore looks among the servers' suggested commands for one that approves a machine's loss that `cluster resume`
+// announced. It runs that command, and reports whether it found one.
 func (w *walk) approveAfterRestore(commands []string) bool {
 	for _, c := range commands {
 		approves := strings.HasPrefix(c, "machine replace") || strings.HasPrefix(c, "machine remove")
@@ -197,11 +204,11 @@ func (w *walk) approveAfterRestore(commands []string) bool {
 	return false
 }
 
-// writeOff accepts the loss of what a machine was the last to write.
-func (w *walk) writeOff(m *machine) {
+// acceptLossOfWrites allows the loss of each file system whose latest write came from m.
+func (w *walk) acceptLossOfWrites(m *machine) {
 	w.pools[m.launch.Pool].maySkipDrain = true
 	for _, v := range w.slot(m.slot).volumes {
-		if v.by == m {
+		if v.lastWriter == m {
 			v.mayBeLost, v.mayBeOutdated = true, true
 		}
 	}

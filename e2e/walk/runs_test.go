@@ -98,7 +98,7 @@ func (w *walk) lastRun() string {
 	return w.runs[len(w.runs)-1].name
 }
 
-// checkRuns judges the runs that have ended, and forgets them.
+// checkRuns calls checkReach for each workflow run that has ended, and stops tracking the run.
 func (w *walk) checkRuns() {
 	w.runs = slices.DeleteFunc(w.runs, func(r *run) bool {
 		record := w.Read().Run(r.name)
@@ -117,7 +117,7 @@ func (w *walk) checkRuns() {
 			}
 		}
 		if record.State != runstate.Succeeded {
-			r.serving = nil // It does not claim to have reached all.
+			r.serving = nil // A run that did not succeed may have skipped machines.
 		}
 		w.checkReach(r, done, strings.Join(rest, "; "))
 		return true

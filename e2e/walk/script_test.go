@@ -47,7 +47,9 @@ var themes = []struct {
 	{[]string{"apply", "rollout undo", "workflow run"}, [][]string{balancers, configs, configs, policies}},
 }
 
-// generateScript generates the script for a seed. Most steps start while earlier ones are still in progress.
+// generateScript returns the random test script for a seed: lines such as "scale db 3", "fault dies db-1" and "wait 20s", which
+// verbs_test.go defines. "settle" ends all faults and waits until the pools match their specs. It is rare, so most steps start while
+// earlier ones are still in progress.
 func generateScript(seed uint64) []string {
 	dice := rand.New(rand.NewPCG(seed, 0))
 	theme := themes[seed%uint64(len(themes))]

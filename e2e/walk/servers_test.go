@@ -32,7 +32,9 @@ import (
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
-// server stands in for the parts of a server that the walk leaves out: Raft, keys and the store of output.
+// server fakes the parts of a Provisionr server that the random walk does not test: Raft, encryption and the storage of commands'
+// output. This file connects the real API, control loop, workflow engine and image builder to those fakes and to fake agents. Commands
+// apply directly to the in-memory state, and secrets are stored unencrypted.
 type server struct {
 	api.Authority
 	api.Raft
@@ -91,7 +93,7 @@ func (w *walk) serveAPI() {
 		},
 	}))
 	w.actor = service.Actor()
-	go service.Run(w.ctx, transport.NewQueue(&net.TCPAddr{}), &tls.Config{}) // Nobody connects, but only its end stops the workers.
+	go service.Run(w.ctx, transport.NewQueue(&net.TCPAddr{}), &tls.Config{}) // Run is needed only to stop the API's workers at the end.
 }
 
 func (w *walk) observe(ctx context.Context, method string) (context.Context, func(error)) {
@@ -104,6 +106,8 @@ func (w *walk) observe(ctx context.Context, method string) (context.Context, fun
 	}
 }
 
+// configure sets up the control loop with the fake agents, and makes its self-checks fail the test if incremental planning has missed a
+// change.
 func (w *walk) configure(c *reconcile.Config) {
 	compiler := &desired.Compiler{}
 	c.Agents, c.DesiredHash = agents{w}, compiler.Hash
@@ -165,9 +169,9 @@ func (w *walk) commitAs(leader *reconciletest.Server) func(context.Context, *raf
 	}
 }
 
-// requests is the state of the fake agents that the servers' requests read and change.
-type requests struct {
-	// boots and busy are by machine.
+// fakeAgentState is the state of the fake agents that the servers' requests read and change.
+type fakeAgentState struct {
+	// boots counts each machine's reboots, and busy marks the machines that pretend to run a job. Both are keyed by machine ID.
 	boots map[string]int
 	busy  map[string]bool
 	// tasks is the set of tasks that have run. marks lists, for each NAME, the slots on which the command `mark NAME` ran.
@@ -175,11 +179,11 @@ type requests struct {
 	marks map[string][]string
 }
 
-func newRequests() requests {
-	return requests{map[string]int{}, map[string]bool{}, map[string]bool{}, map[string][]string{}}
+func newFakeAgentState() fakeAgentState {
+	return fakeAgentState{map[string]int{}, map[string]bool{}, map[string]bool{}, map[string][]string{}}
 }
 
-// agents answers the servers' requests.
+// agents fakes the agents' responses to the servers' requests, such as running a command, rebooting or evaluating a check.
 type agents struct{ *walk }
 
 func (a agents) HasSession(id string) bool {

@@ -76,7 +76,7 @@ func (w *walk) settled(name string) bool {
 
 var quoted = regexp.MustCompile("`provisionr ([^`]+)`")
 
-// anyMachine is advised when many machines are dead at once: a person has to name those that are lost.
+// anyMachine is the command that the servers suggest when many machines are dead at once. They leave NAME for a person to fill in.
 const anyMachine = "delete machine NAME"
 
 // advice returns a pool's rollout, and the commands that `get pools`, `rollout status` and `why` name.
@@ -104,9 +104,10 @@ func (w *walk) advice(name string) (rollout *provisionrv1.RolloutStatus, command
 	return rollout, commands
 }
 
-// followAdvice runs the mildest command that is advised for a pool, if any.
+// followAdvice runs the least destructive command that the servers suggest for a pool, if there is one. tried counts earlier attempts.
+// late is true once lastResort has passed, which allows deleting machines.
 func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
-	if isBad(w.Read().Pool(p.name).GetSpec()) {
+	if hasCrashingConfig(w.Read().Pool(p.name).GetSpec()) {
 		w.step("apply " + p.name + " config mended")
 		return
 	}
@@ -115,7 +116,7 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	}
 	rollout, commands := w.advice(p.name)
 	w.checkHaltReason(p, rollout)
-	w.checkForeseen(p)
+	w.checkLossesWerePlanned(p)
 	if w.approveAfterRestore(commands) {
 		return
 	}
@@ -207,8 +208,9 @@ func (w *walk) checkHalts() {
 	}
 }
 
-// checkForeseen fails if a machine waits for an approval: the operator has approved every plan, so one of them has left a loss out.
-func (w *walk) checkForeseen(p *pool) {
+// checkLossesWerePlanned fails the test if a machine's deletion waits for approval. The operator has approved every plan, so such a
+// wait means that a plan did not list the loss.
+func (w *walk) checkLossesWerePlanned(p *pool) {
 	for m := range w.Read().MachinesOf(p.name) {
 		for _, warning := range m.Status.Warnings {
 			if strings.HasPrefix(warning.Cause, "nobody has approved") && !w.slot(m.Spec.Slot).needsApproval {
@@ -226,7 +228,7 @@ func (w *walk) checkHaltReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	if !p.mayHalt {
 		w.fail("a rollout halts without cause", "%s", rollout.Reason)
 	}
-	// A slot that falls silent twice may do so because of the change.
+	// The halt may remain after a second fault in the same slot, because the servers may then suspect the change itself.
 	slot, kind := rollout.Failure.GetSlot(), rollout.Failure.GetFailure().GetKind()
 	status := w.Read().MachineNamed(slot).GetStatus()
 	recovered := status.GetPhase() == provisionrv1.Phase_PHASE_READY && time.Since(status.Since.AsTime()) > time.Minute
@@ -235,6 +237,7 @@ func (w *walk) checkHaltReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	}
 }
 
+// attendRuns unblocks workflow runs: it cancels runs from before a restore, approves waiting runs, and resumes or skips paused ones.
 func (w *walk) attendRuns(active []*provisionrv1.WorkflowRun) {
 	for _, r := range active {
 		if r.RestoredState != "" {

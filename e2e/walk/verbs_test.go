@@ -11,7 +11,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// verb is a command of the test's script language. Commands that the servers may advise are spelled as in the CLI.
+// verb is a command of the random walk's script language: an operator's action, a fault, or a wait. Commands that the servers may
+// suggest in status messages are spelled as in the CLI, so that the test can run a suggestion directly.
+//
+// In an argument pattern, <a|b> is a random choice, and POOL, SLOT, PROVIDER and EDITS are placeholders (see script_test.go). For
+// example, "scale" with "POOL <0|1>" can yield the line "scale db 1".
 type verb struct {
 	// argument is the pattern from which a random argument is drawn, and weight is the verb's relative frequency, out of about 200.
 	name, argument string
@@ -21,42 +25,45 @@ type verb struct {
 
 func verbs() []verb {
 	return []verb{
-		{"apply", "POOL EDITS", 70, splitArgument((*walk).apply)},
-		{"scale", "POOL <0|1|1|2|2|3|3>", 14, splitArgument((*walk).scale)},
-		{"delete pool", "POOL", 2, (*walk).deletePool},
-		{"protect", "POOL", 4, (*walk).protect},
-		{"unprotect", "POOL", 3, (*walk).unprotect},
-		{"rollout undo", "POOL", 7, (*walk).undo},
-		{"rollout pause", "<db|db|web|--all>", 4, (*walk).pause},
-		{"rollout resume", "<db|db|web|--all|db --at-once>", 5, splitArgument((*walk).resume)},
-		{"rollout abort", "POOL", 3, (*walk).abort},
-		{"rollout image", "POOL", 1, (*walk).adoptImage},
-		{"machine replace", "SLOT<||| --cancel>", 8, splitArgument((*walk).replace)},
-		{"machine remove", "SLOT", 2, (*walk).remove},
-		{"machine reboot", "SLOT", 2, (*walk).reboot},
-		{"machine hold", "SLOT", 3, func(w *walk, name string) error { return w.hold(name, false) }},
-		{"machine release", "SLOT", 1, func(w *walk, name string) error { return w.hold(name, true) }},
-		{"delete machine", "SLOT", 3, (*walk).deleteMachine},
-		{"delete disk", "PROVIDER/SLOT<| --abandon>", 1, splitArgument((*walk).releaseDisks)},
-		{"wipe", "PROVIDER", 6, (*walk).deleteAllDisks},
-		{"tidy", "PROVIDER", 3, (*walk).deleteSupersededDisks},
-		{"secret set", "<one|two>", 2, (*walk).setSecret},
-		{"exec", "POOL", 5, (*walk).exec},
-		{"workflow run", "<at-once|in-waves|reboot|replace|approved> POOL", 6, splitArgument((*walk).runWorkflow)},
-		{"workflow add", "drain", 2, (*walk).addWorkflow},
-		{"delete workflow", "drain", 1, (*walk).deleteWorkflow},
-		{"workflow", "<approve|pause|resume|cancel>", 3, func(w *walk, action string) error { return w.steerRun(action, w.lastRun()) }},
-		{"fault", "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| replacement>", 16, splitArgument((*walk).injectMachineFault)},
-		{"switch off", "SLOT", 8, (*walk).switchOff},
-		{"cloud", "<down|full|deaf|well> PROVIDER", 5, splitArgument((*walk).setCloudFault)},
-		{"lose", "PROVIDER", 1, (*walk).loseProvider},
-		{"leader", "<dies|resigns>", 5, (*walk).changeLeader},
-		{"snapshot save", "", 0, (*walk).saveState}, // [withRestore] draws these four, because only their order makes them useful.
-		{"snapshot restore", "", 0, (*walk).restoreState},
-		{"catch up", "", 0, (*walk).catchUp},
-		{"cluster resume", "", 0, (*walk).resumeCluster},
-		{"wait", "", 0, func(w *walk, d string) error { w.advance(must(time.ParseDuration(d))); return nil }},
-		{"settle", "", 0, func(w *walk, _ string) error { w.settle(); return nil }},
+		{name: "apply", argument: "POOL EDITS", weight: 70, do: splitArgument((*walk).apply)},
+		{name: "scale", argument: "POOL <0|1|1|2|2|3|3>", weight: 14, do: splitArgument((*walk).scale)},
+		{name: "delete pool", argument: "POOL", weight: 2, do: (*walk).deletePool},
+		{name: "protect", argument: "POOL", weight: 4, do: (*walk).protect},
+		{name: "unprotect", argument: "POOL", weight: 3, do: (*walk).unprotect},
+		{name: "rollout undo", argument: "POOL", weight: 7, do: (*walk).undo},
+		{name: "rollout pause", argument: "<db|db|web|--all>", weight: 4, do: (*walk).pause},
+		{name: "rollout resume", argument: "<db|db|web|--all|db --at-once>", weight: 5, do: splitArgument((*walk).resume)},
+		{name: "rollout abort", argument: "POOL", weight: 3, do: (*walk).abort},
+		{name: "rollout image", argument: "POOL", weight: 1, do: (*walk).adoptImage},
+		{name: "machine replace", argument: "SLOT<||| --cancel>", weight: 8, do: splitArgument((*walk).replace)},
+		{name: "machine remove", argument: "SLOT", weight: 2, do: (*walk).remove},
+		{name: "machine reboot", argument: "SLOT", weight: 2, do: (*walk).reboot},
+		{name: "machine hold", argument: "SLOT", weight: 3, do: func(w *walk, name string) error { return w.hold(name, false) }},
+		{name: "machine release", argument: "SLOT", weight: 1, do: func(w *walk, name string) error { return w.hold(name, true) }},
+		{name: "delete machine", argument: "SLOT", weight: 3, do: (*walk).deleteMachine},
+		{name: "delete disk", argument: "PROVIDER/SLOT<| --abandon>", weight: 1, do: splitArgument((*walk).releaseDisks)},
+		{name: "wipe", argument: "PROVIDER", weight: 6, do: (*walk).deleteAllDisks},
+		{name: "tidy", argument: "PROVIDER", weight: 3, do: (*walk).deleteSupersededDisks},
+		{name: "secret set", argument: "<one|two>", weight: 2, do: (*walk).setSecret},
+		{name: "exec", argument: "POOL", weight: 5, do: (*walk).exec},
+		{name: "workflow run", argument: "<at-once|in-waves|reboot|replace|approved> POOL", weight: 6,
+			do: splitArgument((*walk).runWorkflow)},
+		{name: "workflow add", argument: "drain", weight: 2, do: (*walk).addWorkflow},
+		{name: "delete workflow", argument: "drain", weight: 1, do: (*walk).deleteWorkflow},
+		{name: "workflow", argument: "<approve|pause|resume|cancel>", weight: 3,
+			do: func(w *walk, action string) error { return w.steerRun(action, w.lastRun()) }},
+		{name: "fault", argument: "<dies|dies|vanishes|silent|spot|maintenance|busy> SLOT<||| replacement>", weight: 16,
+			do: splitArgument((*walk).injectMachineFault)},
+		{name: "switch off", argument: "SLOT", weight: 8, do: (*walk).switchOff},
+		{name: "cloud", argument: "<down|full|deaf|well> PROVIDER", weight: 5, do: splitArgument((*walk).setCloudFault)},
+		{name: "lose", argument: "PROVIDER", weight: 1, do: (*walk).loseProvider},
+		{name: "leader", argument: "<dies|resigns>", weight: 5, do: (*walk).changeLeader},
+		{name: "snapshot save", do: (*walk).saveState}, // [withRestore] draws these four, because only their order makes them useful.
+		{name: "snapshot restore", do: (*walk).restoreState},
+		{name: "catch up", do: (*walk).catchUp},
+		{name: "cluster resume", do: (*walk).resumeCluster},
+		{name: "wait", do: func(w *walk, d string) error { w.advance(must(time.ParseDuration(d))); return nil }},
+		{name: "settle", do: func(w *walk, _ string) error { w.settle(); return nil }},
 	}
 }
 
@@ -98,7 +105,8 @@ func (w *walk) objects(name string) []*provisionrv1.Object {
 	return []*provisionrv1.Object{o}
 }
 
-// planAndExecute carries a request out with the fingerprint of its plan.
+// planAndExecute requests a plan, and calls carryOut with its fingerprint, which makes the servers refuse any effects other than the
+// planned ones.
 func (w *walk) planAndExecute(r *provisionrv1.PlanRequest, carryOut func(fingerprint string) error) error {
 	before := w.Read()
 	plan, err := w.Plan(w.ctx, r)

@@ -29,18 +29,18 @@ func TestSeeds(t *testing.T) {
 			t.Logf("%d seeds so far: %d failed", walked, failures)
 		}
 		script := generateScript(seed)
-		r := play(t, script)
+		r := runScript(t, script)
 		for what, n := range r.counts {
 			counts[what] += n
 		}
-		if r.broken == "" {
+		if r.failedCheck == "" {
 			continue
 		}
 		if failures++; failures <= *shrinks {
-			script = shrink(script, func(shorter []string) bool { return play(t, shorter).broken == r.broken })
-			r.detail = play(t, script).detail + "\n" + strings.Join(script, "\n")
+			script = shrink(script, func(shorter []string) bool { return runScript(t, shorter).failedCheck == r.failedCheck })
+			r.detail = runScript(t, script).detail + "\n" + strings.Join(script, "\n")
 		}
-		t.Errorf("seed %d: %s: %s", seed, r.broken, r.detail)
+		t.Errorf("seed %d: %s: %s", seed, r.failedCheck, r.detail)
 	}
 	t.Logf("seeds %d to %d: %d failed", *first, seed-1, failures)
 	for _, kind := range []string{"steps: ", "refused: ", "waits: ", "seen: "} {
@@ -58,8 +58,8 @@ func TestSeeds(t *testing.T) {
 func TestScripts(t *testing.T) {
 	for _, file := range must(filepath.Glob(*scripts)) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			if r := play(t, readScript(file)); r.broken != "" {
-				t.Errorf("%s: %s", r.broken, r.detail)
+			if r := runScript(t, readScript(file)); r.failedCheck != "" {
+				t.Errorf("%s: %s", r.failedCheck, r.detail)
 			}
 		})
 	}
@@ -69,19 +69,20 @@ func TestScripts(t *testing.T) {
 func TestASeedDecidesTheRun(t *testing.T) {
 	for seed := *first; seed <= *first+*seeds/10; seed++ {
 		script := generateScript(seed)
-		once := play(t, script)
-		if a, b := once.history, play(t, generateScript(seed)).history; !slices.Equal(a, b) {
+		once := runScript(t, script)
+		if a, b := once.history, runScript(t, generateScript(seed)).history; !slices.Equal(a, b) {
 			for len(a) > 4 && len(b) > 4 && slices.Equal(a[:4], b[:4]) {
 				a, b = a[1:], b[1:]
 			}
 			t.Errorf("seed %d gave\n%q, and then\n%q", seed, a[:4], b[:4])
 		}
-		if script[0] += "0"; seed == *first && slices.Equal(play(t, script).history, once.history) {
+		if script[0] += "0"; seed == *first && slices.Equal(runScript(t, script).history, once.history) {
 			t.Errorf("seed %d has the same history in another order", seed)
 		}
 	}
 }
 
+// The fake failure needs the edit "this" and the line "that", so shrinking must remove everything else except the script's first line.
 func TestShrinkKeepsWhatFails(t *testing.T) {
 	got := shrink(slices.Insert(generateScript(1), 9, "apply db swap; this; insert", "settle", "that"), func(script []string) bool {
 		return strings.Contains(strings.Join(script, " "), "this") && slices.Contains(script, "that")

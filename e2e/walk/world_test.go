@@ -49,8 +49,9 @@ type walk struct {
 	restores
 
 	machines []*machine
-	// disks are the kept ones, by diskKey.
+	// disks contains the kept disks, which outlive their machines, by diskKey.
 	disks map[string]*disk
+	// stamp is a counter that gives each disk write and each workflow run a unique number.
 	stamp int
 	slots map[string]*slot
 	pools map[string]*pool
@@ -60,15 +61,15 @@ type walk struct {
 
 	mu sync.Mutex
 	result
-	requests
+	fakeAgentState
 }
 
 // result is what came of a script.
 type result struct {
-	// broken names the first check that failed, and detail says how.
-	broken, detail string
-	counts         map[string]int
-	history        []string
+	// failedCheck names the first check that failed, or is empty. detail describes the failure.
+	failedCheck, detail string
+	counts              map[string]int
+	history             []string
 }
 
 type clients struct {
@@ -82,10 +83,10 @@ type clients struct {
 	provisionrv1.ClusterServiceClient
 }
 
-// play runs a script and then lets the pools settle. The first line, "order N", seeds the order of concurrent steps.
-func play(t *testing.T, script []string) result {
+// runScript runs a script and then lets the pools settle. The first line, "order N", seeds the order of concurrent steps.
+func runScript(t *testing.T, script []string) result {
 	w := &walk{t: t, clouds: map[string]*sim.Cloud{}, disks: map[string]*disk{}, slots: map[string]*slot{}, pools: map[string]*pool{}}
-	w.counts, w.requests = map[string]int{}, newRequests()
+	w.counts, w.fakeAgentState = map[string]int{}, newFakeAgentState()
 	w.notary, w.needsReceipts = receipt.NewNotary(server{}, &w.compiler), slices.Contains(script, "snapshot save")
 	c := reconciletest.Config{Providers: map[string]provider.Provider{}, Objects: infrastructure(), NoAgents: true, Loop: w.configure}
 	must(fmt.Sscanf(script[0], "order %d", &c.Order))
@@ -132,8 +133,8 @@ func manifest(name string) *provisionrv1.Object {
 func (w *walk) fail(check, format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.broken == "" {
-		w.broken, w.detail = check, fmt.Sprintf(format, args...)
+	if w.failedCheck == "" {
+		w.failedCheck, w.detail = check, fmt.Sprintf(format, args...)
 	}
 }
 
@@ -141,7 +142,7 @@ func (w *walk) fail(check, format string, args ...any) {
 func (w *walk) passing() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.broken == ""
+	return w.failedCheck == ""
 }
 
 func (w *walk) count(kind, what string) {
@@ -168,9 +169,9 @@ func (w *walk) advance(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end) && w.passing(); {
 		time.Sleep(tick)
 		w.checkProtection()
-		w.followClouds()
+		w.syncWithClouds()
 		for _, m := range w.machines {
-			w.work(m)
+			w.simulateTick(m)
 		}
 	}
 }
