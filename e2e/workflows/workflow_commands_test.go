@@ -47,6 +47,7 @@ func checkCommandProcesses(t *testing.T, d *harness.Cluster) {
 	}
 	survivors := doctest.Line(t, "how-to/troubleshooting.md: exec MACHINE -- systemctl status 'provisionr-task-*'", "MACHINE", "app-1")
 	d.RunLine(t, t.TempDir(), survivors+` # prints "provisionr-task-"`)
+	// On both machines, the trap must have run, no "sleep 301" may remain, and the daemon must still be alive.
 	const inspectProcesses = `ls /run/trapped; grep -la '^sleep.301' /proc/[0-9]*/cmdline 2>/dev/null; kill $(cat /run/daemon) && echo daemon`
 	expectAppsPrint(d, inspectProcesses, "/run/trapped daemon", "/run/trapped daemon")
 }

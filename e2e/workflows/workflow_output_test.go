@@ -89,6 +89,7 @@ func checkOutputIsPassedOn(t *testing.T, d *harness.Cluster) {
 	d.CLI("workflow", "run", "passing", "--detach")
 	d.WaitForRunOutput("passing-1", "for approval")
 	seen := d.ApproveAndFinish("passing-1") + d.CLI("workflow", "show", "passing-1", "-o", "json") + d.FullLog()
+	// Convert the file to upper case, so that the secret is not masked in the output of this check.
 	expectAppsPrint(d, "tr a-z A-Z </run/passed", "1 URL=DB://SWORDFISH@DB", "1 URL=DB://SWORDFISH@DB")
 	if strings.Contains(seen, "swordfish") || !strings.Contains(seen, "Use db://[secret key]@db?") {
 		t.Error("the secret is not masked")

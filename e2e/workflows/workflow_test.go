@@ -115,6 +115,7 @@ func checkRenewSecret(t *testing.T, d *harness.Cluster) {
 	d.CLI("workflow", "run", "renew-secret", "--detach", "-p", "secret=password", "-p", "servers=app", "-p", "clients=app",
 		"-p", "accept=/opt/accept", "-p", "use=/opt/use", "-p", "revoke=/opt/revoke")
 	d.WaitForRunOutput("renew-secret-1", "for approval")
+	// Before the approval, both passwords are accepted and the new one is in use. Afterwards, only the new one is accepted.
 	expectAppsPrint(d, "cat /srv/valid /srv/used", "old hunter2 hunter2", "old hunter2 hunter2")
 	log := d.ApproveAndFinish("renew-secret-1")
 	expectAppsPrint(d, "cat /srv/valid", "hunter2", "hunter2")
@@ -131,6 +132,7 @@ func checkSecurityUpdates(_ *testing.T, d *harness.Cluster) {
 	d.CLI("exec", "pool/app", "--", "sh", "-ec", offerUpdate)
 	d.CLI("workflow", "run", "security-updates", "--detach", "-p", "pool=app")
 	d.WaitForRunOutput("security-updates-1", "for approval")
+	// Only the first machine is updated before the approval.
 	expectAppsPrint(d, status, "fix 2 rebooted", "fix 1")
 	d.ApproveAndFinish("security-updates-1")
 	expectAppsPrint(d, status, "fix 2 rebooted", "fix 2")

@@ -32,5 +32,6 @@ func checkParametersAreNotInterpreted(t *testing.T, d *harness.Cluster) {
 	}
 	d.CLI("apply", "-f", d.WriteManifest(greetingWorkflow), "--yes")
 	d.CLI("workflow", "run", "greeting", "-p", "motd=a # b\n  users: {{ secret \"x\" }}")
+	// The value must arrive as plain text: "#" starts no comment, "users:" adds no field, and the template is not evaluated.
 	expectAppsPrint(d, "cat /etc/greeting", `app-1 a # b users: {{ secret "x" }}`, `app-2 a # b users: {{ secret "x" }}`)
 }
