@@ -136,6 +136,8 @@ func TestAdoptServerInUse(t *testing.T) {
 	expectFailureListsLosses := func(out string, err error) {
 		t.Helper()
 		out = fmt.Sprint(out, err)
+		// Each text maps to whether the output must contain it. The manifest does not open 6379 or 8080, but Docker's published port
+		// stays reachable. Ports 80 and 22 stay open and bob has a key, so none of them is a loss.
 		for loss, want := range map[string]bool{
 			"port 6379/tcp (redis-server) is closed": true, "port 8080/tcp (docker-proxy) stays open": true,
 			"account alice can no longer log in with its password, and is locked out": true,
@@ -149,7 +151,7 @@ func TestAdoptServerInUse(t *testing.T) {
 	agentFiles := []string{"/etc/provisionr/", "/usr/local/lib/provisionr/", "/provisionr-agent.service", "/provisionr-bootstrap.service"}
 	pool := harness.MinimalStaticPoolManifest(machine) +
 		"  timezone: Asia/Tokyo\n  firewall: {rules: [{name: web, ports: [\"80\", \"9000\"], from: [any]}]}\n"
-	expectServing("its history", allPortsAndLogins)
+	expectServing("the set-up", allPortsAndLogins)
 
 	// While the pool is in audit mode, the commands list the losses and nothing changes.
 	d.CLI("apply", "-f", d.WriteManifest(pool+"  mode: audit\n"), "--yes", "--no-wait")

@@ -27,7 +27,9 @@ type existingServer struct {
 	whileAuditing, whileEnforced, afterLeaving func(*officeNetwork)
 }
 
-// TestServersInUse takes servers with different set-ups through audit, enforce, a reboot and leave. Their clients work at every stage.
+// TestServersInUse adopts working servers with different set-ups, and checks that a client is served at every stage: in audit mode (the
+// agent only reports differences), after enforcement (the agent applies the manifest), after a reboot, and after the server has left
+// the pool. The fixture, officeNetwork, is in inuse_office_long_test.go.
 func TestServersInUse(t *testing.T) {
 	t.Parallel()
 	manualManifest := doctest.Manifest(t, adoptionPage)

@@ -18,8 +18,12 @@ import (
 
 const adoptionPage = "how-to/pools/adopt.md"
 
-// officeNetwork is the fixture of TestServersInUse: a network with its own DNS, a server that the cluster adopts, and a client machine
-// that the cluster does not manage.
+// officeNetwork is the fixture of TestServersInUse: a network with its own DNS, a server that the cluster adopts as db-1, and a client
+// machine that the cluster does not manage. The embedded test case supplies the server's software and the client's request.
+//
+// The server starts in audit mode, in which the agent only reports differences. It is then enforced, which lets the agent apply the
+// manifest. A loss is a port or login that enforcement closes, and a conflict is existing software that keeps verification from
+// passing.
 type officeNetwork struct {
 	existingServer
 	t              *testing.T

@@ -33,11 +33,11 @@ func TestStaticManifests(t *testing.T) {
 		manifest    func(*harness.Cluster) string
 		cloudConfig string
 	}{
-		{"zookeeper", "zk", 3, fromInit("zookeeper"), ""},
-		{"starter", "app", 2, fromInit("starter"), ""},
-		{"tutorial", "app", 1, fromPage("tutorial/three-servers.md"), ""},
-		{"adoption", "db", 1, fromPage("how-to/pools/adopt.md"), postgresCloudConfig},
-		{"example", "db", 3, func(*harness.Cluster) string { return harness.ExampleManifest(t, "static") }, ""},
+		{name: "zookeeper", pool: "zk", size: 3, manifest: fromInit("zookeeper")},
+		{name: "starter", pool: "app", size: 2, manifest: fromInit("starter")},
+		{name: "tutorial", pool: "app", size: 1, manifest: fromPage("tutorial/three-servers.md")},
+		{name: "adoption", pool: "db", size: 1, manifest: fromPage("how-to/pools/adopt.md"), cloudConfig: postgresCloudConfig},
+		{name: "example", pool: "db", size: 3, manifest: func(*harness.Cluster) string { return harness.ExampleManifest(t, "static") }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			network := harness.PrepareUnmanagedMachine(t, "t-"+c.name, "")
