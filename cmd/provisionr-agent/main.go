@@ -2,8 +2,9 @@
 
 // Command provisionr-agent keeps one machine in its desired state and proves the result.
 //
-// Started without arguments, as by systemd, it joins its cluster and converges until it gets SIGTERM. On a baking machine
-// it bakes instead: see package bake. Its log goes to standard error. These commands are for people on the machine:
+// Started without arguments, as by systemd, it joins its cluster and applies the desired state until it gets SIGTERM. On a temporary
+// machine that was launched to build a machine image, it prepares that image instead (see package bake). It logs to standard error.
+// These subcommands are for use on the machine itself:
 //
 //	provisionr-agent status   prints the last run and the newest proofs
 //	provisionr-agent check    compares the machine with its desired state, changes nothing; exits with 2 if it differs
@@ -174,14 +175,14 @@ func runAgent(ctx context.Context, h *host.Host, stderr io.Writer) error {
 		return bake.Run(ctx, h, order, logger)
 	}
 	tuneForDaemon()
-	// gRPC's problems reach the link as errors, so its log is not needed.
+	// Discard gRPC's own log, because the agent receives connection problems as errors anyway.
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	parts, err := agent.RealParts(h, logger)
 	if err != nil {
 		return err
 	}
 	parts.Commands = supervisor.Runner{Root: h.Root}
-	// The path refers to this process, so it is not under -root.
+	// Hash the running binary. /proc/self/exe refers to this process, so the path must not be resolved under -root.
 	program, err := programs.Sum(&host.Host{Root: "/"}, "/proc/self/exe")
 	if err != nil {
 		return fmt.Errorf("cannot read the agent's own program: %w", err)

@@ -27,7 +27,7 @@ func TestCommands(t *testing.T) {
 		{"no status yet", []string{"--root", root, "status"}, exitFailed, "", "hint: see systemctl status provisionr-agent"},
 		{"nothing to check", []string{"--root", root, "check"}, exitFailed, "", "cannot open cache"},
 		{"nothing to undo", []string{"--root", root, "undo"}, exitOK, "", ""},
-		{"undo what", []string{"--root", root, "undo", "all"}, exitFailed, "", "expected change, upgrade or boot"},
+		{"undo with an unknown argument", []string{"--root", root, "undo", "all"}, exitFailed, "", "expected change, upgrade or boot"},
 		{"not bootstrapped", []string{"--root", root}, exitFailed, "", "hint: cloud-init writes"},
 		{"unknown command", []string{"--root", root, "converge"}, exitFailed, "", "usage:"},
 		{"unknown flag", []string{"--verbose"}, exitFailed, "", "usage:"},

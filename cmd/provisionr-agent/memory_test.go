@@ -8,8 +8,10 @@ import (
 	"testing"
 )
 
+// limitMemory must raise Go's soft memory limit while the agent has a large live heap, and lower the limit again afterwards.
 func TestMemoryLimitFollowsALargeJob(t *testing.T) {
 	const size = 4 * memoryLimit
+	// expectLimit forces garbage collections until accept approves of the limit. SetMemoryLimit(-1) only reads the limit.
 	expectLimit := func(want string, accept func(limit int64) bool) {
 		t.Helper()
 		for range 100 {

@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// Every kind of provider that a manifest can name has a constructor in this build. A kind that is owned by one server declares
-// HostBound.
+// Every type of provider that a manifest can name (the "type" oneof of ProviderSpec) must have a constructor in this build. Some types,
+// such as qemu, run their machines on the host of one server, their owner. These types must also declare the HostBound capability.
 func TestEveryKindIsBuilt(t *testing.T) {
 	all := kinds()
 	fields := new(provisionrv1.ProviderSpec).ProtoReflect().Descriptor().Oneofs().ByName("type").Fields()

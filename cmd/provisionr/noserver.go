@@ -10,6 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+// run runs the client-only build of the CLI and returns its exit code. A hidden placeholder for `server` and `dev` tells the user where
+// to get those commands.
 func run(s render.Streams, args []string) int {
 	server := &cobra.Command{
 		Use: "server", Aliases: []string{"dev"}, Hidden: true, DisableFlagParsing: true,

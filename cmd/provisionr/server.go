@@ -24,7 +24,9 @@ func kinds() []provider.Kind {
 	)
 }
 
+// run runs the full build of the CLI, including the server commands, and returns its exit code.
 func run(s render.Streams, args []string) int {
+	// The local provider starts this same binary as a helper to set up its containers.
 	if len(args) > 0 && args[0] == local.InitCommand {
 		return local.Init(args[1:])
 	}

@@ -1,7 +1,8 @@
-// Package agentdir finds the directory of the programs that a server hands out to its machines.
+// Package agentdir finds the directory with the provisionr-agent and provisionr-wireguard binaries, which machines download from a
+// server.
 //
-// Checkouts, archives and packages have one. After `go install` there is none, so this package assembles one in a cache, from
-// programs that were built from the same source as the server.
+// Source checkouts, release archives and OS packages come with that directory. `go install` does not create it, so in that case this
+// package assembles it in the user's cache, from binaries that were built from the same source as the server.
 package agentdir
 
 import (
@@ -92,14 +93,14 @@ func (in installation) assemble(ctx context.Context) (string, error) {
 // obtain returns the path of a program of the server's version: the one beside the server, or else one built into dir.
 func (in installation) obtain(ctx context.Context, name, dir string) (string, error) {
 	sibling, built, version := filepath.Join(in.bin, name), filepath.Join(dir, name), in.module.Version
-	if info := in.matching(sibling); info != nil {
+	if info := in.buildInfoIfSameVersion(sibling); info != nil {
 		if slices.Contains(info.Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "1"}) {
 			fmt.Fprintf(in.log, "%s needs a C library as new as this host's; for older machines, install it with CGO_ENABLED=0\n", name)
 		}
 		return sibling, nil
 	}
 	// These two versions do not identify the source, so an earlier build cannot be reused.
-	if version != "(devel)" && !strings.HasSuffix(version, "+dirty") && in.matching(built) != nil {
+	if version != "(devel)" && !strings.HasSuffix(version, "+dirty") && in.buildInfoIfSameVersion(built) != nil {
 		return built, nil
 	}
 	pkg, workDir := in.module.Path+"/cmd/"+name, in.source
@@ -116,14 +117,14 @@ func (in installation) obtain(ctx context.Context, name, dir string) (string, er
 	if err := cmd.Run(); err != nil {
 		return "", fmt.Errorf("go install %s: %w", pkg, err)
 	}
-	if in.matching(built) == nil {
+	if in.buildInfoIfSameVersion(built) == nil {
 		return "", fmt.Errorf("the source has changed since version %s was installed", version)
 	}
 	return built, nil
 }
 
-// matching returns the build information of a program if it has the server's module and version.
-func (in installation) matching(program string) *debug.BuildInfo {
+// buildInfoIfSameVersion returns the build information of a program if it has the server's module and version.
+func (in installation) buildInfoIfSameVersion(program string) *debug.BuildInfo {
 	info, err := buildinfo.ReadFile(program)
 	if err != nil || info.Main.Path != in.module.Path || info.Main.Version != in.module.Version {
 		return nil

@@ -6,8 +6,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// firstGenerationOutcomes lists the pools whose generation 1 the fake server follows with generation 2 before the CLI can poll. It maps
-// each pool's name to the outcome of generation 1.
+// firstGenerationOutcomes simulates a race for the CLI's script tests: the CLI applies generation (version) 1 of a pool, and generation
+// 2 already exists when the CLI first polls for the result. The CLI must still report the result of its own change. A script selects a
+// case by the pool's name, and fakeServer.GetRollout returns the mapped outcome for generation 1.
 var firstGenerationOutcomes = map[string]provisionrv1.OutcomeState{
 	"undone":    provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK,
 	"overtaken": provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,

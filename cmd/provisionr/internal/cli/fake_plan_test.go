@@ -39,6 +39,7 @@ func (f *fakeServer) PlanMachines(_ context.Context, r *provisionrv1.PlanMachine
 	return out, nil
 }
 
+// UpgradeAgents streams one current and one upgraded agent. The selector "all" adds an agent that fails to reconnect.
 func (f *fakeServer) UpgradeAgents(r *provisionrv1.UpgradeAgentsRequest,
 	stream grpc.ServerStreamingServer[provisionrv1.UpgradeAgentsResponse]) error {
 	answers := []*provisionrv1.UpgradeAgentsResponse{

@@ -15,7 +15,9 @@ import (
 func threeHoursAgo() *timestamppb.Timestamp { return timestamppb.New(time.Now().Add(-3 * time.Hour)) }
 
 // rollout returns the fake server's rollout status for a pool. The pool's name selects the scenario: "ill" and "bad" are halted,
-// "paused" is paused, and "waves" advances as the CLI polls ListRollouts. All other rollouts are done.
+// "paused" is paused, and "waves" advances as the CLI polls ListRollouts. All other rollouts are done. The scripts in testdata compare the
+// CLI's output with these canned texts. A machine in state "turn" has permission to restart its services, and a machine in state "held"
+// stays on the previous generation (version of the pool's spec).
 func (f *fakeServer) rollout(pool string) *provisionrv1.RolloutStatus {
 	machine := func(n, state, why string) *provisionrv1.RolloutMachine {
 		return &provisionrv1.RolloutMachine{Machine: pool + "-" + n, Id: "m-" + pool + "-" + n, Wanted: 1,
@@ -26,7 +28,7 @@ func (f *fakeServer) rollout(pool string) *provisionrv1.RolloutStatus {
 		Since: threeHoursAgo(), Caller: &provisionrv1.Caller{Name: "ann"},
 	}
 	switch {
-	case firstGenerationOutcomes[pool] != 0:
+	case firstGenerationOutcomes[pool] != 0: // A second change has already followed the CLI's change.
 		r.Generation, r.Settled, r.State = 2, 2, "done"
 		r.Undo = &provisionrv1.Undo{To: 4, Slot: pool + "-1", Failure: nginxFailure("").Failure}
 	case pool == "ill":
@@ -45,14 +47,14 @@ func (f *fakeServer) rollout(pool string) *provisionrv1.RolloutStatus {
 	case pool != "waves" || f.rolloutPolls > 4:
 		r.State, r.Reason = "done", "generation 1 is proven on all machines"
 		r.Machines = append(r.Machines, machine("1", "proven", ""), machine("2", "proven", ""))
-	case f.rolloutPolls < 2:
+	case f.rolloutPolls < 2: // "waves", first stage: machine 1 restarts.
 		r.Settled = 0
 		r.Machines = append(r.Machines, machine("1", "turn", "restart zookeeper.service"), machine("2", "held", "it keeps generation 0 for now"))
-	case f.rolloutPolls < 4:
+	case f.rolloutPolls < 4: // Second stage: a health check blocks machine 2.
 		r.State, r.Reason = "waiting", "check leader does not hold"
 		r.Remedies = []*provisionrv1.Remedy{{Command: "provisionr verify waves", Effect: "asks the machines anew"}}
 		r.Machines = append(r.Machines, machine("1", "proven", ""), machine("2", "waiting", "restart zookeeper.service"))
-	default:
+	default: // Last stage: machine 2 restarts.
 		r.Machines = append(r.Machines, machine("1", "proven", ""), machine("2", "turn", "restart zookeeper.service"))
 		r.Machines[1].Deadline = timestamppb.New(time.Now().Add(time.Hour))
 		r.Machines[1].Failure = &provisionrv1.Failure{Subject: "service/zookeeper.service", Cause: "it is still starting"}
@@ -131,6 +133,8 @@ func (f *fakeServer) ListRevisions(context.Context, *provisionrv1.ListRevisionsR
 	}}, nil
 }
 
+// DiffRevisions reports one changed file, except from generation 4: in ListRevisions, generation 6 is a rollback to 4, so they are
+// equal.
 func (f *fakeServer) DiffRevisions(_ context.Context, r *provisionrv1.DiffRevisionsRequest) (*provisionrv1.DiffRevisionsResponse, error) {
 	out := &provisionrv1.DiffRevisionsResponse{From: max(r.From, 5), To: max(r.To, 6)}
 	if r.From != 4 {

@@ -39,7 +39,7 @@ type fakeServer struct {
 	provisionrv1.UnimplementedClusterServiceServer
 	provisionrv1.UnimplementedAccessServiceServer
 
-	vault
+	fakeAccessState
 	runs
 	authority *pki.Authority
 	address   string
@@ -67,13 +67,13 @@ func newFake(t *testing.T) *fakeServer {
 		t.Fatal(err)
 	}
 	f := &fakeServer{
-		vault:     newVault(),
-		zoneKeys:  []*provisionrv1.ZoneKeyInfo{zoneKey(1111, "active", "signs")},
-		authority: authority,
-		index:     1,
-		pools:     map[string]*provisionrv1.Pool{},
-		machines:  map[string]*provisionrv1.Machine{},
-		snapshot:  []byte("state"),
+		fakeAccessState: newFakeAccessState(),
+		zoneKeys:        []*provisionrv1.ZoneKeyInfo{zoneKey(1111, "active", "signs")},
+		authority:       authority,
+		index:           1,
+		pools:           map[string]*provisionrv1.Pool{},
+		machines:        map[string]*provisionrv1.Machine{},
+		snapshot:        []byte("state"),
 	}
 	key, chain := f.issueCertificate(t, pki.Server, "s1")
 	certificate, err := pki.TLSCertificate(chain, key)
@@ -167,6 +167,8 @@ func (f *fakeServer) changes(objects []*provisionrv1.Object) []*provisionrv1.Cha
 	return out
 }
 
+// Plan previews a request. Scripts trigger special cases with a size of 33, which exceeds the quota, and the pool names "growing" and
+// "bound". Only "bound" gets a fingerprint, the value with which Apply detects that the pool has changed since the plan.
 func (f *fakeServer) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -390,6 +392,8 @@ func (f *fakeServer) VerifyPool(_ context.Context, r *provisionrv1.VerifyPoolReq
 	return f.proofs(r.Pool, true), nil
 }
 
+// Exec streams canned output. A journal query for the unit zk-3 or zk-16 gets no entry or one entry. The selector "zk-1" echoes the
+// input and then times out. Other valid selectors get interleaved output from two machines, of which zk-2 exits with 7.
 func (f *fakeServer) Exec(r *provisionrv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
 	if r.Selector == "" {
 		return errs.New(errs.Invalid, "cannot accept the request: selector: must be at least 1 characters")

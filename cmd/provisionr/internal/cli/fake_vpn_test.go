@@ -17,8 +17,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// vault is the fake server's state for VPN peers, secrets and SSH certificates.
-type vault struct {
+// fakeAccessState is the fake server's state for VPN peers, secrets and SSH certificates.
+type fakeAccessState struct {
 	provisionrv1.UnimplementedVpnServiceServer
 	provisionrv1.UnimplementedSecretServiceServer
 
@@ -30,8 +30,8 @@ type vault struct {
 	role string
 }
 
-func newVault() vault {
-	return vault{peers: map[string]*provisionrv1.VpnPeer{}, secrets: map[string][]byte{}, role: "admin"}
+func newFakeAccessState() fakeAccessState {
+	return fakeAccessState{peers: map[string]*provisionrv1.VpnPeer{}, secrets: map[string][]byte{}, role: "admin"}
 }
 
 // enableSSHAuthority gives the server an SSH certificate authority, and sets the role of the calling user.

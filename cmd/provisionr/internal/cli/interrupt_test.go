@@ -23,6 +23,7 @@ func (s stalledInput) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
+// Ctrl-C must end a command that is blocked reading standard input, with the shell's usual status 130 for SIGINT.
 func TestInterruptEndsTheWaitForInput(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	t.Setenv("PROVISIONR_CONFIG", path)

@@ -32,7 +32,9 @@ func (r *runs) GetWorkflowOutput(req *provisionrv1.GetWorkflowOutputRequest, str
 	return nil
 }
 
-// serveRetriedCommand serves a run in which make fails on web-1, and succeeds at the second attempt.
+// serveRetriedCommand starts a fake server with the workflow run patch-1, in which make fails on web-1 and succeeds at the second
+// attempt. Each attempt has its own log. The first log is awkward on purpose: it has colour codes, a UTF-8 character ("ü") that is
+// split across two chunks, a progress line that is overwritten with \r, and a chunk of standard error.
 func serveRetriedCommand(t *testing.T) {
 	machine := &provisionrv1.MachineRun{Name: "web-1", State: "succeeded", Ended: timestamppb.Now(), Results: []*provisionrv1.CommandResult{
 		{Command: "make", Log: "1", Exit: 2}, {Command: "make", Log: "2"},
@@ -54,6 +56,8 @@ func serveRetriedCommand(t *testing.T) {
 	}
 }
 
+// `workflow logs` prefixes each line with its machine ("$" for a command, ":" for standard output, "!" for standard error), and removes
+// colours and overwritten text. With --follow the fake breaks the stream, and the CLI must resume without repeating a line.
 func TestOutputIsPrintedOnceAndInOrder(t *testing.T) {
 	const want = "step build begins\nweb-1 $ make\nweb-1: red\tgrün\nweb-1: 100%\nweb-1! no space\nweb-1: exit 2\n" +
 		"web-1 $ make\nweb-1: done\nweb-1 succeeded\nstep build succeeded\nrun patch-1 succeeded\n"
@@ -65,6 +69,7 @@ func TestOutputIsPrintedOnceAndInOrder(t *testing.T) {
 	}
 }
 
+// --raw prints the bytes of standard output unchanged, including colour codes and carriage returns.
 func TestRawOutputIsExact(t *testing.T) {
 	serveRetriedCommand(t)
 	out, err := runWorkflow(t.Context(), "logs", "patch-1", "--machine", "web-1", "--raw")
@@ -73,6 +78,7 @@ func TestRawOutputIsExact(t *testing.T) {
 	}
 }
 
+// An older server cannot stream output, so the CLI prints the output that is stored in the run itself.
 func TestOutputOfAnOlderServer(t *testing.T) {
 	machine := &provisionrv1.MachineRun{Name: "web-1", Results: []*provisionrv1.CommandResult{{Command: "make", Output: "done\n"}}}
 	serveRun(t, &provisionrv1.WorkflowRun{State: "running", Steps: []*provisionrv1.StepRun{{Name: "a", Machines: []*provisionrv1.MachineRun{machine}}}})

@@ -67,6 +67,8 @@ func runWorkflow(ctx context.Context, args ...string) (string, error) {
 	return out.String(), err
 }
 
+// With --cancel-on-signal, a signal that arrives while the start request is in flight must still cancel the new run. Exit status 3
+// means that a run was cancelled.
 func TestSignalDuringTheStartCancelsTheRun(t *testing.T) {
 	server := serveRun(t)
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -87,6 +89,7 @@ func TestWorkflowStartRequest(t *testing.T) {
 	}
 }
 
+// A failed run exits with 1. A run that was rejected, expired or cancelled exits with 3, so that scripts can tell the difference.
 func TestWorkflowExitCodes(t *testing.T) {
 	for state, code := range map[string]int{"failed": 1, "rejected": 3, "expired": 3, "cancelled": 3} {
 		serveRun(t, &provisionrv1.WorkflowRun{State: state, Ended: timestamppb.Now()})
@@ -129,6 +132,7 @@ func (r *runs) GetWorkflowFiles(_ *provisionrv1.GetWorkflowFilesRequest, stream 
 	return nil
 }
 
+// Two steps collect the same path from web-1. The second copy gets a numbered suffix, so that it does not overwrite the first.
 func TestFileCollectedTwiceIsSavedTwice(t *testing.T) {
 	serveRun(t)
 	dir := t.TempDir()

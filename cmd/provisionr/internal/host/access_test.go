@@ -83,7 +83,7 @@ func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	s, issuer := newSite(t), issuertest.Start(t)
 	s.addServer("s1", "--oidc-issuer", issuer.URL, "--oidc-client-id", issuertest.ClientID)
 	defer s.shutDown("s1")
-	s.run(twoTeams, "apply", "--yes", "-f", "-")
+	s.runWithStdin(twoTeams, "apply", "--yes", "-f", "-")
 	s.refusesWith("login", "already has a certificate")
 
 	s.login(issuer, "bob+web", s.manualCommand("how-to/servers/access.md: login --context",
@@ -91,9 +91,9 @@ func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	// Bob is in the group web, so he can see and operate that pool only.
 	s.eventuallyPrints("whoami --context sso", `team +bob@example.com +web=operator +token session-`)
 	s.eventuallyPrints("get pools --context sso", `^NAME.*\nweb .*\n$`)
-	s.run(strings.Replace(teamPool, "size: 0", "size: 1", 1), "apply", "--context", "sso", "--yes", "-f", "-")
+	s.runWithStdin(strings.Replace(teamPool, "size: 0", "size: 1", 1), "apply", "--context", "sso", "--yes", "-f", "-")
 	for _, command := range []string{"describe pool web", "describe machine web-1", "verify", "events", "rollout status web", "scale web 2"} {
-		s.run("", strings.Fields(command+" --context sso")...)
+		s.runWithStdin("", strings.Fields(command+" --context sso")...)
 	}
 	s.refusesWith("rollout pause payroll --context sso", "needs the role operator")
 	s.eventuallyPrints("audit trail --user bob@example.com --outcome denied --text payroll", `team/bob@example.com +\w+ +denied +pool=payroll`)
@@ -112,15 +112,16 @@ func TestTeamSignsInAndOperatesItsPool(t *testing.T) {
 	s.eventuallyPrints("token list", `ci +team +web=operator .*\nsession-\w+ +team/bob@example.com`)
 }
 
+// The audit trail is a hash chain. Changing a name in the first record of an export must make `audit verify` fail at the next line.
 func TestAuditExportShowsTampering(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
-	s.run(userAnn, "apply", "--yes", "-f", "-")
-	_, head, _ := strings.Cut(s.run("", "audit", "verify"), "head ")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
+	_, head, _ := strings.Cut(s.runWithStdin("", "audit", "verify"), "head ")
 	s.eventuallyPrints("audit verify s1 --head "+head, "s1: intact")
-	forged := strings.Replace(s.run("", "audit", "export", "s1"), "user/ann", "user/bob", 1)
-	if err := os.WriteFile(s.data("export"), []byte(forged), 0o600); err != nil {
+	forged := strings.Replace(s.runWithStdin("", "audit", "export", "s1"), "user/ann", "user/bob", 1)
+	if err := os.WriteFile(s.path("export"), []byte(forged), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s.refusesWith("audit verify -f "+s.data("export"), "broken before line 2")
+	s.refusesWith("audit verify -f "+s.path("export"), "broken before line 2")
 }

@@ -31,17 +31,18 @@ func saveAdmin(dir, name, address string, c server.Credentials, s render.Streams
 	if err := contexts.Set(filepath.Join(dir, "config.yaml"), own, true); err != nil {
 		return err
 	}
-	useAdmin(dir, name, address, s)
+	selectAdminOrWarn(dir, name, address, s)
 	return nil
 }
 
-// useAdmin makes the credentials in dir the current context. A failure is only a warning, because a service may have no home.
-func useAdmin(dir, name, address string, s render.Streams) {
+// selectAdminOrWarn makes the credentials in dir the current context. A failure is only a warning, because a service may have no home.
+func selectAdminOrWarn(dir, name, address string, s render.Streams) {
 	if err := selectAdmin(dir, name, address); err != nil {
 		fmt.Fprintf(s.Err, "cannot save a context for this cluster (%v); set PROVISIONR_CONFIG=%s\n", err, filepath.Join(dir, "config.yaml"))
 	}
 }
 
+// selectAdmin adds a context with the admin credentials in dir to the user's CLI configuration, and makes it the current context.
 func selectAdmin(dir, name, address string) error {
 	own, err := contexts.Load(filepath.Join(dir, "config.yaml"))
 	if err != nil {

@@ -126,6 +126,7 @@ func TestDevStartsAndRestartsItsServers(t *testing.T) {
 	}
 }
 
+// If a server exits before it was ever ready, `provisionr dev` fails instead of restarting it. The fake server exits with 5.
 func TestChildThatEnds(t *testing.T) {
 	err := startFakeCluster(t, t.TempDir(), "fail")
 	if err == nil || !strings.Contains(err.Error(), "the server s1 exited before it was ready: exit status 5") {

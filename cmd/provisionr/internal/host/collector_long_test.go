@@ -71,7 +71,7 @@ func TestCollector(t *testing.T) {
 func (s *traced) testSpans() {
 	s.startCollector("")
 	s.startServer("http://" + s.address)
-	s.run(secretMarker, "secret", "set", "password", "-")
+	s.runWithStdin(secretMarker, "secret", "set", "password", "-")
 	s.scale("web", http.StatusOK)
 	resource, span := s.awaitSpan(scaleSpan)
 	s.has(resource, "service.name", "provisionr")
@@ -104,7 +104,7 @@ func (s *traced) testSettings() {
 	s.has(resource, "deployment.environment.name", "prod")
 }
 
-// The calls before the traced one have no parent, so the first spans to arrive must be those of the traced call.
+// This sampler drops all calls without a parent span. Only the scale request has one, so every exported span must be in its trace.
 func (s *traced) testSampler() {
 	s.startCollector("")
 	s.startServer("http://"+s.address, "OTEL_TRACES_SAMPLER=parentbased_always_off")
@@ -116,11 +116,13 @@ func (s *traced) testSampler() {
 	}
 }
 
+// While the collector is down, the server logs one warning however many calls it serves. It resumes exporting when the collector is
+// back.
 func (s *traced) testOutage() {
 	s.startServer("http://" + s.address)
 	s.logs(outage)
 	for range 10 {
-		s.run("", "get", "pools")
+		s.runWithStdin("", "get", "pools")
 	}
 	s.startCollector("")
 	s.scale("web", http.StatusOK)
@@ -138,7 +140,7 @@ func (s *traced) testSilence() {
 	start := time.Now()
 	s.startServer("http://"+s.address, "OTEL_EXPORTER_OTLP_TIMEOUT=600000", "OTEL_BSP_EXPORT_TIMEOUT=600000", "OTEL_BSP_MAX_QUEUE_SIZE=2")
 	for range 10 {
-		s.run("", "get", "pools")
+		s.runWithStdin("", "get", "pools")
 	}
 	s.shutDown("s1")
 	if took := time.Since(start); took > 5*time.Minute {
@@ -180,7 +182,7 @@ func (s *traced) startCollector(settings string) {
 func (s *traced) startServer(endpoint string, env ...string) {
 	s.env = append(append(s.env, "OTEL_BSP_SCHEDULE_DELAY=10"), env...)
 	s.startNew("provisionr server --bootstrap --name s1 --advertise 127.0.0.1 2>s1.log", "s1", "--otlp-endpoint", endpoint)
-	s.run(twoTeams, "apply", "--yes", "-f", "-")
+	s.runWithStdin(twoTeams, "apply", "--yes", "-f", "-")
 }
 
 func (s *traced) scale(pool string, status int) {
@@ -192,7 +194,7 @@ func (s *traced) scale(pool string, status int) {
 func (s *traced) logs(pattern string) string {
 	s.Helper()
 	s.eventually(pattern, "cat s1.log")
-	log, err := os.ReadFile(s.data("s1.log"))
+	log, err := os.ReadFile(s.path("s1.log"))
 	s.must(err)
 	return string(log)
 }

@@ -12,7 +12,7 @@ import (
 
 // startProtected runs a development cluster with the protected pool web in the folder dev, and returns a function that stops it.
 func (s *site) startProtected() (stop func()) {
-	dev := s.command("dev", "--no-local", "--data", s.data("dev"), "--cache", s.data("cache"), "--agent-dir", s.dir,
+	dev := s.command("dev", "--no-local", "--data", s.path("dev"), "--cache", s.path("cache"), "--agent-dir", s.dir,
 		"--port", port(porttest.Reserve(s.T, 1, 2)), "--dns-port", port(porttest.Reserve(s.T)))
 	dev.Stderr = s.Output()
 	out, err := dev.StdoutPipe()
@@ -28,10 +28,10 @@ func (s *site) startProtected() (stop func()) {
 			s.Fatal("the cluster did not start")
 		}
 	}
-	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
-	s.run("", "protect", "web")
+	s.runWithStdin(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.runWithStdin("", "protect", "web")
 	return func() {
-		if err := stopServers(s.Context(), s.data("dev")); err != nil {
+		if err := stopServers(s.Context(), s.path("dev")); err != nil {
 			s.Fatal(err)
 		}
 	}
@@ -42,11 +42,13 @@ func TestDownSparesAProtectedPool(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.startProtected()
+	// expect matches a pattern against the output of a shell command. The leading "!" means that the command must fail.
 	s.expect("first run `provisionr unprotect web`", "! provisionr dev down --data dev")
 	s.confirm("! .*safety.protect is lifted", "provisionr unprotect web")
 	s.expect("removed the cluster", "provisionr dev down --data dev")
 }
 
+// If no server is running, `dev down` finds the protection in the data on disk. --delete-protected overrides it.
 func TestDownReadsTheProtectionOfAStoppedCluster(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
@@ -60,7 +62,7 @@ func TestDownRemovesAStoppedClusterWithoutProtection(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	stop := s.startProtected()
-	s.run("", "unprotect", "web", "--yes")
+	s.runWithStdin("", "unprotect", "web", "--yes")
 	stop()
-	s.expect("removed the cluster", "provisionr dev down --data", s.data("dev"))
+	s.expect("removed the cluster", "provisionr dev down --data", s.path("dev"))
 }

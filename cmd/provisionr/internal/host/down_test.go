@@ -62,6 +62,7 @@ func TestDownRemovesOnlyACluster(t *testing.T) {
 	}
 }
 
+// As a glob pattern, the directory "a[1]" would match "a1". `dev down` must remove only the former.
 func TestDownTakesItsDirectoryLiterally(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PROVISIONR_CONFIG", filepath.Join(dir, "config.yaml"))
@@ -76,6 +77,7 @@ func TestDownTakesItsDirectoryLiterally(t *testing.T) {
 	}
 }
 
+// A process whose name does not start with "provisionr" counts as the cluster's server only if it has the pid file open.
 func TestDownKnowsARenamedProgramByItsPidFile(t *testing.T) {
 	dir := t.TempDir()
 	file, err := os.Create(filepath.Join(dir, pidFile))
@@ -130,6 +132,8 @@ func TestDownSeesMountsThroughALink(t *testing.T) {
 	}
 }
 
+// A signal interrupts poll(2). exitsWithin must keep waiting, or `dev down` would kill a server too early. The test waits for its own
+// process, which does not exit.
 func TestSignalDoesNotShortenTheWaitForAnExit(t *testing.T) {
 	fd, err := unix.PidfdOpen(os.Getpid(), 0)
 	if err != nil {

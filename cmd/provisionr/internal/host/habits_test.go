@@ -20,7 +20,9 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// exceptions lists the accepted violations of the CLI's conventions, as "rule: command", with the reason for each.
+// exceptions lists the accepted violations of the CLI's conventions, with the reason for each. A key has the form "rule: command". The
+// rule "targets" requires the shared parser for pools and machines, "short" a standard shorthand, "meaning" a shorthand's standard
+// meaning, "name" a standard flag name, and "delete" that a kind that can be listed can also be deleted.
 var exceptions = map[string]string{
 	"targets: inventory":         "Ansible defines --host, and selects by group",
 	"targets: rundeck copy":      "Rundeck calls it for one node",
@@ -39,6 +41,7 @@ var exceptions = map[string]string{
 // violations is the set of broken conventions, as "rule: command".
 type violations map[string]bool
 
+// require records that the command named place violates rule, unless ok is true.
 func (h violations) require(ok bool, rule, place string) {
 	if !ok {
 		h[rule+": "+place] = true

@@ -44,7 +44,7 @@ func TestKeycloak(t *testing.T) {
 	s, k := newSite(t), keycloak("127.0.0.1:"+port(porttest.Reserve(t)))
 	issuer := "http://" + string(k) + "/realms/example"
 	s.addServer("s1", "--oidc-issuer", issuer, "--oidc-client-id", "public")
-	s.run(keycloakUsers, "apply", "--yes", "-f", "-")
+	s.runWithStdin(keycloakUsers, "apply", "--yes", "-f", "-")
 	k.start(s)
 	realm, err := os.ReadFile("testdata/realm.json")
 	s.must(err)
@@ -79,7 +79,7 @@ func TestKeycloak(t *testing.T) {
 	s.expect(`ask-1`, "provisionr workflow run ask --context ann --detach")
 	s.eventuallyPrints("workflow runs", `ask-1 .*waiting`)
 	s.refusesWith("workflow approve ask-1 --yes --context ann", "someone other than the starter")
-	s.run("", "workflow", "approve", "ask-1", "--yes", "--context", "bob")
+	s.runWithStdin("", "workflow", "approve", "ask-1", "--yes", "--context", "bob")
 	s.eventuallyPrints("workflow runs", `ask-1 .*succeeded`)
 	s.eventuallyPrints("audit trail --user bob@example.com --text ask-1", `by-path/bob@example.com +\w+ +ok`)
 
@@ -98,7 +98,7 @@ func TestKeycloak(t *testing.T) {
 		s.kill("s1")
 		s.write("secret", []byte(secret+"\n"))
 		s.restartServer("s1", "127.0.0.1", "--oidc-issuer", issuer, "--oidc-client-id", "confidential", "--oidc-client-secret-file", "secret")
-		s.await("s1", "serves")
+		s.awaitLog("s1", "serves")
 	}
 	restartWith("a+secret/with:signs%")
 	admits("bob", `by-name +bob@example.com +viewer`)
@@ -136,7 +136,7 @@ func (k keycloak) start(s *site) {
 	cmd := exec.CommandContext(s.Context(), strings.TrimSpace(string(dir))+"/bin/kc.sh", "start", "--optimized", "--cache", "local",
 		"--http-enabled", "true", "--http-host", host, "--http-port", port, "--hostname", "http://"+string(k))
 	cmd.Env = append(os.Environ(), "KC_BOOTSTRAP_ADMIN_USERNAME=admin", "KC_BOOTSTRAP_ADMIN_PASSWORD=password",
-		"JAVA_OPTS_APPEND=-XX:TieredStopAtLevel=1", "DBUS_SYSTEM_BUS_ADDRESS=unix:path="+s.data("no-bus"))
+		"JAVA_OPTS_APPEND=-XX:TieredStopAtLevel=1", "DBUS_SYSTEM_BUS_ADDRESS=unix:path="+s.path("no-bus"))
 	s.background(cmd, func() bool {
 		resp, err := http.Get("http://" + string(k) + "/realms/master")
 		return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK

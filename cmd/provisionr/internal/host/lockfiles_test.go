@@ -18,7 +18,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// addLock puts a lock with one file into a saved snapshot, and returns the archive of its files.
+// addLock edits a saved snapshot of the cluster's state to add a package lock (a list of pinned packages) that refers to one file with
+// the given content. Snapshots do not contain such files, so it returns a separate tar archive with that file.
 func addLock(t *testing.T, snapshot, content string) []byte {
 	saved, err := os.ReadFile(snapshot)
 	store := state.New()
@@ -46,10 +47,10 @@ func TestLockFilesComeBackFromBackups(t *testing.T) {
 	s, dir := newSite(t), t.TempDir()
 	snapshot := filepath.Join(dir, "state.snapshot")
 	s.addServer("s1")
-	s.run("", "cluster", "snapshot", "save", snapshot)
+	s.runWithStdin("", "cluster", "snapshot", "save", snapshot)
 	// Restore a state that has a lock but not its file. The cluster reports that until the file is restored with --only-files.
 	s.write("earlier.files", addLock(t, snapshot, "a locked package"))
-	s.run("", "cluster", "snapshot", "restore", "--yes", snapshot)
+	s.runWithStdin("", "cluster", "snapshot", "restore", "--yes", snapshot)
 	s.eventuallyPrints("status", `(?s)lacks files of package locks.*--only-files`)
 	s.eventuallyPrints("cluster snapshot save incomplete", `the state is saved, but not all files`)
 	s.expect(`restored`, s.manualCommand("how-to/servers/recover.md: cluster snapshot restore --only-files", "unpacked/state.snapshot", "earlier"))
@@ -64,8 +65,8 @@ func TestLockFilesComeBackFromBackups(t *testing.T) {
 	s.eventually(`intact backup`, open)
 	s.killAll()
 	s.expect(`intact backup`, open+" --out unpacked")
-	s.expect(`restored`, "provisionr server restore unpacked/state.snapshot --identity unpacked/identity --yes --data "+s.data("new"))
-	s.expect(`a locked package`, "cat "+s.data("new")+"/files/*")
+	s.expect(`restored`, "provisionr server restore unpacked/state.snapshot --identity unpacked/identity --yes --data "+s.path("new"))
+	s.expect(`a locked package`, "cat "+s.path("new")+"/files/*")
 
 	// Without its folder of files, the backup is reported as incomplete.
 	if err := os.RemoveAll(filepath.Join(dir, "files")); err != nil {

@@ -47,7 +47,7 @@ func (s *site) confirm(pattern, line string, args ...string) string {
 
 func (s *site) write(name string, content []byte) {
 	s.Helper()
-	if err := os.WriteFile(s.data(name), content, 0o600); err != nil {
+	if err := os.WriteFile(s.path(name), content, 0o600); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -57,18 +57,19 @@ func TestDocsKeptDisk(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.addServer("s1")
-	s.run(strings.Replace(poolOnS1, "size: 1,", "size: 1, hardware: {disks: [{sizeGib: 1, keep: true}]},", 1), "apply", "--yes", "--no-wait", "-f", "-")
+	s.runWithStdin(strings.Replace(poolOnS1, "size: 1,", "size: 1, hardware: {disks: [{sizeGib: 1, keep: true}]},", 1),
+		"apply", "--yes", "--no-wait", "-f", "-")
 	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
 	s.expect(`\nweb `, s.manualCommand("how-to/servers/providers.md: get pools"))
 	id := s.expect(`\bm-\w+`, s.manualCommand("explanation/concepts.md: describe machine", "NAME", "web-1"))
 	s.expect(`web was created`, s.manualCommand("explanation/repair.md: why", "NAME", "web-1"))
 	s.confirm(`web-1`, s.manualCommand("how-to/pools/scale.md: delete machine", "NAME", "web-1"))
-	s.run("", "wait", "machine", id, "--for", "deleted")
-	s.run("", "delete", "pool", "web", "--yes", "--wait")
+	s.runWithStdin("", "wait", "machine", id, "--for", "deleted")
+	s.runWithStdin("", "delete", "pool", "web", "--yes", "--wait")
 	// The disk outlives its machine and pool, and blocks the deletion of the provider until it is deleted itself.
 	disk := s.eventually(`lab/\S+`, s.manualCommand("explanation/kept-disks.md: audit cloud"))
 	s.expect(disk, "provisionr get disks")
-	s.run("", "delete", "network", "lab", "--yes")
+	s.runWithStdin("", "delete", "network", "lab", "--yes")
 	s.eventually(`would abandon the kept disks `+disk, s.manualCommand("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
 	s.eventually(`web-1 is a slot`, "provisionr delete disk lab/web-1", "--yes")
 	s.eventually(`(?s)1 GiB, of web-1 is deleted.*No backup of web-1`, "provisionr delete disk "+disk)
@@ -78,10 +79,11 @@ func TestDocsKeptDisk(t *testing.T) {
 	s.eventually(`is being deleted`, s.manualCommand("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
 }
 
+// A pool keeps ("pins") its machine image. `rollout image` changes the image for new machines only, and `plan` mentions a newer image.
 func TestDocsPinnedImage(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
-	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.runWithStdin(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
 	s.expect(`ACCOUNT`, s.manualCommand("reference/providers/README.md: get providers -o wide"))
 	adopt := s.manualCommand("how-to/pools/images.md: rollout image", "POOL", "web")
@@ -91,10 +93,11 @@ func TestDocsPinnedImage(t *testing.T) {
 	s.expect(`[Tt]here is a newer image, debian-12-amd64`, "provisionr plan -f pool.yaml")
 }
 
+// The manual's commands for tokens, secrets, certificates and contexts work as written.
 func TestDocsCredentials(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
-	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
 	s.expect(`(?m)^pvr_prometheus_\S+\n\z`, s.manualCommand("how-to/servers/monitoring.md: token create")+" && cat token")
 	s.expect(`rundeck`, "echo value | "+s.manualCommand("how-to/tools/rundeck.md: secret set"), "-")
 	s.expect(`jenkins-password`, "echo value | "+s.manualCommand("how-to/recipes/README.md: secret set jenkins-password"), "-")

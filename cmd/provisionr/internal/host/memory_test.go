@@ -5,6 +5,8 @@ import (
 	"time"
 )
 
+// heapHistory.sample decides when the server returns memory to the OS: only when it is quiet, has enough garbage, and has not done so
+// recently. Each row has the time since the previous row, the total bytes allocated, the live heap, and whether to release.
 func TestMemoryIsReleasedAfterABurst(t *testing.T) {
 	const mib = 1 << 20
 	var h heapHistory
@@ -14,16 +16,16 @@ func TestMemoryIsReleasedAfterABurst(t *testing.T) {
 		allocated, alive uint64
 		want             bool
 	}{
-		{time.Second, 10 * mib, 4 * mib, false},   // The server starts.
-		{time.Second, 10 * mib, 4 * mib, false},   // It is quiet, but has too little garbage.
-		{time.Second, 100 * mib, 40 * mib, false}, // A burst is in progress.
-		{time.Second, 101 * mib, 40 * mib, false},
-		{time.Second, 101*mib + quietBytes, 40 * mib, true},
-		{time.Second, 101*mib + quietBytes, 40 * mib, false},
-		{time.Second, 300 * mib, 40 * mib, false},
-		{time.Second, 300 * mib, 40 * mib, false},      // The last release is too recent.
-		{releaseInterval, 300 * mib, 300 * mib, false}, // Most of the heap is live.
-		{time.Second, 300 * mib, 40 * mib, true},
+		{time.Second, 10 * mib, 4 * mib, false},                  // The server starts.
+		{time.Second, 10 * mib, 4 * mib, false},                  // It is quiet, but has too little garbage.
+		{time.Second, 100 * mib, 40 * mib, false},                // A burst is in progress.
+		{time.Second, 101 * mib, 40 * mib, false},                // 1 MiB per second is not quiet yet.
+		{time.Second, 101*mib + quietBytes, 40 * mib, true},      // The burst is over.
+		{time.Second, 101*mib + quietBytes, 40 * mib, false},     // Nothing was allocated since the release.
+		{time.Second, 300 * mib, 40 * mib, false},                // A second burst.
+		{time.Second, 300 * mib, 40 * mib, false},                // The last release is too recent.
+		{releaseInterval, 300 * mib, 300 * mib, false},           // Most of the heap is live.
+		{time.Second, 300 * mib, 40 * mib, true},                 // Most of the heap has become garbage.
 		{releaseInterval, 300*mib + quietBytes, 40 * mib, false}, // There is almost no new garbage.
 	} {
 		now = now.Add(step.after)
@@ -33,6 +35,7 @@ func TestMemoryIsReleasedAfterABurst(t *testing.T) {
 	}
 }
 
+// While the server allocates fast, a small heap gets a GOGC that lets it grow by 128 MiB between collections. want is that GOGC.
 func TestOnlyASmallBusyHeapGetsHeadroom(t *testing.T) {
 	var h heapHistory
 	now, total := time.Unix(0, 0), uint64(0)
@@ -40,13 +43,13 @@ func TestOnlyASmallBusyHeapGetsHeadroom(t *testing.T) {
 		after                 time.Duration
 		allocated, live, want uint64
 	}{
-		{time.Second, busyBytes - 1, 32 << 20, 100},
-		{time.Second, busyBytes, 32 << 20, 400},
-		{time.Second, busyBytes, 0, maxGOGC},
-		{time.Second, busyBytes, largeHeap, 100},
-		{time.Second, busyBytes, 1 << 30, minGOGC},
-		{time.Second, 0, 32 << 20, 400},
-		{busyFor, 0, 32 << 20, 100},
+		{after: time.Second, allocated: busyBytes - 1, live: 32 << 20, want: 100}, // Not busy: the default.
+		{after: time.Second, allocated: busyBytes, live: 32 << 20, want: 400},     // 128 MiB is 400% of 32 MiB.
+		{after: time.Second, allocated: busyBytes, live: 0, want: maxGOGC},
+		{after: time.Second, allocated: busyBytes, live: largeHeap, want: 100}, // The default leaves enough room.
+		{after: time.Second, allocated: busyBytes, live: 1 << 30, want: minGOGC},
+		{after: time.Second, allocated: 0, live: 32 << 20, want: 400}, // It was busy a moment ago.
+		{after: busyFor, allocated: 0, live: 32 << 20, want: 100},
 	} {
 		now, total = now.Add(step.after), total+step.allocated
 		if got, _ := h.sample(now, total, step.live); got != step.want {
@@ -55,16 +58,18 @@ func TestOnlyASmallBusyHeapGetsHeadroom(t *testing.T) {
 	}
 }
 
+// The garbage collector may be switched off only for a large heap whose garbage (used minus live), plus another second of allocations
+// at the current rate, stays below 192 MiB.
 func TestOnlyALargeHeapWithLittleGarbageIsLeftAlone(t *testing.T) {
 	for name, test := range map[string]struct {
 		rate, live, used uint64
 		want             bool
 	}{
-		"idle":    {0, 500 << 20, 520 << 20, true},
-		"scraped": {50 << 20, 500 << 20, 570 << 20, true},
-		"busy":    {200 << 20, 500 << 20, 520 << 20, false},
-		"garbage": {0, 500 << 20, 700 << 20, false},
-		"small":   {0, 50 << 20, 50 << 20, false},
+		"idle":    {rate: 0, live: 500 << 20, used: 520 << 20, want: true},
+		"scraped": {rate: 50 << 20, live: 500 << 20, used: 570 << 20, want: true}, // A short burst, as from a metrics scrape.
+		"busy":    {rate: 200 << 20, live: 500 << 20, used: 520 << 20, want: false},
+		"garbage": {rate: 0, live: 500 << 20, used: 700 << 20, want: false},
+		"small":   {rate: 0, live: 50 << 20, used: 50 << 20, want: false},
 	} {
 		var h heapHistory
 		h.sample(time.Now(), test.rate, test.live)
@@ -74,6 +79,7 @@ func TestOnlyALargeHeapWithLittleGarbageIsLeftAlone(t *testing.T) {
 	}
 }
 
+// Releasing memory costs a full collection, so a heap of three times releaseStep is released only every third minute.
 func TestALargeHeapIsReleasedLessOften(t *testing.T) {
 	const live = 3 * releaseStep
 	var h heapHistory

@@ -9,6 +9,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
+// A server's notification targets are the union of --notify, the environment variable and --notify-file. In the file, comments and
+// blank lines are ignored.
 func TestTargetsFromFlagsEnvironmentAndFiles(t *testing.T) {
 	t.Setenv(notifyVariable, "https://b.test https://c.test")
 	f := &serverFlags{notify: []string{"https://a.test"}, notifyFiles: []string{filepath.Join(t.TempDir(), "targets")}}

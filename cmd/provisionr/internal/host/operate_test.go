@@ -73,22 +73,22 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 	endpoint, download := s.startS3()
 	publicKey := s.expect(`age1\w+`, s.manualCommand("how-to/servers/back-up.md: age-keygen"))
 	s.addServer("s2")
-	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
 	s.addServer("s1", "--non-voting")
 	s.kill("s1")
 	withBackups := s.manualCommand("how-to/servers/back-up.md: server --name",
 		"s1.example.com", "127.0.0.1", "PUBLIC_KEY", publicKey, "eu-west-1'", "eu-west-1&endpoint="+endpoint+"'")
 	s.launch(withBackups, "s1", "127.0.0.1", "--non-voting")
-	s.await("s1", "serves")
+	s.awaitLog("s1", "serves")
 	s.eventually(`s1 +non-voter .* \d+s\n`, s.manualCommand("how-to/servers/members.md: cluster members"))
 	s.killAll()
 
 	backup := download("backups")
 	s.expect(`intact backup`, s.manualCommand("how-to/servers/back-up.md: server open-backup BACKUP --key backup.key", "BACKUP", backup))
 	s.expect(`intact backup`, s.manualCommand("how-to/servers/recover.md: server open-backup BACKUP --key backup.key --out", "BACKUP", backup))
-	start := s.confirm(`provisionr server .* HOST`, s.manualCommand("how-to/servers/recover.md: server restore"), "--data", s.data("new"))
-	s.launch(strings.Replace(start, " HOST", " 127.0.0.1", 1), "s1", "127.0.0.1", "--data", s.data("new"))
-	s.await("s1", "serves")
+	start := s.confirm(`provisionr server .* HOST`, s.manualCommand("how-to/servers/recover.md: server restore"), "--data", s.path("new"))
+	s.launch(strings.Replace(start, " HOST", " 127.0.0.1", 1), "s1", "127.0.0.1", "--data", s.path("new"))
+	s.awaitLog("s1", "serves")
 	s.checkIntact("from a backup", "--server", s.api("s1"))
 }
 
@@ -96,11 +96,12 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 func TestRestoreRunningCluster(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
-	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
 	s.expect(`saved`, s.manualCommand("how-to/servers/back-up.md: cluster snapshot save"))
-	s.run("", "delete", "user", "ann", "--yes")
+	s.runWithStdin("", "delete", "user", "ann", "--yes")
 	s.confirm(`restored`, s.manualCommand("how-to/servers/recover.md: cluster snapshot restore state.snapshot"))
 	s.eventuallyPrints("get users", `\nann `)
+	// A restore must not silently bring back access, so the deleted user returns disabled.
 	s.eventuallyPrints("cluster resume --dry-run", `user ann: .* back but disabled`)
 	s.confirm(`the cluster has resumed`, "provisionr cluster resume")
 	s.eventuallyPrints("cluster resume", `is not waiting`)
@@ -112,8 +113,8 @@ func TestAuditTrailIgnoresLogLevel(t *testing.T) {
 	s.addServer("s1")
 	s.addServer("s2", "--non-voting", "--log-level", "warn")
 	s.eventuallyPrints("cluster log-level error", `s1: log level error \(was info\)\ns2: log level error \(was warn\)`)
-	s.run(userAnn, "apply", "--yes", "-f", "-", "--server", s.api("s2"))
-	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-", "--server", s.api("s2"))
+	s.runWithStdin("", "user", "issue-cert", "ann", "--out", t.TempDir())
 	s.eventuallyPrints("audit trail --since 1h --user admin -o wide",
 		`Apply +ok +user/ann +certificate .* s2\n.*IssueCertificate +ok +user=ann issued=certificate/\w+ .* s1\n`)
 	s.eventually(`^s2: log level debug .*\n$`, s.manualCommand("how-to/servers/monitoring.md: cluster log-level debug"))
@@ -132,30 +133,32 @@ func TestProfileIsSavedAndAudited(t *testing.T) {
 func TestRespondToTheft(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
-	s.run(userAnn, "apply", "--yes", "-f", "-")
-	s.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
-	_, issued, _ := strings.Cut(s.run("", "audit", "trail"), "issued=certificate/")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
+	s.runWithStdin("", "user", "issue-cert", "ann", "--out", t.TempDir())
+	_, issued, _ := strings.Cut(s.runWithStdin("", "audit", "trail"), "issued=certificate/")
 	serial, _, _ := strings.Cut(issued, "\n")
 	s.expect(`revoked`, s.manualCommand("how-to/servers/keys.md: user revoke-cert", "SERIAL", serial))
 	s.expect(`pvr_ci_`, s.manualCommand("how-to/servers/keys.md: token create"), "ci")
 	s.expect(`\nci `, s.manualCommand("how-to/servers/keys.md: token list"))
 	s.expect(`deleted token ci`, s.manualCommand("how-to/servers/keys.md: token delete", "NAME", "ci"))
-	s.run("", "token", "create", "rundeck-nodes")
+	s.runWithStdin("", "token", "create", "rundeck-nodes")
 	s.expect(`deleted token`, s.manualCommand("how-to/servers/upgrade.md: token delete"))
 	s.confirm(`user/ann`, s.manualCommand("how-to/servers/keys.md: delete user", "NAME", "ann"))
-	s.run("apiVersion: provisionr/v1\nkind: User\nmetadata: {name: bob}\nspec: {role: operator}\n", "apply", "--yes", "-f", "-")
+	s.runWithStdin("apiVersion: provisionr/v1\nkind: User\nmetadata: {name: bob}\nspec: {role: operator}\n", "apply", "--yes", "-f", "-")
 	s.confirm(`this stays: whatever bob read`, s.manualCommand("how-to/servers/leaving.md: delete user NAME", "NAME", "bob"))
 	s.expect(`provisionr ssh status bob`, s.manualCommand("how-to/servers/leaving.md: user leftovers", "NAME", "bob"))
 	s.confirm(`new key is now signing`, s.manualCommand("how-to/servers/keys.md: cluster rotate-authority"))
 	s.confirm(`machines now trust the new key`, s.manualCommand("how-to/servers/keys.md: cluster rotate-authority ssh"))
 	s.confirm(`join key is replaced`, s.manualCommand("how-to/servers/keys.md: cluster rotate-authority join"))
-	joinToken := strings.Split(s.run("", "cluster", "join-token"), "_")[1]
+	joinToken := strings.Split(s.runWithStdin("", "cluster", "join-token"), "_")[1]
 	s.expect(joinToken+` +a server +admin`, s.manualCommand("how-to/servers/keys.md: cluster join-token list"))
 	s.expect(`deleted join token`, s.manualCommand("how-to/servers/keys.md: cluster join-token delete", "ID", joinToken))
 	s.expect(`(authority: .*\n){4}`, s.manualCommand("how-to/servers/keys.md: cluster info"))
 	s.eventuallyPrints("audit trail", `(?s)ok +serial=`+serial+`.*issued=token/ci.*name=ann.*RotateAuthority +ok.*ok +purpose=ssh`)
 }
 
+// poolOnS1 is a manifest with the pool web, on a simulated provider that only the server s1 can reach. Its machine stays in the phase
+// booting.
 const poolOnS1 = `
 {apiVersion: provisionr/v1, kind: Provider, metadata: {name: lab}, spec: {sim: {owner: s1, latency: 1ms, boot: 1h}}}
 ---
@@ -171,7 +174,7 @@ func TestHostNeverReturnsFromMaintenance(t *testing.T) {
 	for _, name := range []string{"s1", "s2", "s3"} {
 		s.addServer(name)
 	}
-	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.runWithStdin(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
 	s.eventuallyPrints("cluster transfer s3", "s3 leads")
 	s.eventually(`s2 leads`, s.manualCommand("how-to/servers/members.md: cluster transfer"))
@@ -190,7 +193,7 @@ func TestRemoveOwnerOfMachines(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s2")
 	s.addServer("s1", "--non-voting")
-	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.runWithStdin(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
 	s.kill("s1")
 	s.refusesWith("cluster remove s1 --yes", "web-1")

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// labWithDisk has a pool whose machine has a kept disk, on a provider whose machines boot at once. A drain takes one TTL.
+// labWithDisk is a manifest with a fast simulated provider, and the pool db whose machine has a kept disk (one that outlives the
+// machine). The DNS TTL is 1 s, because removing a machine waits for one TTL.
 const labWithDisk = `
 {apiVersion: provisionr/v1, kind: Zone, metadata: {name: default}, spec: {domain: provisionr.internal, ttl: 1}}
 ---
@@ -36,22 +37,26 @@ func TestProviderCheckLeavesOnlyWhatWasThere(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
 	defer s.shutDown("s1")
-	s.run(labWithDisk, "apply", "--yes", "-f", "-")
+	s.runWithStdin(labWithDisk, "apply", "--yes", "-f", "-")
 	s.expect(`ok +offer +debian 12`, s.manualCommand("how-to/servers/providers.md: provider check NAME", "NAME", "lab"))
+	// --launch tests the provider with a temporary machine and disk, so it needs confirmation.
 	s.refusesWith("provider check lab --launch", "pass --yes")
 
 	report := filepath.Join(t.TempDir(), "report.txt")
-	s.run("", "provider", "check", "lab", "--launch", "--yes", "--report", report)
+	s.runWithStdin("", "provider", "check", "lab", "--launch", "--yes", "--report", report)
 	reportMatches(t, report, `(?s)provider lab: sim\n.*ok +launch +firewall: .*group has it.*ok +launch +kept disk.*ok +launch +nothing left`)
+	// Afterwards, the provider has only the machine and the disk of db-1.
 	s.eventuallyPrints("audit cloud", `\A.*\n.* db-1 .* matched\n.* db-1 .* kept\n1 matched`)
 }
 
+// Ctrl-C during `provider check --launch` must still delete the temporary pool and write the report. This provider's machines take an
+// hour to boot, so the check is interrupted while it waits in the step "join".
 func TestInterruptedProviderCheckCleansUp(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	s.addServer("s1")
 	defer s.shutDown("s1")
-	s.run(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.runWithStdin(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
 
 	report := filepath.Join(t.TempDir(), "report.txt")
 	cmd := s.command("provider", "check", "lab", "--launch", "--yes", "--report", report)

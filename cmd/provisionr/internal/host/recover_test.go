@@ -39,25 +39,26 @@ func newSite(t *testing.T) *site {
 	}
 	self, err := os.Executable()
 	if err == nil {
-		err = os.Symlink(self, s.data("provisionr"))
+		err = os.Symlink(self, s.path("provisionr"))
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.env = []string{"REAL_PROVISIONR=1", "PATH=" + s.dir + ":" + os.Getenv("PATH"), "PROVISIONR_CONFIG=" + s.data("config.yaml")}
+	s.env = []string{"REAL_PROVISIONR=1", "PATH=" + s.dir + ":" + os.Getenv("PATH"), "PROVISIONR_CONFIG=" + s.path("config.yaml")}
 	t.Cleanup(s.killAll)
 	return s
 }
 
 // command is the real command line with a context file of the test.
 func (s *site) command(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(s.Context(), s.data("provisionr"), args...)
+	cmd := exec.CommandContext(s.Context(), s.path("provisionr"), args...)
 	cmd.Env = s.env
 	return cmd
 }
 
-// run runs a command that must succeed, and returns what it prints.
-func (s *site) run(in string, args ...string) string {
+// runWithStdin runs provisionr with args, and with in as its standard input. It returns the output, and fails the test if the command
+// fails.
+func (s *site) runWithStdin(in string, args ...string) string {
 	s.Helper()
 	cmd := s.command(args...)
 	cmd.Stdin = strings.NewReader(in)
@@ -68,7 +69,7 @@ func (s *site) run(in string, args ...string) string {
 	return string(out)
 }
 
-func (s *site) data(name string) string { return filepath.Join(s.dir, name) }
+func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
 
 func (s *site) api(name string) string { return "127.0.0.1:" + s.servers[name].flags[1] }
 
@@ -97,7 +98,7 @@ func (s *site) startNew(line, name string, flags ...string) {
 	}
 	s.servers[name] = p
 	s.launch(line, name, "127.0.0.1", flags...)
-	s.await(name, "serves")
+	s.awaitLog(name, "serves")
 }
 
 // restartServer restarts a server at an address.
@@ -110,7 +111,7 @@ func (s *site) restartServer(name, address string, flags ...string) {
 func (s *site) launch(line, name, address string, flags ...string) {
 	s.Helper()
 	p := s.servers[name]
-	common := []string{"--data", s.data(name), "--listen", address, "--agent-dir", s.dir}
+	common := []string{"--data", s.path(name), "--listen", address, "--agent-dir", s.dir}
 	p.Cmd = s.shell("exec "+line, slices.Concat(common, p.flags, flags)...)
 	p.Stderr = s.Output()
 	out, err := p.StdoutPipe()
@@ -130,8 +131,8 @@ func (s *site) launch(line, name, address string, flags ...string) {
 	}()
 }
 
-// await waits until a server prints a line that contains text.
-func (s *site) await(name, text string) {
+// awaitLog waits until a server prints a line that contains text.
+func (s *site) awaitLog(name, text string) {
 	s.Helper()
 	var all []string
 	for line := range s.servers[name].stdout {
@@ -167,10 +168,10 @@ const userAnn = "apiVersion: provisionr/v1\nkind: User\nmetadata: {name: ann}\ns
 // checkIntact checks that the cluster still has the user ann, and can still issue certificates.
 func (s *site) checkIntact(what string, flags ...string) {
 	s.Helper()
-	if users := s.run("", append(flags, "get", "users")...); !strings.Contains(users, "ann") {
+	if users := s.runWithStdin("", append(flags, "get", "users")...); !strings.Contains(users, "ann") {
 		s.Errorf("%s: what was written is lost:\n%s", what, users)
 	}
-	s.run("", append(flags, "user", "issue-cert", "ann", "--out", s.TempDir())...)
+	s.runWithStdin("", append(flags, "user", "issue-cert", "ann", "--out", s.TempDir())...)
 }
 
 // awaitStderr runs a command until it prints text on standard error, and then kills it.
@@ -197,12 +198,12 @@ func TestMajorityIsGone(t *testing.T) {
 	for _, name := range []string{"s1", "s2", "s3"} {
 		s.addServer(name)
 	}
-	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
 	s.kill("s1", "s3")
 	s.awaitStderr("waiting for a leader", "--server", s.api("s2"), "cluster", "join-token")
 	recoveryIsRefused := func(of, running string) {
 		t.Helper()
-		out, err := s.command("server", "recover", "--yes", "--data", s.data(of)).CombinedOutput()
+		out, err := s.command("server", "recover", "--yes", "--data", s.path(of)).CombinedOutput()
 		if err == nil || !bytes.Contains(out, []byte("other servers are running: "+running)) {
 			t.Errorf("%s gives up %s, which runs: %v\n%s", of, running, err, out)
 		}
@@ -210,16 +211,16 @@ func TestMajorityIsGone(t *testing.T) {
 	recoveryIsRefused("s1", "s2")
 	s.kill("s2")
 
-	refused := s.command("server", "recover", "--data", s.data("s1"))
+	refused := s.command("server", "recover", "--data", s.path("s1"))
 	if out, err := refused.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("s2, s3 will be removed from the cluster")) || !bytes.Contains(out, []byte("--yes")) {
 		t.Errorf("it does not ask: %v\n%s", err, out)
 	}
-	s.expect(`last change is number \d+`, s.manualCommand("how-to/servers/recover.md: server recover"), "--data", s.data("s1"), "--yes")
+	s.expect(`last change is number \d+`, s.manualCommand("how-to/servers/recover.md: server recover"), "--data", s.path("s1"), "--yes")
 	s.restartServer("s1", "127.0.0.1")
-	s.await("s1", "serves")
+	s.awaitLog("s1", "serves")
 	s.checkIntact("one server is left")
 	s.restartServer("s2", "127.0.0.1")
-	s.await("s2", "was removed from the cluster")
+	s.awaitLog("s2", "was removed from the cluster")
 	s.kill("s2")
 	s.addServer("s4")
 	s.checkIntact("a new server joined")
@@ -228,9 +229,9 @@ func TestMajorityIsGone(t *testing.T) {
 
 	// The last disk that is left may be that of a server that was removed.
 	s.kill("s1", "s4")
-	s.expect(`only server`, s.manualCommand("how-to/servers/recover.md: server recover"), "--data", s.data("s2"), "--yes")
+	s.expect(`only server`, s.manualCommand("how-to/servers/recover.md: server recover"), "--data", s.path("s2"), "--yes")
 	s.restartServer("s2", "127.0.0.1")
-	s.await("s2", "serves")
+	s.awaitLog("s2", "serves")
 	s.checkIntact("the removed server is all that is left", "--server", s.api("s2"))
 }
 
@@ -240,19 +241,20 @@ func TestAllServersAreLost(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
 	s.addServer("s2")
-	s.run(userAnn, "apply", "--yes", "-f", "-")
-	file := s.data("state.snapshot")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
+	file := s.path("state.snapshot")
 	s.expect(`saved \d+ bytes`, s.manualCommand("how-to/servers/back-up.md: cluster snapshot save"))
 	s.killAll()
 	foreign := newSite(t)
 	foreign.addServer("s1")
-	if out, err := s.command("server", "restore", file, "--yes", "--data", s.data("new"), "--identity", filepath.Join(foreign.data("s1"), "identity")).CombinedOutput(); err == nil || !bytes.Contains(out, []byte("of one of: s1, s2")) {
+	restore := s.command("server", "restore", file, "--yes", "--data", s.path("new"), "--identity", filepath.Join(foreign.path("s1"), "identity"))
+	if out, err := restore.CombinedOutput(); err == nil || !bytes.Contains(out, []byte("of one of: s1, s2")) {
 		t.Errorf("another cluster's server opens the snapshot: %v\n%s", err, out)
 	}
-	s.refusesWith("server restore "+file+" --yes --data "+s.data("s1"), "holds the data of a cluster")
-	s.run("", "server", "restore", file, "--yes", "--data", s.data("new"), "--identity", filepath.Join(s.data("s1"), "identity"))
-	s.restartServer("s1", "127.0.0.1", "--data", s.data("new"))
-	s.await("s1", "serves")
+	s.refusesWith("server restore "+file+" --yes --data "+s.path("s1"), "holds the data of a cluster")
+	s.runWithStdin("", "server", "restore", file, "--yes", "--data", s.path("new"), "--identity", filepath.Join(s.path("s1"), "identity"))
+	s.restartServer("s1", "127.0.0.1", "--data", s.path("new"))
+	s.awaitLog("s1", "serves")
 	s.checkIntact("from a snapshot")
 }
 
@@ -263,21 +265,21 @@ func TestAddressesChange(t *testing.T) {
 	for _, name := range names {
 		s.addServer(name)
 	}
-	s.run(userAnn, "apply", "--yes", "-f", "-")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
 	s.kill("s3")
 	s.restartServer("s3", "127.0.0.3")
-	s.await("s3", "serves")
+	s.awaitLog("s3", "serves")
 
 	s.kill(names...)
 	for _, name := range names {
 		s.confirm("start "+name, s.manualCommand("how-to/servers/members.md: server moved",
-			"10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.data(name))
+			"10.1.0.1", "127.0.0.2", "10.1.0.2", "127.0.0.2", "10.1.0.3", "127.0.0.2"), "--data", s.path(name))
 	}
 	for _, name := range names {
 		s.restartServer(name, "127.0.0.2")
 	}
 	for _, name := range names {
-		s.await(name, "serves")
+		s.awaitLog(name, "serves")
 	}
 	s.checkIntact("all moved", "--server", "127.0.0.2:"+s.servers["s2"].flags[1])
 }
@@ -295,21 +297,21 @@ func TestLostCredentials(t *testing.T) {
 		t.Fatal(err)
 	}
 	asService := s.manualCommand("how-to/servers/install.md: PROVISIONR_CONFIG=/var/lib/provisionr/admin/config.yaml",
-		"/var/lib/provisionr", s.data("s1"))
+		"/var/lib/provisionr", s.path("s1"))
 	s.expect(`user admin, admin`, asService)
-	if err := os.RemoveAll(s.data("s1/admin")); err != nil {
+	if err := os.RemoveAll(s.path("s1/admin")); err != nil {
 		t.Fatal(err)
 	}
-	s.confirm(`admin`, s.manualCommand("how-to/servers/recover.md: server admin"), "--data", s.data("s1"))
+	s.confirm(`admin`, s.manualCommand("how-to/servers/recover.md: server admin"), "--data", s.path("s1"))
 	s.expect(`user admin, admin`, "provisionr cluster info")
 	s.expect(`user admin, admin`, asService)
 
-	s.run("", "server", "admin", "ann", "--data", s.data("s1"), "--yes")
-	if who := s.run("", "cluster", "info"); !strings.Contains(who, "user ann, admin") {
+	s.runWithStdin("", "server", "admin", "ann", "--data", s.path("s1"), "--yes")
+	if who := s.runWithStdin("", "cluster", "info"); !strings.Contains(who, "user ann, admin") {
 		t.Errorf("want to be the admin ann, got:\n%s", who)
 	}
 	withSignOn := strings.Replace(userAnn, "role: viewer", "role: admin, oidc: {groups: [ops]}", 1)
-	s.run(withSignOn, "apply", "--yes", "-f", "-")
-	s.run("", "server", "admin", "ann", "--data", s.data("s1"), "--yes")
-	s.run(withSignOn, "plan", "-f", "-") // Fails if the user has changed.
+	s.runWithStdin(withSignOn, "apply", "--yes", "-f", "-")
+	s.runWithStdin("", "server", "admin", "ann", "--data", s.path("s1"), "--yes")
+	s.runWithStdin(withSignOn, "plan", "-f", "-") // Fails if the user has changed.
 }

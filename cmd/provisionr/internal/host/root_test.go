@@ -13,7 +13,7 @@ func TestAliasesWork(t *testing.T) {
 	s.startNew("provisionr cluster join "+s.api("s1")+" --token "+token+" --name s2 --advertise 127.0.0.1 --non-voting", "s2")
 	s.eventually(`removed s2`, "provisionr cluster remove-member s2 --yes")
 	s.killAll()
-	s.expect(`nothing to recover`, "provisionr cluster recover", "--data", s.data("s1"))
+	s.expect(`nothing to recover`, "provisionr cluster recover", "--data", s.path("s1"))
 }
 
 func TestHelpOffersNoAlias(t *testing.T) {
@@ -28,5 +28,5 @@ func TestHelpOffersNoAlias(t *testing.T) {
 
 func TestJoinNeedsAnAddress(t *testing.T) {
 	s := newSite(t)
-	s.refusesWith("server --join TOKEN --name s2 --advertise 127.0.0.1 --data "+s.data("s2"), "cannot join without --join-address")
+	s.refusesWith("server --join TOKEN --name s2 --advertise 127.0.0.1 --data "+s.path("s2"), "cannot join without --join-address")
 }

@@ -99,7 +99,7 @@ func (f *serverFlags) setup(ctx context.Context, flags *pflag.FlagSet, s render.
 	api := net.JoinHostPort(f.advertise, port(f.ports.API))
 	fmt.Fprintf(s.Out, "server %s serves: console https://%s/, settings in %s\n", f.name, api, settingsFile)
 	if admin := filepath.Join(f.data, "admin"); exists(admin) {
-		useAdmin(admin, f.clusterName, api, s)
+		selectAdminOrWarn(admin, f.clusterName, api, s)
 	}
 	return nil
 }

@@ -9,15 +9,18 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
+// `server setup` saves its flags in the service's environment file. Secrets get their own variables, because other users can read a
+// process's arguments. In each case, old is the file's previous content and want is its new content, or "" for an error.
 func TestServiceSettings(t *testing.T) {
 	t.Setenv("PROVISIONR_JOIN_TOKEN", "")
-	const own = "PROVISIONR_FLAGS='--name=s1 --advertise=a.test "
+	const prefix = "PROVISIONR_FLAGS='--name=s1 --advertise=a.test "
 	for _, tt := range []struct{ name, flags, old, want string }{
-		{"lists and maps", "--listen ::1,127.0.0.1 --network-host rack=10.0.0.1", "", own + "--listen=::1 --listen=127.0.0.1 --network-host=rack=10.0.0.1 --bootstrap'\n"},
-		{"bootstrap is saved once", "--bootstrap", "", own + "--bootstrap'\n"},
-		{"the token is no argument", "--join T --join-address b.test:1", "", own + "--join-address=b.test:1'\nPROVISIONR_JOIN_TOKEN='T'\n"},
-		{"a webhook is no argument", "--notify https://c.test", "PROVISIONR_NOTIFY=old", own + "--bootstrap'\nPROVISIONR_NOTIFY='https://c.test'\n"},
-		{"other lines stay", "", "PROVISIONR_FLAGS='--old'\nAWS_PROFILE=prod\nPROVISIONR_JOIN_TOKEN=T", own + "--bootstrap'\nAWS_PROFILE=prod\n"},
+		{"lists and maps", "--listen ::1,127.0.0.1 --network-host rack=10.0.0.1", "",
+			prefix + "--listen=::1 --listen=127.0.0.1 --network-host=rack=10.0.0.1 --bootstrap'\n"},
+		{"bootstrap is saved once", "--bootstrap", "", prefix + "--bootstrap'\n"},
+		{"the token is no argument", "--join T --join-address b.test:1", "", prefix + "--join-address=b.test:1'\nPROVISIONR_JOIN_TOKEN='T'\n"},
+		{"a webhook is no argument", "--notify https://c.test", "PROVISIONR_NOTIFY=old", prefix + "--bootstrap'\nPROVISIONR_NOTIFY='https://c.test'\n"},
+		{"other lines stay", "", "PROVISIONR_FLAGS='--old'\nAWS_PROFILE=prod\nPROVISIONR_JOIN_TOKEN=T", prefix + "--bootstrap'\nAWS_PROFILE=prod\n"},
 		{"a quote is refused", "--cluster it's", "", ""},
 	} {
 		f := &serverFlags{}
@@ -32,6 +35,7 @@ func TestServiceSettings(t *testing.T) {
 	}
 }
 
+// `server setup` must either create a cluster, which is the default, or join one. Asking for both or for neither is an error.
 func TestSetupCreatesOrJoins(t *testing.T) {
 	t.Setenv("PROVISIONR_JOIN_TOKEN", "")
 	const join = " --join T --join-address b.test:1"

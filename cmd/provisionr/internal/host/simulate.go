@@ -18,7 +18,8 @@ import (
 // simulatedDir contains the files of simulated machines, below the data directory. Backups do not include it.
 const simulatedDir = "simulated"
 
-// SimKind returns the provider sim, with machines that run the real agent code. This is the only link between server and agent code.
+// SimKind returns the provider kind "sim", for tests and experiments. Its machines are not real: each is the real agent code running
+// inside the server process, with a directory as its file system. The wiring is here because server packages may not import the agent.
 func SimKind() provider.Kind {
 	kind := sim.Kind(nil)
 	kind.New = func(env provider.Env, p *provisionrv1.Provider) (provider.Provider, error) {

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// estate has machines that stay booting, and one object of each other kind that a manifest declares.
+// estate is a manifest with the pools web (three machines, labelled env=test) and db (one machine), and objects of several other kinds.
+// Its simulated machines never finish booting, so their agents never connect.
 const estate = `
 {apiVersion: provisionr/v1, kind: Provider, metadata: {name: lab}, spec: {sim: {owner: s1, latency: 1ms, boot: 1h}}}
 ---
@@ -44,12 +45,15 @@ func TestTargetsAndDeletion(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
 	s.write("estate.yaml", []byte(estate))
-	s.run(estate, "apply", "--yes", "--no-wait", "-f", "-")
+	s.runWithStdin(estate, "apply", "--yes", "--no-wait", "-f", "-")
 	s.eventuallyPrints("get machines", `(?is)(booting.*){4}`)
 
+	// All of these arguments select the pool web.
 	for _, web := range []string{"web", "pool/web", "pool web", "-l env=test", "web db --selector env=test"} {
 		s.expectOutputs("rollout history "+web, `^GENERATION`, "describe "+web, `\bweb\b`, "get machines -o name "+web, `^(machine/web-\d\n){3}$`)
 	}
+	// Commands accept lists, ranges and KIND/NAME, and explain mistakes. exec, logs and agents fail because no agent is connected, but
+	// their errors show which machines were selected.
 	s.expectOutputs(
 		"get machines 'web-[1-2],db-1' -o name", `^machine/web-1\nmachine/web-2\nmachine/db-1\n$`,
 		"get pool/web -o name", `^pool/web\n$`,
@@ -96,12 +100,14 @@ func TestTargetsAndDeletion(t *testing.T) {
 		"get machines", `^NAME.*\n(.* (?i:booting) .*\n){4}$`,
 	)
 
-	s.run(strings.Replace(estate, "env: test", "env: prod", 1), "apply", "--yes", "--no-wait", "-f", "-")
+	// Machines follow the labels of their pool.
+	s.runWithStdin(strings.Replace(estate, "env: test", "env: prod", 1), "apply", "--yes", "--no-wait", "-f", "-")
 	s.expectOutputs("get machines -l env=prod -o name", `^(machine/web-\d\n){3}$`, "get machines -l env=test", `there is no machine`)
 
-	s.run("value", "secret", "set", "key", "-")
-	s.run("", "token", "create", "ci")
-	s.run("", "workflow", "install", "security-updates")
+	s.runWithStdin("value", "secret", "set", "key", "-")
+	s.runWithStdin("", "token", "create", "ci")
+	s.runWithStdin("", "workflow", "install", "security-updates")
+	// Objects are deleted before the objects that they use, and repeating a deletion by manifest is harmless.
 	s.expectOutputs(
 		"delete secret/key token/ci workflow/security-updates record/www.shop.test --yes", `(?s)record/www.*workflow/security-updates.*secret/key.*token/ci is being`,
 		"delete -f estate.yaml --yes", `(?s)^delete vpn-peer laptop.*\ndelete 2 pools \(db,web\), with all machines\n.*! pool web.*`+

@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The example of W3C Trace Context.
+// The trace and span IDs that the tests send as the client's. They are the example values of the W3C Trace Context specification.
 const clientTrace, clientSpan = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 
 // collectSpans runs an OTLP/HTTP receiver that passes on the spans of the client's trace.
@@ -43,7 +43,7 @@ func collectSpans(t *testing.T) (url string, spans <-chan *otlp.Span) {
 func (s *site) transport() *http.Transport {
 	s.Helper()
 	roots := x509.NewCertPool()
-	if ca, err := os.ReadFile(s.data("s1/admin/ca.pem")); !roots.AppendCertsFromPEM(ca) {
+	if ca, err := os.ReadFile(s.path("s1/admin/ca.pem")); !roots.AppendCertsFromPEM(ca) {
 		s.Fatal("cannot read the CA", err)
 	}
 	return &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
@@ -52,7 +52,7 @@ func (s *site) transport() *http.Transport {
 // postTraced makes a REST call as the administrator, within the client's trace. It must be answered with the status.
 func (s *site) postTraced(server, path, body string, status int) {
 	s.Helper()
-	token := s.run("", "token", "create", "", "--role", "operator")
+	token := s.runWithStdin("", "token", "create", "", "--role", "operator")
 	s.eventuallyPrints("get tokens --server "+s.api(server), "operator") // Waits until that server has the token.
 	req, err := http.NewRequestWithContext(s.Context(), http.MethodPost, "https://"+s.api(server)+path, strings.NewReader(body))
 	if err != nil {
@@ -67,7 +67,8 @@ func (s *site) postTraced(server, path, body string, status int) {
 	resp.Body.Close()
 }
 
-// The call goes to a follower, so the trace context can reach the leader only through the Raft log.
+// One OpenTelemetry trace must cover a request from the API through the Raft commit and the provider to the agent. The request goes to
+// a server that is not the leader, so the trace context can reach the leader only through the Raft log.
 func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
 	t.Parallel()
 	url, spans := collectSpans(t)
@@ -75,12 +76,13 @@ func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
 	s.addServer("s1", "--otlp-endpoint", url)
 	defer s.shutDown("s1")
 	s.addServer("s2", "--otlp-endpoint", url, "--non-voting")
-	s.run(twoTeams, "apply", "--yes", "-f", "-")
+	s.runWithStdin(twoTeams, "apply", "--yes", "-f", "-")
 	s.postTraced("s2", "/v1/pools/web:scale", `{"size": 1}`, http.StatusOK)
 	s.eventuallyPrints("get machines", `web-1 .*ready`)
 	s.postTraced("s2", "/v1/pools/web:verify", `{}`, http.StatusOK)
 
 	const scale, verify = "provisionr.v1.PoolService/ScalePool", "provisionr.v1.PoolService/VerifyPool"
+	// parents maps each expected span to the name of its parent.
 	parents := map[string]string{
 		scale: "client", "raft.commit": scale, "provider.launch": "raft.commit", "agent.prove": "raft.commit", verify: "client", "agent.verify": verify,
 	}
@@ -92,7 +94,7 @@ func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
 				got[span.Name] = span
 			}
 		case <-deadline:
-			t.Fatalf("spans: %v", names)
+			t.Fatalf("received the spans %v, want all of %v", names, parents)
 		}
 	}
 	for name, span := range got {
@@ -101,6 +103,6 @@ func TestTraceFollowsAChangeToTheMachine(t *testing.T) {
 		}
 	}
 	if index := got["raft.commit"].Attributes[0]; index.Key != "provisionr.log.index" || index.Value.GetIntValue() == 0 {
-		t.Errorf("the commit has %v", index)
+		t.Errorf("the commit has the attribute %v, want a nonzero provisionr.log.index", index)
 	}
 }

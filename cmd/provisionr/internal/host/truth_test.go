@@ -107,8 +107,8 @@ func (c *testCluster) apply(manifest string) {
 	}
 }
 
-// until long-polls the pools until all are in the state, and passes each version of each pool to seen.
-func (c *testCluster) until(state string, seen func(*provisionrv1.Pool)) {
+// awaitPoolState long-polls the pools until all are in the state, and passes each version of each pool to seen.
+func (c *testCluster) awaitPoolState(state string, seen func(*provisionrv1.Pool)) {
 	c.t.Helper()
 	poll := &provisionrv1.ListPoolsRequest{Wait: durationpb.New(time.Second)}
 	for deadline := time.Now().Add(3 * time.Minute); ; {
@@ -154,14 +154,14 @@ kind: Pool
 metadata: {name: p}
 spec: {size: 2, provider: cloud, network: cloud, os: {distribution: debian, release: "12"}}
 `)
-	c.until("ready", func(*provisionrv1.Pool) {})
+	c.awaitPoolState("ready", func(*provisionrv1.Pool) {})
 	r, err := c.members.ListMembers(t.Context(), &provisionrv1.ListMembersRequest{})
 	if err != nil || len(r.GetMembers()) != 1 || r.GetMembers()[0].GetSessions() != 2 {
 		t.Errorf("got %v, %v; want one server with 2 sessions", r, err)
 	}
 }
 
-// TestEverywhere proves on simulated machines the pool that e2e launches on every other provider.
+// The manifest that the end-to-end tests launch on every other provider must also become ready on simulated machines.
 func TestEverywhere(t *testing.T) {
 	pool, err := os.ReadFile("../../../../e2e/machines/testdata/everywhere.yaml")
 	if err != nil {
@@ -169,13 +169,14 @@ func TestEverywhere(t *testing.T) {
 	}
 	c := startCluster(t)
 	c.apply(cloud + "---\n" + strings.NewReplacer("PROVIDER", "cloud", "NETWORK", "cloud").Replace(string(pool)))
-	c.until("ready", func(*provisionrv1.Pool) {})
+	c.awaitPoolState("ready", func(*provisionrv1.Pool) {})
 }
 
 // A change that does not affect the machines leaves their pools ready. After a change that fails on the machines, a pool is never
 // reported as ready, not even for a moment.
 func TestReadyIsTrue(t *testing.T) {
 	t.Parallel()
+	// Use many pools, because each is one more chance to catch a wrong status that lasts only briefly.
 	tries := 20
 	if !depth.Full() {
 		tries = 4
@@ -190,11 +191,13 @@ func TestReadyIsTrue(t *testing.T) {
 	}
 	ignore := func(*provisionrv1.Pool) {}
 	c.apply(cloud + pools(""))
-	c.until("ready", ignore)
+	c.awaitPoolState("ready", ignore)
+	// This setting concerns only the servers.
 	c.apply(pools("  safety: {silentAfter: 5m}\n"))
-	c.until("ready", ignore)
+	c.awaitPoolState("ready", ignore)
+	// This file cannot be written, because /etc/passwd is not a directory.
 	c.apply(pools("  files: [{path: /etc/passwd/below, content: x}]\n"))
-	c.until("degraded", func(p *provisionrv1.Pool) {
+	c.awaitPoolState("degraded", func(p *provisionrv1.Pool) {
 		if p.GetStatus().GetState() == "ready" || p.GetStatus().GetReady() > 0 {
 			t.Fatalf("%s: the change fails, and the pool is %v", p.GetMetadata().GetName(), p.GetStatus())
 		}

@@ -69,6 +69,7 @@ the cluster, so delete the directory after the restore.`,
 	return cmd
 }
 
+// reportTrails prints whether each server's audit trail in a backup is intact. "head" is the last hash of the trail's hash chain.
 func reportTrails(s render.Streams, unpacked backup.Unpacked) {
 	for _, trail := range unpacked.Trails {
 		name, summary := render.Clean(trail.Name), trail.Summary

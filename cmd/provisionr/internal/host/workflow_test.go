@@ -9,14 +9,17 @@ import (
 func TestInstallKeepsAnAdaptedWorkflow(t *testing.T) {
 	s := newSite(t)
 	s.addServer("s1")
-	builtIn := s.run("", "workflow", "install", "--show", "rolling-restart", "retire-machine")
+	// Apply two built-in workflows, of which the user has edited rolling-restart.
+	builtIn := s.runWithStdin("", "workflow", "install", "--show", "rolling-restart", "retire-machine")
 	adapted := strings.Replace(builtIn, "[systemctl, restart,", "[systemctl, reload,", 1)
-	s.run(adapted, "apply", "--yes", "-f", "-")
-	s.run("", "workflow", "install", "retire-machine")
+	s.runWithStdin(adapted, "apply", "--yes", "-f", "-")
+	// Installing the unedited workflow needs no confirmation. Installing the edited workflow does, and fails without a terminal.
+	s.runWithStdin("", "workflow", "install", "retire-machine")
 	if out, err := s.command("workflow", "install", "rolling-restart").CombinedOutput(); err == nil || !strings.Contains(string(out), "reload") {
 		t.Errorf("got %v, want the difference and a refusal\n%s", err, out)
 	}
-	s.run(adapted, "plan", "-f", "-") // Fails if anything differs.
-	s.run("", "workflow", "install", "rolling-restart", "--yes")
-	s.run(builtIn, "plan", "-f", "-")
+	s.runWithStdin(adapted, "plan", "-f", "-") // Fails if anything differs.
+	// With --yes, the built-in version replaces the user's.
+	s.runWithStdin("", "workflow", "install", "rolling-restart", "--yes")
+	s.runWithStdin(builtIn, "plan", "-f", "-")
 }

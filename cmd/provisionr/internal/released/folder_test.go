@@ -29,8 +29,8 @@ import (
 	"github.com/provisionr/provisionr/agent/link/identity"
 )
 
-// The names of the recorded data in cluster.txtar. Each of its other files is named after a command line, and contains that command's
-// output.
+// Each past release has a recording, testdata/VERSION/cluster.txtar, with which these tests check that an upgrade can read old data.
+// These constants name the server's and the agent's data in it. Each other file is named after a command line, and contains its output.
 const (
 	serverFolder = "server.tar.gz"
 	stateFolder  = "state.tar.gz"
@@ -45,27 +45,27 @@ var agentParts = []string{"etc/provisionr", "var/lib/provisionr-agent"}
 func TestServerFolder(t *testing.T) {
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
-			kept := archive(t, filepath.Join(release, "cluster.txtar"))
+			recording := archive(t, filepath.Join(release, "cluster.txtar"))
 			dir := t.TempDir()
-			unpack(t, kept, serverFolder, dir)
+			unpack(t, recording, serverFolder, dir)
 			m := start(t, dir, t.TempDir())
-			m.checkReplayedState(kept)
-			for _, f := range kept.Files {
+			m.checkReplayedState(recording)
+			for _, f := range recording.Files {
 				if command, ok := strings.CutPrefix(f.Name, "provisionr "); ok {
 					was, is := surface{}, surface{}
-					was.printed(t, f.Name, string(f.Data))
-					is.printed(t, f.Name, m.run("", strings.Fields(command)...))
+					was.addOutput(t, f.Name, string(f.Data))
+					is.addOutput(t, f.Name, m.runWithStdin("", strings.Fields(command)...))
 					for _, what := range was.breakingChanges(is) {
 						t.Error(what)
 					}
 				}
 			}
-			// The first pool of the history is unchanged. A plan with changes fails.
+			// The manifest that created the first pool must still match it. `plan` exits with an error if it finds changes.
 			documents := strings.Split(history(t, "first.yaml"), "---\n")
-			m.run(documents[slices.IndexFunc(documents, func(d string) bool { return strings.Contains(d, "kind: Pool") })], "plan", "-f", "-")
+			m.runWithStdin(documents[slices.IndexFunc(documents, func(d string) bool { return strings.Contains(d, "kind: Pool") })], "plan", "-f", "-")
 			m.checkZoneTransfer()
-			// The authority signs.
-			m.run("", "user", "issue-cert", "ann", "--out", t.TempDir())
+			// The recorded certificate authority can still issue certificates.
+			m.runWithStdin("", "user", "issue-cert", "ann", "--out", t.TempDir())
 		})
 	}
 }
@@ -100,16 +100,16 @@ func (m *member) checkZoneTransfer() {
 func TestAgentFolder(t *testing.T) {
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
-			kept := archive(t, filepath.Join(release, "cluster.txtar"))
+			recording := archive(t, filepath.Join(release, "cluster.txtar"))
 			dir := t.TempDir()
-			unpack(t, kept, agentFolder, dir)
+			unpack(t, recording, agentFolder, dir)
 			id, err := identity.Open(identity.Config{Host: agenthost.Host{Root: dir}, Dir: agent.IdentityDir, Logger: slog.New(slog.DiscardHandler)})
 			if err != nil || !id.Joined() {
-				t.Errorf("the machine is no longer itself: %v", err)
+				t.Errorf("want the recorded identity to load as a joined machine: %v", err)
 			}
 			was, is := surface{}, surface{}
-			was.printed(t, "the desired state", string(file(t, kept, agentState)))
-			is.printed(t, "the desired state", stateOf(t, dir))
+			was.addOutput(t, "the desired state", string(file(t, recording, agentState)))
+			is.addOutput(t, "the desired state", stateOf(t, dir))
 			for _, what := range was.breakingChanges(is) {
 				t.Error(what)
 			}
@@ -117,7 +117,7 @@ func TestAgentFolder(t *testing.T) {
 	}
 }
 
-// stateOf is what the agent of a folder converges to.
+// stateOf returns, as JSON, the desired state that is cached in an agent's root directory.
 func stateOf(t *testing.T, dir string) string {
 	t.Helper()
 	c, err := cache.Open(filepath.Join(dir, agent.CacheDir), agent.Validate)
@@ -141,8 +141,9 @@ var columns = regexp.MustCompile(` {3,}`)
 // changeable matches the fields of JSON that must stay filled but may change: sentences for people, and the position in the log.
 var changeable = regexp.MustCompile(`(\.(message|reason|next|effect|outlook\[\d+\])|^\.version\.index)$`)
 
-// printed adds what a command printed: every value of JSON, else the first line, which has the columns of a table.
-func (s surface) printed(t *testing.T, thing, text string) {
+// addOutput records the stable parts of a command's output under the key thing: every value if it is JSON, and otherwise the column
+// headers in its first line.
+func (s surface) addOutput(t *testing.T, thing, text string) {
 	t.Helper()
 	s.add(thing, "", "")
 	if !strings.HasPrefix(text, "{") && !strings.HasPrefix(text, "[") {

@@ -20,8 +20,8 @@ const (
 `
 )
 
-// printed returns the commands whose output is recorded. Apart from the rows of tables, their output is the same after a restart.
-func printed() []string {
+// recordedCommands returns the commands whose output is recorded. Apart from the rows of tables, their output is the same after a restart.
+func recordedCommands() []string {
 	lines := []string{"get events -o wide", "cluster members -o wide", "dns records -o wide", "dns keys -o wide", "dns ds lab.example.org"}
 	for _, kind := range []string{
 		"pools", "machines --gone", "slots", "zones", "networks", "providers", "vpns", "vpn-peers", "secrets", "users", "tokens",
@@ -35,46 +35,47 @@ func printed() []string {
 	return lines
 }
 
-// recordFolders runs a cluster through many user actions, and records the resulting data of the server and of an agent for later
-// releases to open.
+// recordFolders creates a release's cluster.txtar, when the tests run with -record. It takes a cluster through many user actions, using
+// the manifests in testdata/history, so that its data covers many features. It then saves the data of the server and of one agent, and
+// the CLI's output. The tests of later releases must be able to load all of it.
 func recordFolders(t *testing.T) {
 	dir, machines := t.TempDir(), t.TempDir()
 	m := start(t, dir, machines)
-	m.act()
+	m.startReconciling()
 	first, second := history(t, "first.yaml"), history(t, "second.yaml")
-	m.run("only for tests", "secret", "set", "db-password", "-")
-	m.run(transferKey, "secret", "set", "ns2", "-")
-	m.run(first, "apply", "--yes", "--no-wait", "-f", "-")
-	m.until("get pools web -o json", `"state": "ready"`)
-	m.until("dns keys -o json", "active")
-	m.run("", "machine", "adopt", "metal-1", "--address", "10.78.0.9")
-	m.run("", "token", "create", "ci", "--user", "ann")
+	m.runWithStdin("only for tests", "secret", "set", "db-password", "-")
+	m.runWithStdin(transferKey, "secret", "set", "ns2", "-")
+	m.runWithStdin(first, "apply", "--yes", "--no-wait", "-f", "-")
+	m.awaitOutput("get pools web -o json", `"state": "ready"`)
+	m.awaitOutput("dns keys -o json", "active")
+	m.runWithStdin("", "machine", "adopt", "metal-1", "--address", "10.78.0.9")
+	m.runWithStdin("", "token", "create", "ci", "--user", "ann")
 	saved := filepath.Join(t.TempDir(), "snapshot")
-	m.run("", "cluster", "snapshot", "save", saved)
-	// The state goes on from a snapshot, and a log after it.
-	m.run("", "cluster", "snapshot", "restore", "--yes", saved)
-	m.until("get events", "ClusterResumed")
-	m.run(second, "apply", "--yes", "--no-wait", "-f", "-")
-	m.run("", "delete", "pool", "old", "--yes")
-	m.run("only for tests, too", "secret", "set", "db-password", "-")
-	m.run("", "dns", "roll", "lab.example.org")
-	m.until("get pools web -o json", `"state": "ready"`)
+	m.runWithStdin("", "cluster", "snapshot", "save", saved)
+	// Restore the snapshot, so that the recorded data has both a Raft snapshot and log entries after it.
+	m.runWithStdin("", "cluster", "snapshot", "restore", "--yes", saved)
+	m.awaitOutput("get events", "ClusterResumed")
+	m.runWithStdin(second, "apply", "--yes", "--no-wait", "-f", "-")
+	m.runWithStdin("", "delete", "pool", "old", "--yes")
+	m.runWithStdin("only for tests, too", "secret", "set", "db-password", "-")
+	m.runWithStdin("", "dns", "roll", "lab.example.org")
+	m.awaitOutput("get pools web -o json", `"state": "ready"`)
 	m.rollouts()
 	m.workflows()
 	m.revocation()
 	m.maintenance()
 
-	m.run("", "machine", "reboot", "web-1", "--reason", "a new kernel")
+	m.runWithStdin("", "machine", "reboot", "web-1", "--reason", "a new kernel")
 	index := m.awaitQuiet()
-	kept := &txtar.Archive{Comment: []byte(comment)}
-	for _, line := range printed() {
-		out := []byte(m.run("", strings.Fields(line)...))
+	recording := &txtar.Archive{Comment: []byte(comment)}
+	for _, line := range recordedCommands() {
+		out := []byte(m.runWithStdin("", strings.Fields(line)...))
 		if strings.HasSuffix(line, "json") {
 			out = compact(t, out)
 		} else if end := bytes.IndexByte(out, '\n'); end >= 0 {
 			out = out[:end+1]
 		}
-		kept.Files = append(kept.Files, txtar.File{Name: "provisionr " + line, Data: out})
+		recording.Files = append(recording.Files, txtar.File{Name: "provisionr " + line, Data: out})
 	}
 	// The machine of the pool app has the most kinds of resources.
 	agents, err := filepath.Glob(filepath.Join(machines, "*", "etc", "app"))
@@ -87,15 +88,15 @@ func recordFolders(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	pack(t, kept, agentFolder, agent)
-	kept.Files = append(kept.Files, txtar.File{Name: agentState, Data: compact(t, []byte(stateOf(t, agent)))})
-	pack(t, kept, stateFolder, m.saveState())
+	pack(t, recording, agentFolder, agent)
+	recording.Files = append(recording.Files, txtar.File{Name: agentState, Data: compact(t, []byte(stateOf(t, agent)))})
+	pack(t, recording, stateFolder, m.saveState())
 	if now := m.awaitQuiet(); now != index {
 		t.Fatalf("the state changed from %s to %s meanwhile: record again", index, now)
 	}
 	m.stop()
-	pack(t, kept, serverFolder, dir)
-	writeRecording(t, "cluster.txtar", txtar.Format(kept))
+	pack(t, recording, serverFolder, dir)
+	writeRecording(t, "cluster.txtar", txtar.Format(recording))
 }
 
 // rollouts leaves one rollout done, one halted, one rolled back and one waiting for approval. On the way, machines are replaced
@@ -103,40 +104,40 @@ func recordFolders(t *testing.T) {
 func (m *member) rollouts() {
 	m.Helper()
 	third := history(m.T, "third.yaml")
-	m.run(third, "apply", "--yes", "-f", "-")
-	m.run("", "wait", "pool/brief", "--for", "deleted")
+	m.runWithStdin(third, "apply", "--yes", "-f", "-")
+	m.runWithStdin("", "wait", "pool/brief", "--for", "deleted")
 	third = strings.NewReplacer(
 		"ttl: 15s", "ttl: 87600h",
 		// No file can be written below another file.
 		"/etc/app.conf", "/etc/hosts/app.conf",
 		"content: first", "content: second",
 	).Replace(third)
-	m.run(third, "apply", "--yes", "--no-wait", "-f", "-")
-	m.run("", "rollout", "status", "db", "--wait")
-	m.run("", "machine", "replace", "db-2", "--yes")
-	m.until("get machines --gone -o wide", "db-2 .* gone")
-	m.run("", "wait", "pool/db")
-	m.run("", "machine", "remove", "db-3", "--yes")
-	m.until("get machines --gone -o wide", "db-3 .* gone")
-	m.until("rollout status", "halted .* halted ")
-	m.until("get events -o json", "RolloutUndone")
-	m.run("", "wait", "pool/undone")
-	m.run("", "rollout", "pause", "runners", "--reason", "a freeze")
+	m.runWithStdin(third, "apply", "--yes", "--no-wait", "-f", "-")
+	m.runWithStdin("", "rollout", "status", "db", "--wait")
+	m.runWithStdin("", "machine", "replace", "db-2", "--yes")
+	m.awaitOutput("get machines --gone -o wide", "db-2 .* gone")
+	m.runWithStdin("", "wait", "pool/db")
+	m.runWithStdin("", "machine", "remove", "db-3", "--yes")
+	m.awaitOutput("get machines --gone -o wide", "db-3 .* gone")
+	m.awaitOutput("rollout status", "halted .* halted ")
+	m.awaitOutput("get events -o json", "RolloutUndone")
+	m.runWithStdin("", "wait", "pool/undone")
+	m.runWithStdin("", "rollout", "pause", "runners", "--reason", "a freeze")
 }
 
 // workflows leaves a run that has succeeded, one that was rejected and one that waits for approval.
 func (m *member) workflows() {
 	m.Helper()
 	start := func() (run string) {
-		m.run("", "workflow", "run", "visit", "-p", "pool=db", "--detach")
-		return m.until("workflow runs", `(visit-\d+) .* waiting`)[1]
+		m.runWithStdin("", "workflow", "run", "visit", "-p", "pool=db", "--detach")
+		return m.awaitOutput("workflow runs", `(visit-\d+) .* waiting`)[1]
 	}
 	// Only users may answer.
-	m.run("", "user", "issue-cert", "ann", "--out", m.TempDir(), "--add-context", "ann")
-	m.run("", "workflow", "approve", start(), "--yes", "--context", "ann")
-	m.until("workflow runs", "visit.* succeeded")
-	m.run("", "workflow", "reject", start(), "--message", "not today", "--context", "ann")
-	m.until("workflow runs", "visit.* rejected")
+	m.runWithStdin("", "user", "issue-cert", "ann", "--out", m.TempDir(), "--add-context", "ann")
+	m.runWithStdin("", "workflow", "approve", start(), "--yes", "--context", "ann")
+	m.awaitOutput("workflow runs", "visit.* succeeded")
+	m.runWithStdin("", "workflow", "reject", start(), "--message", "not today", "--context", "ann")
+	m.awaitOutput("workflow runs", "visit.* rejected")
 	start()
 }
 
@@ -144,9 +145,9 @@ func (m *member) workflows() {
 func (m *member) revocation() {
 	m.Helper()
 	dir := m.TempDir()
-	m.run("", "user", "issue-cert", "bob", "--out", dir)
-	m.run("", "user", "revoke-cert", filepath.Join(dir, "bob.pem"))
-	m.run("", "token", "create", "db", "--user", "bob", "--pool", "db")
+	m.runWithStdin("", "user", "issue-cert", "bob", "--out", dir)
+	m.runWithStdin("", "user", "revoke-cert", filepath.Join(dir, "bob.pem"))
+	m.runWithStdin("", "token", "create", "db", "--user", "bob", "--pool", "db")
 }
 
 // maintenance begins a bake, moves a pool, grows a disk, rolls out a network's settings and takes a secret's value back. It leaves a
@@ -154,22 +155,22 @@ func (m *member) revocation() {
 func (m *member) maintenance() {
 	m.Helper()
 	fourth := history(m.T, "fourth.yaml")
-	m.run("only for tests", "secret", "set", "app-password", "-")
-	m.run(fourth, "apply", "--yes", "-f", "-")
-	m.until("get events -o json", "ImageBaking") // Simulated machines never finish a bake.
+	m.runWithStdin("only for tests", "secret", "set", "app-password", "-")
+	m.runWithStdin(fourth, "apply", "--yes", "-f", "-")
+	m.awaitOutput("get events -o json", "ImageBaking") // Simulated machines never finish a bake.
 	fourth = strings.NewReplacer(
 		"provider: stage", "provider: west",
 		"sizeGib: 10", "sizeGib: 20",
 		"ntpServers: [10.79.0.1]", "ntpServers: [10.79.0.2]",
 	).Replace(fourth)
-	m.run(fourth, "apply", "--yes", "-f", "-")
-	m.until("get machines --gone -o wide", "moved-1 .* gone")
-	m.run("only for tests, too", "secret", "set", "app-password", "-")
-	m.run("", "rollout", "status", "app", "--wait")
-	m.run("", "rollout", "undo", "app", "--yes")
-	m.run("", "workflow", "run", "nightly")
-	m.run("", "workflow", "suspend", "nightly", "--reason", "the storage is being moved")
-	m.run("", "machine", "hold", "spread-1", "--for", "1m", "--reason", "checking the file system")
+	m.runWithStdin(fourth, "apply", "--yes", "-f", "-")
+	m.awaitOutput("get machines --gone -o wide", "moved-1 .* gone")
+	m.runWithStdin("only for tests, too", "secret", "set", "app-password", "-")
+	m.runWithStdin("", "rollout", "status", "app", "--wait")
+	m.runWithStdin("", "rollout", "undo", "app", "--yes")
+	m.runWithStdin("", "workflow", "run", "nightly")
+	m.runWithStdin("", "workflow", "suspend", "nightly", "--reason", "the storage is being moved")
+	m.runWithStdin("", "machine", "hold", "spread-1", "--for", "1m", "--reason", "checking the file system")
 }
 
 // awaitQuiet waits until the state has stopped changing, and returns the log index.
@@ -178,7 +179,7 @@ func (m *member) awaitQuiet() string {
 	last := ""
 	for same := 0; same < 20; same++ {
 		time.Sleep(100 * time.Millisecond)
-		info := m.run("", "cluster", "info")
+		info := m.runWithStdin("", "cluster", "info")
 		_, index, _ := strings.Cut(info, "log index")
 		index, _, _ = strings.Cut(index, "\n")
 		if index = strings.TrimSpace(index); index != last {
@@ -206,11 +207,11 @@ func history(t *testing.T, name string) string {
 	return string(data)
 }
 
-// until waits until a command prints something that matches a regular expression, and returns the match with its groups.
-func (m *member) until(command, pattern string) (match []string) {
+// awaitOutput waits until a command prints something that matches a regular expression, and returns the match with its groups.
+func (m *member) awaitOutput(command, pattern string) (match []string) {
 	m.Helper()
 	for end := time.Now().Add(2 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
-		out := m.run("", strings.Fields(command)...)
+		out := m.runWithStdin("", strings.Fields(command)...)
 		if match = regexp.MustCompile(pattern).FindStringSubmatch(out); match != nil {
 			return match
 		}

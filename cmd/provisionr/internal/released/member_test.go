@@ -22,18 +22,18 @@ import (
 
 var loopback = netip.MustParseAddr("127.0.0.1")
 
-// member is a server that runs on a data folder.
+// A member is a Provisionr server that runs inside the test process, on a new data directory or on one recorded by an earlier release.
 type member struct {
 	*testing.T
 	ports server.Ports
-	// act lets the server start making changes by itself. Until then it only answers requests.
-	act func()
-	// stop ends it.
+	// startReconciling lets the server start making changes by itself. Until then it only answers requests.
+	startReconciling func()
+	// stop stops the server and waits for it to exit.
 	stop func()
 }
 
-// start runs the member of a data folder, or begins a cluster there, and returns when it serves. Machines that it simulates keep
-// their files in the folder machines.
+// start runs a server on the data directory dir, creating a cluster if dir has none, and returns when the server is ready. The server's
+// simulated machines store their files in the directory machines.
 func start(t *testing.T, dir, machines string) *member {
 	t.Helper()
 	m := &member{T: t, ports: server.Ports{API: porttest.Reserve(t), Agent: porttest.Reserve(t), Member: porttest.Reserve(t), DNS: porttest.Reserve(t)}}
@@ -49,7 +49,8 @@ func start(t *testing.T, dir, machines string) *member {
 	c := server.Config{
 		Name: "s1", DataDir: dir, CacheDir: t.TempDir(), AgentDir: agents, Advertise: "127.0.0.1", Listen: []netip.Addr{loopback},
 		Ports: m.ports, Version: "test", Logger: slog.New(slog.NewTextHandler(t.Output(), nil)), Bootstrap: true,
-		// No machine of this network ever calls, but a pool is refused unless its machines could.
+		// No machine of the network "rack" ever connects, but the server rejects a pool unless it has an address for the pool's
+		// network.
 		NetworkHosts: map[string]string{"rack": "10.78.0.1"},
 		Admin:        func(server.Credentials) error { return nil },
 		Ready:        func() { close(ready); <-acting.Done() },
@@ -58,7 +59,7 @@ func start(t *testing.T, dir, machines string) *member {
 		})},
 	}
 	go func() { ended <- server.Run(ctx, c); close(ended) }()
-	m.act = act
+	m.startReconciling = act
 	m.stop = func() {
 		cancel()
 		if err := <-ended; err != nil {
@@ -71,12 +72,12 @@ func start(t *testing.T, dir, machines string) *member {
 	case err := <-ended:
 		t.Fatalf("the server ended: %v", err)
 	}
-	m.context(filepath.Join(dir, "identity"))
+	m.configureCLI(filepath.Join(dir, "identity"))
 	return m
 }
 
-// context makes the CLI authenticate with the server's own certificate, because recorded user certificates expire within a year.
-func (m *member) context(identity string) {
+// configureCLI makes the CLI authenticate with the server's own certificate, because recorded user certificates expire within a year.
+func (m *member) configureCLI(identity string) {
 	m.Helper()
 	path := filepath.Join(m.TempDir(), "config.yaml")
 	m.Setenv("PROVISIONR_CONFIG", path)
@@ -88,8 +89,9 @@ func (m *member) context(identity string) {
 	}
 }
 
-// run runs a command line, and returns what it prints.
-func (m *member) run(in string, args ...string) string {
+// runWithStdin runs the CLI with args, and with in as its standard input. It returns the output, and fails the test if the command
+// fails.
+func (m *member) runWithStdin(in string, args ...string) string {
 	m.Helper()
 	var out, stderr bytes.Buffer
 	ctx, cancel := context.WithTimeout(m.Context(), 2*time.Minute)

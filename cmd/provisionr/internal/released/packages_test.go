@@ -15,8 +15,9 @@ import (
 
 const module = "github.com/provisionr/provisionr/"
 
-// libraries adds the exported names of the Go packages that others may import, with their types.
-func (s surface) libraries(t *testing.T) {
+// addLibraries adds the exported names and types of the public Go packages to the surface: the list of public names that later releases
+// must keep. For example, the item "package dnsserver" gets a part "(*Server).Run", described by its signature.
+func (s surface) addLibraries(t *testing.T) {
 	t.Helper()
 	list := exec.Command("go", "list", "-deps", "-export", "-json=ImportPath,Export,DepOnly",
 		module+"proto/...", module+"dnsserver/...", module+"client")
@@ -47,16 +48,16 @@ func (s surface) libraries(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.library(p)
+		s.addPackage(p)
 	}
 }
 
-func (s surface) library(p *types.Package) {
-	thing := "package " + strings.TrimPrefix(p.Path(), module)
-	s.add(thing, "package", p.Name())
-	generated := strings.HasPrefix(thing, "package proto/")
+func (s surface) addPackage(p *types.Package) {
+	item := "package " + strings.TrimPrefix(p.Path(), module)
+	s.add(item, "package", p.Name())
+	generated := strings.HasPrefix(item, "package proto/")
 	text := func(t types.Type) string {
-		return types.TypeString(unnamed(t), func(other *types.Package) string {
+		return types.TypeString(withoutParamNames(t), func(other *types.Package) string {
 			if other == p {
 				return ""
 			}
@@ -68,36 +69,36 @@ func (s surface) library(p *types.Package) {
 		if !o.Exported() {
 			continue
 		}
-		what, _, _ := strings.Cut(o.String(), " ")
+		declKind, _, _ := strings.Cut(o.String(), " ")
 		if generated {
-			// The types of generated names follow from the .proto files, and protocols already records the messages.
+			// For generated code, record only names. protocols_test.go records the messages and types from the .proto files.
 			if types.NewMethodSet(types.NewPointer(o.Type())).Lookup(p, "ProtoReflect") == nil {
-				s.add(thing, name, what)
+				s.add(item, name, declKind)
 			}
 			continue
 		}
 		named, _ := o.Type().(*types.Named)
-		if what != "type" || named == nil || named.Obj() != o {
-			s.add(thing, name, what+" "+text(o.Type()))
+		if declKind != "type" || named == nil || named.Obj() != o {
+			s.add(item, name, declKind+" "+text(o.Type()))
 			continue
 		}
 		structure, ok := named.Underlying().(*types.Struct)
 		if !ok {
-			s.add(thing, name, "type "+text(named.Underlying()))
+			s.add(item, name, "type "+text(named.Underlying()))
 		} else {
-			s.add(thing, name, "type struct")
+			s.add(item, name, "type struct")
 			for f := range structure.Fields() {
 				if f.Exported() {
-					s.add(thing, name+"."+f.Name(), text(f.Type()))
+					s.add(item, name+"."+f.Name(), text(f.Type()))
 				}
 			}
 		}
-		s.methods(thing, named, text)
+		s.methods(item, named, text)
 	}
 }
 
-// unnamed leaves the names of parameters out.
-func unnamed(t types.Type) types.Type {
+// withoutParamNames removes the parameter names from a function type, because renaming a parameter does not break callers.
+func withoutParamNames(t types.Type) types.Type {
 	f, ok := t.(*types.Signature)
 	if !ok {
 		return t
@@ -105,7 +106,7 @@ func unnamed(t types.Type) types.Type {
 	tuple := func(named *types.Tuple) *types.Tuple {
 		var vars []*types.Var
 		for v := range named.Variables() {
-			vars = append(vars, types.NewParam(token.NoPos, nil, "", unnamed(v.Type())))
+			vars = append(vars, types.NewParam(token.NoPos, nil, "", withoutParamNames(v.Type())))
 		}
 		return types.NewTuple(vars...)
 	}
@@ -114,7 +115,7 @@ func unnamed(t types.Type) types.Type {
 
 // methods adds the exported methods of a type. An interface is recorded as a whole instead, because a new method breaks its
 // implementers.
-func (s surface) methods(thing string, named *types.Named, text func(types.Type) string) {
+func (s surface) methods(item string, named *types.Named, text func(types.Type) string) {
 	if types.IsInterface(named) {
 		return
 	}
@@ -125,7 +126,7 @@ func (s surface) methods(thing string, named *types.Named, text func(types.Type)
 			receiver = "(*" + receiver + ")"
 		}
 		if m.Obj().Exported() {
-			s.add(thing, receiver+"."+m.Obj().Name(), text(m.Type()))
+			s.add(item, receiver+"."+m.Obj().Name(), text(m.Type()))
 		}
 	}
 }

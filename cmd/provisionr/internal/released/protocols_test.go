@@ -85,15 +85,15 @@ func field(f protoreflect.FieldDescriptor) string {
 func kind(f protoreflect.FieldDescriptor) string {
 	switch {
 	case f.Message() != nil:
-		return local(f.Message(), f)
+		return relativeName(f.Message(), f)
 	case f.Enum() != nil:
-		return local(f.Enum(), f)
+		return relativeName(f.Enum(), f)
 	}
 	return f.Kind().String()
 }
 
-// local is the name of a type as a file writes it, without its own package.
-func local(d, in protoreflect.Descriptor) string {
+// relativeName returns the name of the type d as the file of in would write it: without that file's own package.
+func relativeName(d, in protoreflect.Descriptor) string {
 	return strings.TrimPrefix(string(d.FullName()), string(in.ParentFile().Package())+".")
 }
 
@@ -114,7 +114,7 @@ func (s surface) services(services protoreflect.ServiceDescriptors) {
 		for n := range methods.Len() {
 			m := methods.Get(n)
 			s.add("service "+string(services.Get(i).FullName()), string(m.Name()), fmt.Sprintf("%s%s to %s%s",
-				stream[m.IsStreamingClient()], local(m.Input(), m), stream[m.IsStreamingServer()], local(m.Output(), m)))
+				stream[m.IsStreamingClient()], relativeName(m.Input(), m), stream[m.IsStreamingServer()], relativeName(m.Output(), m)))
 			rule, _ := proto.GetExtension(m.Options(), annotations.E_Http).(*annotations.HttpRule)
 			for _, r := range append(rule.GetAdditionalBindings(), rule) {
 				s.route(r, string(m.Name()))

@@ -63,8 +63,8 @@ func currentSurface(t *testing.T, manifests *txtar.Archive) surface {
 	t.Setenv("PROVISIONR_CONFIG", filepath.Join(t.TempDir(), "config.yaml"))
 	s := surface{}
 	s.protocols()
-	s.commands(commandLine(strings.NewReader(""), t.Output(), t.Output()))
-	s.libraries(t)
+	s.addCommandTree(commandLine(strings.NewReader(""), t.Output(), t.Output()))
+	s.addLibraries(t)
 	for _, f := range manifests.Files {
 		s.defaults(t, f)
 	}
@@ -130,7 +130,7 @@ func recordSurface(t *testing.T) {
 }
 
 // Removing an item of any kind counts as a breaking change, and so does changing a type. Adding an item does not.
-func TestTaken(t *testing.T) {
+func TestBreakingChanges(t *testing.T) {
 	release := releases(t)[0]
 	text, err := os.ReadFile(filepath.Join(release, "surface.txt"))
 	if err != nil {

@@ -21,25 +21,26 @@ const snapshotFile = "snapshot"
 func (m *member) saveState() (dir string) {
 	m.Helper()
 	dir = m.TempDir()
-	m.run("", "cluster", "snapshot", "save", filepath.Join(dir, snapshotFile))
+	m.runWithStdin("", "cluster", "snapshot", "save", filepath.Join(dir, snapshotFile))
 	if err := os.RemoveAll(filepath.Join(dir, snapshotFile+".audit")); err != nil {
 		m.Fatal(err)
 	}
 	return dir
 }
 
-// checkReplayedState checks that replaying a release's Raft log gave the member exactly the state that the release recorded. Otherwise,
-// servers of two releases would diverge in one cluster.
-func (m *member) checkReplayedState(kept *txtar.Archive) {
+// checkReplayedState checks that the server m, which was started on an earlier release's data and has replayed its Raft log, has
+// exactly the state that the release recorded. Otherwise, servers of two releases would diverge in one cluster.
+func (m *member) checkReplayedState(recording *txtar.Archive) {
 	m.Helper()
-	if !slices.ContainsFunc(kept.Files, func(f txtar.File) bool { return f.Name == stateFolder }) {
+	if !slices.ContainsFunc(recording.Files, func(f txtar.File) bool { return f.Name == stateFolder }) {
 		return // The oldest recording has no snapshot.
 	}
 	dir := m.TempDir()
-	unpack(m.T, kept, stateFolder, dir)
+	unpack(m.T, recording, stateFolder, dir)
 	want, got := m.rows(dir), m.rows(m.saveState())
 	last := want[0].GetHeader().GetVersion().GetIndex()
-	// A server that starts records its own addresses, which advances the zones.
+	// Ignore the effects of starting the server. It records its own addresses, which changes the DNS zones' index, and adds events and
+	// requests after the last recorded log index. The snapshot's header and end marker differ too.
 	got[1].GetCluster().ZoneIndex = want[1].GetCluster().GetZoneIndex()
 	changedByStart := func(r *raftlogv1.SnapshotRecord) bool {
 		frame := r.GetHeader() != nil || r.GetEnd() != 0
@@ -52,7 +53,7 @@ func (m *member) checkReplayedState(kept *txtar.Archive) {
 	}
 }
 
-// rows reads the snapshot in a folder. It begins with the header and the cluster.
+// rows returns the records of the snapshot in dir. Record 0 is the header, and record 1 is the cluster object.
 func (m *member) rows(dir string) (rows []*raftlogv1.SnapshotRecord) {
 	m.Helper()
 	data, err := os.ReadFile(filepath.Join(dir, snapshotFile))

@@ -11,30 +11,30 @@ import (
 // and each part to its description.
 type surface map[string]map[string]string
 
-func (s surface) add(thing, part, description string) {
-	if s[thing] == nil {
-		s[thing] = map[string]string{}
+func (s surface) add(item, part, description string) {
+	if s[item] == nil {
+		s[item] = map[string]string{}
 	}
 	if part != "" {
-		s[thing][part] = description
+		s[item][part] = description
 	}
 }
 
 // breakingChanges lists everything in s that is missing or different in today. It ignores additions.
 func (s surface) breakingChanges(today surface) []string {
 	var out []string
-	for _, thing := range slices.Sorted(maps.Keys(s)) {
-		if today[thing] == nil {
-			out = append(out, thing+" is gone")
+	for _, item := range slices.Sorted(maps.Keys(s)) {
+		if today[item] == nil {
+			out = append(out, item+" is gone")
 			continue
 		}
-		for _, part := range slices.Sorted(maps.Keys(s[thing])) {
-			was := s[thing][part]
-			switch is, there := today[thing][part]; {
+		for _, part := range slices.Sorted(maps.Keys(s[item])) {
+			was := s[item][part]
+			switch is, there := today[item][part]; {
 			case !there:
-				out = append(out, fmt.Sprintf("%s: %s is gone (it was %q)", thing, part, was))
+				out = append(out, fmt.Sprintf("%s: %s is gone (it was %q)", item, part, was))
 			case is != was:
-				out = append(out, fmt.Sprintf("%s: %s was %q, and is %q", thing, part, was, is))
+				out = append(out, fmt.Sprintf("%s: %s was %q, and is %q", item, part, was, is))
 			}
 		}
 	}
@@ -44,10 +44,10 @@ func (s surface) breakingChanges(today surface) []string {
 // String returns one line for each item, followed by an indented line for each of its parts.
 func (s surface) String() string {
 	var b strings.Builder
-	for _, thing := range slices.Sorted(maps.Keys(s)) {
-		fmt.Fprintln(&b, thing)
-		for _, part := range slices.Sorted(maps.Keys(s[thing])) {
-			fmt.Fprintln(&b, strings.TrimRight("\t"+part+"\t"+s[thing][part], "\t"))
+	for _, item := range slices.Sorted(maps.Keys(s)) {
+		fmt.Fprintln(&b, item)
+		for _, part := range slices.Sorted(maps.Keys(s[item])) {
+			fmt.Fprintln(&b, strings.TrimRight("\t"+part+"\t"+s[item][part], "\t"))
 		}
 	}
 	return b.String()
@@ -55,18 +55,18 @@ func (s surface) String() string {
 
 // parseSurface reads what String wrote.
 func parseSurface(text string) surface {
-	s, thing := surface{}, ""
+	s, item := surface{}, ""
 	for line := range strings.Lines(text) {
 		line = strings.TrimSuffix(line, "\n")
 		part, indented := strings.CutPrefix(line, "\t")
 		if !indented {
-			thing = line
+			item = line
 		}
 		name, is, _ := strings.Cut(part, "\t")
 		if !indented {
 			name = ""
 		}
-		s.add(thing, name, is)
+		s.add(item, name, is)
 	}
 	return s
 }

@@ -15,6 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newContextAdd returns the command `context add`. As in kubectl, a context is a named set of server addresses and credentials.
 func newContextAdd(o *session.Options) *cobra.Command {
 	var added contexts.Context
 	cmd := &cobra.Command{

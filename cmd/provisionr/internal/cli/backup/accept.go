@@ -13,8 +13,11 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-// newAccept returns the command `backup accept`. A snapshot with far less data than an earlier snapshot is marked as suspect, because
-// data may have been lost. The command clears that mark by running the backup command "accept" on the machine.
+// newAccept returns the command `backup accept`.
+//
+// When a backup (a restic snapshot) has far less data than an earlier backup, the machine's agent marks it as suspect, because data may
+// have been lost. Restores and drills (test restores) do not choose a suspect snapshot by themselves. If the data was deleted on
+// purpose, this command clears the mark by running `provisionr-agent backup accept` on the machine.
 func newAccept(o *session.Options) *cobra.Command {
 	return target.Verb{Kind: target.Machine, Takes: target.One}.Bind(o, &cobra.Command{
 		Use: "accept MACHINE", Short: "Confirm that a machine's data has shrunk on purpose",

@@ -97,7 +97,8 @@ func (d defaultChange) apply(ctx context.Context, c *session.Client, s render.St
 	if err != nil {
 		return err
 	}
-	if info.GetCaller().GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED { // The present default is hidden from such a caller.
+	// A user whose permissions cover only certain pools has no cluster-wide role, and cannot see the current default.
+	if info.GetCaller().GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED {
 		return errs.New(errs.Denied, "cannot change the default repository or move a pool to it: that needs the role admin").
 			WithHint("ask an admin, or set `backups.repository` in the pool")
 	}
@@ -144,17 +145,17 @@ func (d defaultChange) confirmMoves(ctx context.Context, c *session.Client, s re
 	return session.Confirm(ctx, s, d.yes || losses == nil, "move the backups?")
 }
 
-// askSecrets prompts for each secret that d refers to and that the cluster does not have yet, and stores its value.
-func askSecrets(ctx context.Context, c *session.Client, s render.Streams, d *provisionrv1.DefaultRepository) error {
+// askSecrets prompts for each secret that the repository refers to and that the cluster does not have yet, and stores its value.
+func askSecrets(ctx context.Context, c *session.Client, s render.Streams, repository *provisionrv1.DefaultRepository) error {
 	list, err := c.Secrets.ListSecrets(ctx, &provisionrv1.ListSecretsRequest{})
 	if err != nil {
 		return err
 	}
-	for _, name := range append(spec.StorageSecrets(d), d.Secret) {
+	for _, name := range append(spec.StorageSecrets(repository), repository.Secret) {
 		if slices.ContainsFunc(list.Secrets, func(i *provisionrv1.SecretInfo) bool { return i.GetMetadata().GetName() == name }) {
 			continue
 		}
-		if name == d.Secret {
+		if name == repository.Secret {
 			fmt.Fprintln(s.Err, "The pools' passwords are derived from the next secret. Make one with `openssl rand -hex 32`, and keep a copy.\n"+
 				"To read the backups of an earlier cluster, enter that cluster's value.")
 		}

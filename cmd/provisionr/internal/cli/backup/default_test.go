@@ -45,8 +45,13 @@ func TestOfferKeepsCredentialsInSecrets(t *testing.T) {
 	}
 }
 
-// parseSnapshots applies the tags with which agents annotate snapshots. Here the tags of d withdraw c (and d itself), mark a as
-// suspiciously small but accepted, and mark b as smaller than a and lacking /srv.
+// Agents record facts about restic snapshots in tags, and parseSnapshots must apply them. The listing has four snapshots, a to d, and d
+// carries these tags:
+//
+//   - withdraws=c: c is incomplete. Both c and d are left out of the result.
+//   - suspect=a:b and accepted=a: a is far smaller than b, but a user has accepted that, so a has no warning.
+//   - suspect=b:a: b is far smaller than a.
+//   - lacks=b:%2Fsrv: b does not contain /srv.
 func TestParseSnapshotsAppliesAnnotations(t *testing.T) {
 	list, err := parseSnapshots([]byte(`[{"short_id": "a"}, {"short_id": "b"}, {"short_id": "c"},
 		{"short_id": "d", "tags": ["withdraws=c", "accepted=a:", "suspect=a:b", "suspect=b:a", "lacks=b:%2Fsrv"]}]`), "")
@@ -56,6 +61,7 @@ func TestParseSnapshotsAppliesAnnotations(t *testing.T) {
 	}
 }
 
+// The tag says that b is far smaller than a. Snapshot a is not in the listing, so a warning could not offer it as an alternative.
 func TestSnapshotIsNotSuspectOnceTheLargerSnapshotIsGone(t *testing.T) {
 	list, err := parseSnapshots([]byte(`[{"short_id": "b", "tags": ["suspect=b:a"]}]`), "")
 	if all := list.GetSnapshots(); len(all) != 1 || all[0].SmallerThan != "" {

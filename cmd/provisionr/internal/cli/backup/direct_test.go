@@ -45,6 +45,8 @@ case "$*" in
 esac
 `
 
+// When no machine can list its backups, listDirectly runs restic locally. It must work out whether a name means a whole pool, or one
+// slot (a machine's position in a pool, named POOL-N), and pass the matching repository and filters.
 func TestSlotIsListedWithoutItsMachine(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
@@ -55,16 +57,17 @@ func TestSlotIsListedWithoutItsMachine(t *testing.T) {
 	c.Cluster, c.Pools = provisionrv1.NewClusterServiceClient(cluster), provisionrv1.NewPoolServiceClient(cluster)
 	c.Machines = provisionrv1.NewMachineServiceClient(cluster)
 	for name, want := range map[string]string{
-		"ldap-1":    "/ldap --tag=pool=ldap --host=ldap-1",
+		"ldap-1":    "/ldap --tag=pool=ldap --host=ldap-1", // Slot 1 of the pool ldap.
 		"ldap":      "/ldap --tag=pool=ldap",
-		"ldap-2":    "/ldap-2 --tag=pool=ldap-2",
-		"deleted-1": "/deleted-1 --tag=pool=deleted-1",
+		"ldap-2":    "/ldap-2 --tag=pool=ldap-2",       // A pool has this name, and wins over slot 2 of ldap.
+		"deleted-1": "/deleted-1 --tag=pool=deleted-1", // There is no pool "deleted", so the name is taken as a deleted pool.
 	} {
 		list, err := listDirectly(t.Context(), c, target.Name{Name: name}, errMissing)
 		if all := list.GetSnapshots(); len(all) != 1 || all[0].Id != want {
 			t.Errorf("%s: got %v, want %q: %v", name, all, want, err)
 		}
 	}
+	// A slot with neither a machine nor a snapshot is probably a typo, so the original error is returned.
 	if _, err := listDirectly(t.Context(), c, target.Name{Name: "ldap-9"}, errMissing); !errors.Is(err, errMissing) {
 		t.Errorf("a slot without snapshots: got %v, want %v", err, errMissing)
 	}

@@ -24,6 +24,8 @@ const (
 
 func snapshotTime(s *provisionrv1.Snapshot) string { return s.GetTime().AsTime().Format(time.RFC3339) }
 
+// newList returns the command `backup list`. Each backup is a restic snapshot of the data of one slot, which is a machine's stable
+// identity in its pool, such as db-1.
 func newList(o *session.Options) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{
@@ -108,6 +110,8 @@ func snapshotWarnings(s *provisionrv1.Snapshot) (all []string) {
 	return all
 }
 
+// newRestore returns the command `backup restore`. It finds the snapshot, warns about missing data, asks for confirmation, and then
+// starts the pool's restore workflow, which does the work.
 func newRestore(o *session.Options) *cobra.Command {
 	var id string
 	var yes bool

@@ -46,7 +46,7 @@ type upgradeReport struct {
 }
 
 func startUpgradeReport(out io.Writer, total int, full bool) *upgradeReport {
-	r := &upgradeReport{out: out, meter: progress.Start(out), folded: render.Folds(total, full), total: total, counts: map[string]int{}}
+	r := &upgradeReport{out: out, meter: progress.Start(out), folded: render.ShouldFold(total, full), total: total, counts: map[string]int{}}
 	r.showProgress()
 	return r
 }

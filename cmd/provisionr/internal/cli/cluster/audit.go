@@ -85,7 +85,7 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 	if len(failed) > 0 && len(v.Items) == 0 && f.Format == "table" {
 		return errors.Join(failed...) // An empty table would claim that there is no instance.
 	}
-	if f.Format == "table" && render.Folds(len(v.Items), full) {
+	if f.Format == "table" && render.ShouldFold(len(v.Items), full) {
 		if err := foldedAudit(v).WriteFolded(s.Out); err != nil {
 			return err
 		}

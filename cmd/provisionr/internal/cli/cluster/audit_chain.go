@@ -37,6 +37,8 @@ func newAuditExport(o *session.Options) *cobra.Command {
 	return cmd
 }
 
+// newAuditVerify returns the command `audit verify`. Each server keeps an audit trail of API calls, whose records are linked by hashes.
+// The "head" is the hash of the newest record.
 func newAuditVerify(o *session.Options) *cobra.Command {
 	var file, head string
 	verify := func(name string, trail io.Reader) error {

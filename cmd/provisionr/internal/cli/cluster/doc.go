@@ -1,2 +1,3 @@
-// Package cluster has the commands that operate the servers and what they own: cluster, audit, agents, provider and support.
+// Package cluster implements the CLI commands for administering Provisionr itself: `cluster` (the servers), `audit`, `agents`,
+// `provider` and `support`.
 package cluster

@@ -13,7 +13,8 @@ import (
 // When many agents are upgraded, a failure gets its own line, while the successes are folded into one line with a range of names.
 func TestUpgradesOfManyAgentsAreFolded(t *testing.T) {
 	var out strings.Builder
-	r := startUpgradeReport(&out, 200, false)
+	const total, fullOutput = 200, false
+	r := startUpgradeReport(&out, total, fullOutput)
 	for i := range 150 {
 		r.add(&provisionrv1.UpgradeAgentsResponse{Machine: fmt.Sprint("big-", i+1), State: "upgraded", Version: "v2"})
 	}
@@ -25,7 +26,8 @@ func TestUpgradesOfManyAgentsAreFolded(t *testing.T) {
 	}
 }
 
-// In a long audit, the matched machines share one row. Each orphan keeps its own row, because only its instance ID identifies it.
+// `audit cloud` compares a cloud's instances with the cluster's records. In a long table, the instances that match a record share one
+// row. Each orphan (an instance without a record) keeps its own row, because only its instance ID identifies it.
 func TestAFoldedAuditKeepsTheIDsOfOrphans(t *testing.T) {
 	v := auditView()
 	for _, id := range []string{"i-a", "i-b"} {
@@ -38,6 +40,7 @@ func TestAFoldedAuditKeepsTheIDsOfOrphans(t *testing.T) {
 	for _, line := range foldedAudit(v).Lines(false)[1:] {
 		got = append(got, strings.Join(strings.Fields(line), " "))
 	}
+	// The columns are machine, slot, phase, instance, state, address and verdict.
 	if diff := cmp.Diff([]string{"(200) big-[1-200] - - - - matched", "- - - i-a - - orphan", "- - - i-b - - orphan"}, got); diff != "" {
 		t.Error(diff)
 	}

@@ -15,6 +15,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newTestNotice returns the command `cluster test-notice`. A notice is a notification, and a target is its destination, such as a
+// webhook. The command calls each server separately, because each has its own targets and any of them can become the leader.
 func newTestNotice(o *session.Options) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{

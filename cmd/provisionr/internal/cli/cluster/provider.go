@@ -18,6 +18,8 @@ func NewProvider(o *session.Options) *cobra.Command {
 	return session.Group("provider", "Manage providers", newProviderCheck(o), newProviderLost(o), newProviderPolicy(o))
 }
 
+// newProviderLost returns the command `provider lost`. Unless --yes is set, it first makes a dry run to show which machines would be
+// given up.
 func newProviderLost(o *session.Options) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{

@@ -20,7 +20,8 @@ import (
 // API.
 const maxAuditInterval = 15 * time.Second
 
-// apply creates or updates the trial's pool, and returns the pool's new generation.
+// apply creates or updates the temporary pool of a trial, and returns the pool's new generation (the version number of its spec). A
+// trial is the end-to-end test of a provider that `provider check --launch` runs with one machine. See provider_trial.go.
 func (t *trial) apply(ctx context.Context) (uint64, error) {
 	r, err := t.client.Manifests.Apply(ctx, &provisionrv1.ApplyRequest{Objects: t.objects(), RequestId: session.RequestID()})
 	if err != nil {
@@ -29,10 +30,8 @@ func (t *trial) apply(ctx context.Context) (uint64, error) {
 	return r.GetChanges()[0].GetGeneration(), nil
 }
 
-// launch creates the pool and waits until the provider has created its instance.
-//
-// It is the first step of a trial, in which `provider check --launch` tests a provider with one temporary machine. Each step returns a
-// summary of what it verified, for the report.
+// launch is the first step of a trial. It creates the pool and waits until the provider has created its instance. Like the steps below,
+// it returns a summary of what it verified, for the report.
 func (t *trial) launch(ctx context.Context) (string, error) {
 	if _, err := t.apply(ctx); err != nil {
 		return "", err
@@ -48,7 +47,7 @@ func (t *trial) join(ctx context.Context) (string, error) {
 	return fmt.Sprintf("%s at %s", s.GetFacts().GetOsRelease(), s.GetAddress()), err
 }
 
-// prove waits until the machine is ready, and then reruns its proofs until they pass.
+// prove waits until the machine is ready, and then reruns its proofs (the checks that it matches the pool's spec) until they pass.
 func (t *trial) prove(ctx context.Context) (string, error) {
 	if err := t.await(ctx, isReady); err != nil {
 		return "", err
@@ -68,7 +67,8 @@ func (t *trial) audit(ctx context.Context) (*provisionrv1.AuditProviderResponse,
 	return t.client.Infra.AuditProvider(ctx, &provisionrv1.AuditProviderRequest{Name: t.pool.GetSpec().GetProvider()})
 }
 
-// changeFirewall closes one port and opens another, on the machine and in the provider's group.
+// changeFirewall moves the pool's firewall rule to another port. It waits until both the machine and the cloud's own firewall group,
+// such as an EC2 security group, have the change.
 func (t *trial) changeFirewall(ctx context.Context) (string, error) {
 	t.pool.Spec.Firewall.Rules[0].Ports = []string{"8081"}
 	generation, err := t.apply(ctx)
@@ -83,6 +83,7 @@ func (t *trial) changeFirewall(ctx context.Context) (string, error) {
 	summary := "a changed rule is proven on the machine"
 	err = t.poll(ctx, maxAuditInterval, func() (string, error) {
 		r, err := t.audit(ctx)
+		// The audit lists the group as an entry only while its rules differ from the pool's.
 		for _, e := range r.GetEntries() {
 			if e.GetProviderId() == "firewall/"+t.name() {
 				return "the provider's group " + e.GetState(), nil
@@ -173,7 +174,7 @@ func (t *trial) deletePool(ctx context.Context) (string, error) {
 		}
 		var pool *provisionrv1.Pool
 		if requested {
-			_ = t.refreshMachines(ctx) // Best effort: it records machine IDs for sweep to look for.
+			_ = t.refreshMachines(ctx) // Best effort: it records machine IDs for deleteLeftovers to look for.
 			pool, err = t.client.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: t.name()})
 		}
 		if errs.Is(errs.FromRPC(err), errs.NotFound) {
@@ -192,8 +193,8 @@ func (t *trial) deletionFailure() string {
 	return findings.Line(t.machine.GetStatus().GetFailure())
 }
 
-// sweep deletes the kept disk, and waits until the provider lists no resource that belongs to the trial's pool.
-func (t *trial) sweep(ctx context.Context) (string, error) {
+// deleteLeftovers deletes the kept disk, and waits until the provider lists no resource that belongs to the trial's pool.
+func (t *trial) deleteLeftovers(ctx context.Context) (string, error) {
 	slot := t.name() + "-1"
 	err := t.poll(ctx, maxAuditInterval, func() (string, error) {
 		r, err := t.audit(ctx)

@@ -147,7 +147,7 @@ func (t *trial) run(ctx context.Context) {
 	// A short --timeout must not cut off the deletion.
 	t.timeout = max(t.timeout, 10*time.Minute)
 	if t.runStep(cleanupCtx, trialStep{"deletion", t.deletePool}, remedy) {
-		t.runStep(cleanupCtx, trialStep{"nothing left", t.sweep}, remedy)
+		t.runStep(cleanupCtx, trialStep{"nothing left", t.deleteLeftovers}, remedy)
 	}
 }
 

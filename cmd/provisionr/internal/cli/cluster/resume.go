@@ -12,8 +12,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// newResume returns the command `cluster resume`. After a snapshot is restored, the cluster pauses while its machines differ from the
-// restored state, because the snapshot may be out of date. The command shows the differences and ends that pause.
+// newResume returns the command `cluster resume`.
+//
+// A restored snapshot of the cluster's state may be out of date: for example, it lacks the machines that were launched after it was
+// taken. The servers therefore stop changing machines while reality differs from the restored state. This command shows the differences
+// and, after confirmation, ends that pause.
 func newResume(o *session.Options) *cobra.Command {
 	var yes, dryRun bool
 	cmd := &cobra.Command{
@@ -36,14 +39,16 @@ restore", the command also lists who has access, and records that you have revie
 				return err
 			}
 			recovery := cmp.Or(plan.GetRecovery(), info.GetCluster().GetLastRecovery())
-			review := recovery.GetReview()
+			// A snapshot can bring back access that was revoked later, so the user must review who has access even if nothing is
+			// paused.
+			accessToReview := recovery.GetReview()
 			notPaused := plan.GetRecovery() == nil && len(recovery.GetDifferences()) == 0
-			printDifferences(o.Streams.Out, "These have access. Repeat any deletion, revocation or rotation that came after the snapshot:", review)
+			printDifferences(o.Streams.Out, "These have access. Repeat any deletion, revocation or rotation that came after the snapshot:", accessToReview)
 			printRecovery(o.Streams.Out, recovery)
 			if notPaused {
 				fmt.Fprintln(o.Streams.Out, "the cluster is not waiting: it has resumed already, or was never restored")
 			}
-			if dryRun || (notPaused && len(review) == 0) {
+			if dryRun || (notPaused && len(accessToReview) == 0) {
 				return nil
 			}
 			question, done := "resume the cluster?", "the cluster has resumed"
@@ -53,6 +58,7 @@ restore", the command also lists who has access, and records that you have revie
 			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
 				return err
 			}
+			// The fingerprint ties the request to the differences that the dry run showed.
 			if _, err := c.Cluster.ResumeCluster(ctx, &provisionrv1.ResumeClusterRequest{Fingerprint: plan.GetFingerprint()}); err != nil {
 				return err
 			}

@@ -19,7 +19,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// recoveryLevel is the first feature level at which a restored cluster pauses while its machines differ from the snapshot.
+// recoveryLevel is the first feature level (the version of the feature set that all servers support) at which a restored cluster pauses
+// while its machines differ from the snapshot.
 const recoveryLevel = 8
 
 func newSnapshot(o *session.Options) *cobra.Command {
@@ -113,6 +114,7 @@ func saveLockFiles(ctx context.Context, c *session.Client, path string) (int64, 
 	if err != nil {
 		return 0, err
 	}
+	// Read one chunk ahead, so that no file is created if the archive is empty or the server is too old to have one.
 	next, nextErr := stream.Recv()
 	if errors.Is(nextErr, io.EOF) || errs.Is(errs.FromRPC(nextErr), errs.Unsupported) {
 		return 0, nil

@@ -13,7 +13,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// saveTrails exports the audit trail of every server into a directory that is private to its user.
+// saveTrails saves each server's audit trail (its log of API calls) as dir/SERVER.jsonl, for `cluster snapshot save`. It creates dir
+// with access only for the current user. It continues after a server fails, and returns all errors.
 func saveTrails(ctx context.Context, c *session.Client, dir string, progress io.Writer) error {
 	r, err := c.Cluster.ListMembers(ctx, &provisionrv1.ListMembersRequest{})
 	if err := errors.Join(err, os.MkdirAll(dir, 0o700)); err != nil {

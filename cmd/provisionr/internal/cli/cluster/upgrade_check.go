@@ -17,6 +17,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkReport is the result of `cluster upgrade-check`. FeatureLevel identifies the feature set of the running cluster, Version is the
+// release to upgrade to, and Checked is the number of objects examined. upgrade_rules.go finds the differences.
 type checkReport struct {
 	FeatureLevel uint32       `json:"featureLevel"`
 	Version      string       `json:"version"`

@@ -41,7 +41,11 @@ type storedState struct {
 // addDifference is the callback through which a check reports a difference for the object that it examines.
 type addDifference func(code, change, remedy string)
 
-// differences runs the checks that apply to each object, and returns their findings without duplicates.
+// differences returns the ways in which the stored objects will behave differently after the upgrade, without duplicates.
+//
+// Each rule below describes one change in a past or current release, and most apply only if the cluster's level predates that change.
+// For example, 0.3.0 began to restart unresponsive machines instead of replacing them, so an AWS provider in a cluster below level030
+// is told to allow ec2:RebootInstances. The texts are printed after the object's name, so "it" in them means that object.
 func (s *storedState) differences() []difference {
 	found := []difference{}
 	for _, o := range s.objects {

@@ -17,13 +17,13 @@ func TestUpgradeDifferences(t *testing.T) {
 		return declare("Pool", `size: 1, provider: a, os: {distribution: debian, release: "12"}, `+fields)
 	}
 	var (
-		aws           = declare("Provider", "aws: {region: eu-west-1}")
-		local         = declare("Provider", "local: {}")
-		egress        = pool("placement: {identity: web}, firewall: {egress: [{name: out, protocol: any, to: [192.0.2.1]}]}")
-		pinned        = pool("packages: [{name: nginx}], files: [{path: /etc/apt/preferences, content: x}]")
-		database      = pool("locale: de_DE.UTF-8, packages: [{name: postgresql}]")
-		byRole        = declare("Workflow", "steps: [{name: s, machines: {role: db, steps: [{run: [id]}]}}]")
-		templatedBody = declare("Workflow", `parameters: [{name: ids}], steps: [{name: s, call: {url: "http://a", body: "[{{ .Params.ids }}]"}}]`)
+		aws            = declare("Provider", "aws: {region: eu-west-1}")
+		local          = declare("Provider", "local: {}")
+		egress         = pool("placement: {identity: web}, firewall: {egress: [{name: out, protocol: any, to: [192.0.2.1]}]}")
+		aptPreferences = pool("packages: [{name: nginx}], files: [{path: /etc/apt/preferences, content: x}]")
+		database       = pool("locale: de_DE.UTF-8, packages: [{name: postgresql}]")
+		byRole         = declare("Workflow", "steps: [{name: s, machines: {role: db, steps: [{run: [id]}]}}]")
+		templatedBody  = declare("Workflow", `parameters: [{name: ids}], steps: [{name: s, call: {url: "http://a", body: "[{{ .Params.ids }}]"}}]`)
 	)
 	oldAgent := func(s *storedState) {
 		s.machines = []*provisionrv1.Machine{{
@@ -35,43 +35,60 @@ func TestUpgradeDifferences(t *testing.T) {
 	oldPool := func(s *storedState) { s.objects[1].GetPool().StartsByDefault = false }
 	invalid := func(s *storedState) { s.objects[0].GetPool().Spec.Mode = "other" }
 	for _, c := range []struct {
-		level    uint32             // The cluster's feature level: 5 is release 0.2.0, 6 is 0.3.0 and 7 is 0.4.0.
+		level    uint32             // The cluster's feature level: 5 is release 0.2.0, 6 is 0.3.0, 7 is 0.4.0 and 8 is newer.
 		manifest string             // The objects that the cluster stores.
 		edit     func(*storedState) // Optionally adds state that a manifest cannot express.
 		want     string             // The codes of the expected differences, separated by spaces.
 	}{
-		{4, local + pool(""), nil, ""},
-		{4, pool(`users: [{name: ann, sudo: ["/bin/ls *"]}]`), nil, "sudo-wildcard"},
-		{5, pool(""), invalid, "refused"},
-		{5, aws + egress, nil, "start-permission permissions subnets metadata"},
-		{6, aws + egress, nil, "start-permission"},
-		{8, aws, nil, ""},
-		{7, declare("Provider", "gce: {project: shop, region: us-east1}"), nil, "start-permission project-ssh-keys"},
-		{8, declare("Provider", "gce: {project: shop, region: us-east1}"), nil, ""},
-		{5, local + pinned, nil, "baked"},
-		{6, local + pinned, nil, "baked-again"},
-		{7, local + pinned, nil, ""},
-		{7, local + pool(""), oldPool, "stopped-replaced"},
-		{7, local + pool("safety: {repairDisabled: true}"), oldPool, ""},
-		{8, local + pool("safety: {whenStopped: replace}"), oldPool, ""},
-		{7, pool("endpoints: [{service: http, port: 80}]"), nil, "endpoints-proven"},
-		{8, pool("endpoints: [{service: http, port: 80}]"), nil, ""},
-		{7, pool("backups: {paths: [/srv/a]}, commands: [{name: c, run: id, test: id}]"), nil, "drill-offline"},
-		{7, pool("backups: {paths: [/srv/a]}, commands: [{name: c, run: id, test: id, oncePer: pool}]"), nil, ""},
-		{7, pool("backups: {paths: [/srv/a]}, services: [{name: db}], commands: [{name: c, run: id, test: id, after: [db]}]"), nil, ""},
-		{7, pool("backups: {paths: [/srv/a], repository: /mnt/a, secret: s}, commands: [{name: c, run: id, test: id}]"), nil, ""},
-		{7, pool("backups: {paths: [/srv/a]}, ttl: 2h"), nil, "ttl-last-backup"},
-		{7, pool("ttl: 2h, commands: [{name: c, run: id, test: id}]"), nil, ""},
-		{8, pool("backups: {paths: [/srv/a]}, ttl: 2h, commands: [{name: c, run: id, test: id}]"), nil, ""},
-		{6, database, nil, ""},
-		{6, declare("Provider", "qemu: {owner: s1}") + pool("hardware: {disks: [{sizeGib: 1}, {sizeGib: 1, keep: true}]}"), nil, "disk-order"},
-		{6, database, oldAgent, "locale"},
-		{6, byRole + pool(""), nil, "no-pool"},
-		{6, byRole + pool("roles: [db]"), nil, ""},
-		{5, templatedBody, nil, ""},
-		{5, addsFields, nil, "adds-fields"},
-		{6, templatedBody, nil, "meaning-unknown"},
-		{6, templatedBody, neverUpgraded, ""},
+		// A plain pool is unaffected, even in the oldest cluster.
+		{level: 4, manifest: local + pool(""), want: ""},
+		// From 0.2.0, * in a sudo command is a wildcard.
+		{level: 4, manifest: pool(`users: [{name: ann, sudo: ["/bin/ls *"]}]`), want: "sudo-wildcard"},
+		// A stored object fails this version's validation.
+		{level: 5, manifest: pool(""), edit: invalid, want: "refused"},
+		// Cloud providers need more permissions and settings. The newer the cluster, the fewer of these changes lie ahead of it.
+		{level: 5, manifest: aws + egress, want: "start-permission permissions subnets metadata"},
+		{level: 6, manifest: aws + egress, want: "start-permission"},
+		{level: 8, manifest: aws, want: ""},
+		{level: 7, manifest: declare("Provider", "gce: {project: shop, region: us-east1}"), want: "start-permission project-ssh-keys"},
+		{level: 8, manifest: declare("Provider", "gce: {project: shop, region: us-east1}"), want: ""},
+		// 0.3.0 bakes packages into images, and 0.4.0 rebuilds the images with the package manager's settings.
+		{level: 5, manifest: local + aptPreferences, want: "baked"},
+		{level: 6, manifest: local + aptPreferences, want: "baked-again"},
+		{level: 7, manifest: local + aptPreferences, want: ""},
+		// An old pool still replaces stopped machines by default. That is irrelevant if it disables repairs or chooses explicitly.
+		{level: 7, manifest: local + pool(""), edit: oldPool, want: "stopped-replaced"},
+		{level: 7, manifest: local + pool("safety: {repairDisabled: true}"), edit: oldPool, want: ""},
+		{level: 8, manifest: local + pool("safety: {whenStopped: replace}"), edit: oldPool, want: ""},
+		// From level 8, the ports of endpoints are verified.
+		{level: 7, manifest: pool("endpoints: [{service: http, port: 80}]"), want: "endpoints-proven"},
+		{level: 8, manifest: pool("endpoints: [{service: http, port: 80}]"), want: ""},
+		// From level 8, a drill (test restore) runs commands offline. It skips commands with oncePer or after, and stays online for a
+		// mounted repository.
+		{level: 7, manifest: pool("backups: {paths: [/srv/a]}, commands: [{name: c, run: id, test: id}]"), want: "drill-offline"},
+		{level: 7, manifest: pool("backups: {paths: [/srv/a]}, commands: [{name: c, run: id, test: id, oncePer: pool}]"), want: ""},
+		{level: 7, manifest: pool("backups: {paths: [/srv/a]}, services: [{name: db}], commands: [{name: c, run: id, test: id, after: [db]}]"),
+			want: ""},
+		{level: 7, manifest: pool("backups: {paths: [/srv/a], repository: /mnt/a, secret: s}, commands: [{name: c, run: id, test: id}]"), want: ""},
+		// From level 8, a pool that has both backups and a ttl gets a last backup when it expires.
+		{level: 7, manifest: pool("backups: {paths: [/srv/a]}, ttl: 2h"), want: "ttl-last-backup"},
+		{level: 7, manifest: pool("ttl: 2h, commands: [{name: c, run: id, test: id}]"), want: ""},
+		{level: 8, manifest: pool("backups: {paths: [/srv/a]}, ttl: 2h, commands: [{name: c, run: id, test: id}]"), want: ""},
+		// The locale matters only while the pool has agents from before 0.3.0.
+		{level: 6, manifest: database, want: ""},
+		{level: 6, manifest: database, edit: oldAgent, want: "locale"},
+		// On QEMU, 0.3.0 could mix up a kept disk with an earlier disk that is not kept.
+		{level: 6, manifest: declare("Provider", "qemu: {owner: s1}") + pool("hardware: {disks: [{sizeGib: 1}, {sizeGib: 1, keep: true}]}"),
+			want: "disk-order"},
+		// From 0.4.0, a workflow step fails if no pool has its role.
+		{level: 6, manifest: byRole + pool(""), want: "no-pool"},
+		{level: 6, manifest: byRole + pool("roles: [db]"), want: ""},
+		// A workflow from 0.2.0 keeps working, unless a parameter injects JSON fields.
+		{level: 5, manifest: templatedBody, want: ""},
+		{level: 5, manifest: addsFields, want: "adds-fields"},
+		// 0.2.0 and 0.3.0 interpret this body differently. A cluster that was never upgraded can only have meant 0.3.0.
+		{level: 6, manifest: templatedBody, want: "meaning-unknown"},
+		{level: 6, manifest: templatedBody, edit: neverUpgraded, want: ""},
 	} {
 		objects, err := spec.Parse("test", []byte(c.manifest))
 		if err != nil {

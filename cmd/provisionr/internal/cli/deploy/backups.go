@@ -56,8 +56,8 @@ func (d *deployment) awaitBackups(ctx context.Context) error {
 // checkBackedUp returns an error unless the latest backup of each host's server has succeeded.
 func (hs hosts) checkBackedUp(members []member) error {
 	for _, m := range members {
-		if m.backupTrouble != "" && slices.ContainsFunc(hs, func(h *host) bool { return h.name == m.name }) {
-			return errs.New(errs.Unavailable, "the cluster runs, but the backups of %s fail: %s", m.name, m.backupTrouble).
+		if m.backupProblem != "" && slices.ContainsFunc(hs, func(h *host) bool { return h.name == m.name }) {
+			return errs.New(errs.Unavailable, "the cluster runs, but the backups of %s fail: %s", m.name, m.backupProblem).
 				WithHint("let the account provisionr there write to --backup-to, and run `provisionr cluster up` again")
 		}
 	}

@@ -84,7 +84,7 @@ func (hs hosts) checkPorts(ctx context.Context) error {
 			return errs.New(errs.Conflict, "%s: another DNS server uses port %s", h.name, dns).WithHint("stop it, or add --dns-port to the flags")
 		}
 		nonces[h] = rand.Text()
-		_, stop, err := h.shell.attend(ctx, append([]string{"listen", nonces[h]}, ports...)...)
+		_, stop, err := h.shell.startBackground(ctx, append([]string{"listen", nonces[h]}, ports...)...)
 		if err != nil {
 			return errs.New(errs.Conflict, "%s: %w", h.name, err).WithHint("a server needs the ports %s; `ss -ltnp` shows who has them", strings.Join(ports, ", "))
 		}

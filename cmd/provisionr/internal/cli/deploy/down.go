@@ -29,12 +29,13 @@ for you to delete. You can interrupt and repeat the command.`,
 // down checks that the cluster has no machines, and then uninstalls the server from each listed host.
 func (d *deployment) down(ctx context.Context) error {
 	var steps []step
-	// Once servers have stopped, the cluster cannot be queried for machines. All hosts are therefore marked after that check has passed,
-	// so that an interrupted command can skip it when it is repeated.
+	// The check for machines needs running servers, so a repeated `cluster down` cannot make it once servers have stopped. The first
+	// run therefore leaves a marker file on every host after the check passes. The check is skipped only if all hosts have the marker
+	// and the cluster has no leader.
 	members := d.hosts.where((*host).isMember)
 	someUnmarked := slices.ContainsFunc(members, func(h *host) bool { return !h.goingDown })
 	if someUnmarked || d.hasLeader(ctx) {
-		if err := d.listUnmanaged(ctx); err != nil {
+		if err := d.checkAndPrintLeftovers(ctx); err != nil {
 			return err
 		}
 		steps = append(steps, step{"make sure that there is still no machine, and remove the context", func(ctx context.Context) error {
@@ -82,9 +83,9 @@ func (d *deployment) hasLeader(ctx context.Context) bool {
 	return slices.ContainsFunc(members, func(m member) bool { return m.leader })
 }
 
-// listUnmanaged prints the resources that will be left unmanaged once the servers are gone. It returns an error if they include
+// checkAndPrintLeftovers prints the resources that will be left unmanaged once the servers are gone. It returns an error if they include
 // machines, or a healthy server that the cluster file does not list.
-func (d *deployment) listUnmanaged(ctx context.Context) error {
+func (d *deployment) checkAndPrintLeftovers(ctx context.Context) error {
 	if _, err := d.featureLevel(ctx); err != nil {
 		return err
 	}
@@ -98,10 +99,10 @@ func (d *deployment) listUnmanaged(ctx context.Context) error {
 	for _, m := range members {
 		switch h := d.hosts.named(m.name); {
 		case h != nil && h.isMember():
-		case m.trouble == "":
+		case m.healthProblem == "":
 			return errs.New(errs.Conflict, "%s does not list the host of the server %s at %s", d.path, m.name, m.api).WithHint("list all servers")
 		default:
-			d.say("remains: the server %s at %s, which is not listed (%s)", m.name, m.api, m.trouble)
+			d.say("remains: the server %s at %s, which is not listed (%s)", m.name, m.api, m.healthProblem)
 		}
 	}
 	for _, kind := range []string{"disks", "networks", "pools"} {

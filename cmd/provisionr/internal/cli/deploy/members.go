@@ -21,30 +21,31 @@ const awaitTimeout = time.Minute
 // lenientJSON ignores unknown fields, so that it can parse the output of older and newer releases.
 var lenientJSON = protojson.UnmarshalOptions{DiscardUnknown: true}
 
-// member is a server as the cluster sees it.
+// A member is the status of one Provisionr server, as reported by `provisionr cluster members`. The commands that manage servers over
+// SSH compare the members with the hosts that the user lists in the cluster file (cluster.yaml).
 type member struct {
 	name, api, version string
 	leader             bool
-	// trouble describes why the server is unhealthy. It is empty for a healthy server.
-	trouble string
-	// backupTrouble is empty if its latest backup has succeeded.
-	backupTrouble string
+	// healthProblem describes why the server is unhealthy. It is empty for a healthy server.
+	healthProblem string
+	// backupProblem is empty if its latest backup has succeeded.
+	backupProblem string
 }
 
 func memberOf(s *provisionrv1.MemberStatus) member {
 	record := s.GetMember()
 	m := member{
 		name: record.GetMetadata().GetName(), api: record.GetApiAddress(), version: record.GetVersion(),
-		leader: s.GetLeader(), trouble: s.GetFault(), backupTrouble: s.GetBackupError(),
+		leader: s.GetLeader(), healthProblem: s.GetFault(), backupProblem: s.GetBackupError(),
 	}
-	if m.backupTrouble == "" && s.GetLastBackup() == nil {
-		m.backupTrouble = "none has finished yet"
+	if m.backupProblem == "" && s.GetLastBackup() == nil {
+		m.backupProblem = "none has finished yet"
 	}
 	switch {
 	case s.GetHealth() != "alive":
-		m.trouble = "it does not answer"
+		m.healthProblem = "it does not answer"
 	case !s.GetVoter() && !record.GetNonVoting():
-		m.trouble = "it has no vote yet"
+		m.healthProblem = "it has no vote yet"
 	}
 	return m
 }
@@ -109,17 +110,18 @@ func (hs hosts) awaitHealthy(ctx context.Context) (leader string, err error) {
 		if err != nil {
 			return err
 		}
-		leader, err = hs.healthy(members)
+		leader, err = hs.leaderIfHealthy(members)
 		return err
 	})
 	return leader, err
 }
 
-func (hs hosts) healthy(members []member) (leader string, err error) {
+// leaderIfHealthy returns the leader's name. It returns an error if there is no leader, or if any of the hosts is not a healthy member.
+func (hs hosts) leaderIfHealthy(members []member) (leader string, err error) {
 	for _, h := range hs {
 		trouble := "it is not a member"
 		if i := slices.IndexFunc(members, func(m member) bool { return m.name == h.name }); i >= 0 {
-			trouble = members[i].trouble
+			trouble = members[i].healthProblem
 		}
 		if trouble != "" {
 			return "", errs.New(errs.Unavailable, "%s is not healthy: %s", h.name, trouble).

@@ -24,6 +24,8 @@ type packagedHost struct {
 	root string
 }
 
+// newPackagedHost creates the simulated host. scripts is the directory with the package's removal scripts. The fake systemctl only logs
+// its arguments to /run/systemd/system/calls.
 func newPackagedHost(t *testing.T, scripts string) packagedHost {
 	h := packagedHost{t, t.TempDir()}
 	read := func(dir, name string) string {
@@ -62,7 +64,8 @@ func (h packagedHost) inRoot(text string) string {
 	return systemPath.ReplaceAllString(text, "${1}"+h.root+"${2}")
 }
 
-// run runs shell commands that may use the functions and variables of host.sh. It fails the test if a command fails.
+// run runs shell commands, and fails the test if one fails. They may use the functions and path variables ($data, $unit, ...) of
+// host.sh, the script that `cluster upgrade` runs on hosts over SSH.
 func (h packagedHost) run(commands string) {
 	h.t.Helper()
 	if out, err := exec.Command("bash", "-c", h.inRoot(hostScript+"\nset -x\n"+commands)).CombinedOutput(); err != nil {
@@ -83,8 +86,10 @@ func (h packagedHost) purge() {
 func TestPurgeSparesAnUpgradedServer(t *testing.T) {
 	for _, scripts := range []string{releasedPackage, currentPackage} {
 		h := newPackagedHost(t, scripts)
+		// leave_package makes the service independent of the package. Running it twice must be harmless.
 		h.run("leave_package; leave_package")
 		h.purge()
+		// The Raft log, the unit, its drop-in and the settings must remain, and the service must not have been disabled.
 		h.run(`test -s $data/raft
 			grep ExecStart $unit
 			grep User=root $root_dropin
@@ -99,6 +104,7 @@ func TestPurgeSparesAnUpgradedServer(t *testing.T) {
 func TestServerThatWentBackBelongsToItsPackage(t *testing.T) {
 	for _, scripts := range []string{releasedPackage, currentPackage} {
 		h := newPackagedHost(t, scripts)
+		// Simulate an upgrade and its rollback, which must restore the package's original files.
 		h.run(`leave_package
 			put $dropin "ExecStart=/usr/bin/provisionr server"
 			return_to_package

@@ -10,12 +10,14 @@ import (
 	"github.com/provisionr/provisionr/packaging"
 )
 
-// service contains the settings of a server's systemd service that do not come from the cluster file.
+// service contains the settings of a Provisionr server's systemd service that `cluster up` and `cluster upgrade` choose themselves. The
+// other settings come from the cluster file (cluster.yaml), in which the user lists the hosts and their flags.
 type service struct {
+	// program is the path of the server binary on the host.
 	program string
 	// pinLevel sets --hold-feature-level, which keeps the cluster's feature level from rising so that an upgrade can be rolled back.
 	pinLevel bool
-	// readsTargets is true if the program has --notify-file, which 0.4.0 and earlier lack.
+	// readsTargets is true if the program can read its notification targets from a file (--notify-file). 0.4.0 and earlier cannot.
 	readsTargets bool
 }
 
@@ -64,7 +66,8 @@ func (h *host) startNew(ctx context.Context, s service, flags, token string) err
 // restart restarts a member, and waits until it serves.
 func (h *host) restart(ctx context.Context, s service) error { return h.start(ctx, "change", s) }
 
-// start runs the named function of host.sh to configure and start the service, and then refreshes the host's facts.
+// start configures and starts the service, and then rereads the host's state. step names the function that does the work in host.sh,
+// the script that this package runs over SSH, and more are extra arguments for that function.
 func (h *host) start(ctx context.Context, step string, s service, more ...string) (err error) {
 	// Check the flags first, so that a misspelt flag does not take a running server down.
 	if s.readsTargets, err = h.checkFlags(ctx, s.program); err != nil {
@@ -75,12 +78,12 @@ func (h *host) start(ctx context.Context, step string, s service, more ...string
 	if err := errors.Join(err, h.survey(ctx)); err != nil {
 		return err
 	}
-	return h.assignService(ctx)
+	return h.updateServiceOwner(ctx)
 }
 
-// assignService decides who owns the service on a host that has the provisionr package. The service belongs to the package while it
+// updateServiceOwner decides who owns the service on a host that has the provisionr package. The service belongs to the package while it
 // runs the package's binary, and is detached from the package while it runs a release under releasesDir.
-func (h *host) assignService(ctx context.Context) error {
+func (h *host) updateServiceOwner(ctx context.Context) error {
 	if !h.packaged {
 		return nil
 	}

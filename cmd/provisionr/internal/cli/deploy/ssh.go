@@ -27,7 +27,7 @@ const (
 	rootShell = `sh -c '[ "$(id -u)" = 0 ] && exec bash -s; exec sudo -n bash -s'`
 	// outputBegins separates a step's output from what the account's start-up files print.
 	outputBegins = "provisionr-step-begins"
-	// heartbeat is the interval of the keepalives that attend sends. It is well below the 30 s after which host.sh gives up.
+	// heartbeat is the interval of the keepalives that startBackground sends. host.sh gives up after 30 s without one.
 	heartbeat = 5 * time.Second
 )
 
@@ -36,9 +36,9 @@ const (
 type shell struct {
 	destination string
 	options     []string
-	// reserved is cancelled when the connection ends, which also releases the lock on the host.
-	reserved context.Context
-	close    func()
+	// connection is cancelled when the connection ends, which also releases the lock on the host.
+	connection context.Context
+	close      func()
 }
 
 // openShell logs in, and locks the host against concurrent runs of these commands until the shell is closed.
@@ -51,7 +51,7 @@ func openShell(ctx context.Context, destination, config, socket string) (*shell,
 		s.options = append(s.options, "-F", config)
 	}
 	var err error
-	s.reserved, s.close, err = s.attend(ctx, "reserve")
+	s.connection, s.close, err = s.startBackground(ctx, "reserve")
 	return s, err
 }
 
@@ -95,7 +95,7 @@ func (s *shell) run(ctx context.Context, step ...string) (string, error) {
 
 // pipe is like run, but passes input to the step's standard input.
 func (s *shell) pipe(ctx context.Context, input []byte, step ...string) ([]byte, error) {
-	if s.reserved.Err() != nil {
+	if s.connection.Err() != nil {
 		return nil, errors.New("the connection has ended")
 	}
 	cmd, explain := s.command(ctx)
@@ -105,9 +105,9 @@ func (s *shell) pipe(ctx context.Context, input []byte, step ...string) ([]byte,
 	return out, explain(err)
 }
 
-// attend starts a background step and waits until it reports that it is running. Heartbeats keep the step alive until stop is called or
+// startBackground starts a background step and waits until it reports that it is running. Heartbeats keep the step alive until stop is called or
 // this process exits. The returned context is cancelled when the step ends.
-func (s *shell) attend(ctx context.Context, step ...string) (running context.Context, stop func(), err error) {
+func (s *shell) startBackground(ctx context.Context, step ...string) (running context.Context, stop func(), err error) {
 	cmd, explain := s.command(ctx)
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()

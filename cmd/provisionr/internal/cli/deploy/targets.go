@@ -23,7 +23,8 @@ func (s server) splitTargets() (flags []string, targets string) {
 	return flags, strings.Join(lines, "\n")
 }
 
-// flagsFor returns the flags that a service gets from the cluster's file, and the content of its targetsFile.
+// flagsFor returns the flags for the host's systemd service, and the content for targetsFile. It replaces each --notify=URL from the
+// user's cluster.yaml with a line in that file. If the server binary is too old for --notify-file, the flags stay unchanged.
 func (h *host) flagsFor(s service) (flags []string, targets string) {
 	if flags, targets = h.splitTargets(); targets == "" || !s.readsTargets {
 		return h.flags, ""
@@ -31,7 +32,8 @@ func (h *host) flagsFor(s service) (flags []string, targets string) {
 	return append(flags, "--notify-file="+targetsFile), targets
 }
 
-// checkFlags fails if a program does not accept the server's flags, and reports whether it can read targets from a file.
+// checkFlags runs `program server FLAGS --help` on the host, which fails if the binary does not accept the flags. It reports whether
+// the help text offers --notify-file.
 func (h *host) checkFlags(ctx context.Context, program string) (readsTargets bool, err error) {
 	flags, _ := h.splitTargets()
 	help, err := h.shell.run(ctx, slices.Concat([]string{program, "server"}, flags, []string{"--help"})...)

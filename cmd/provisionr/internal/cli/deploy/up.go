@@ -97,6 +97,7 @@ func (d *deployment) takeOver(ctx context.Context, h *host) error {
 	}})
 }
 
+// checkList returns an error unless the cluster file lists one, three or five voting servers, and no `cluster down` is unfinished.
 func (d *deployment) checkList() error {
 	voters := d.hosts.where(func(h *host) bool { return h.desiredFlag("non-voting") != "true" })
 	if !slices.Contains([]int{1, 3, 5}, len(voters)) {
@@ -205,7 +206,7 @@ func (d *deployment) planMembers(members []member, services map[*host]service) [
 	for _, m := range members {
 		switch h := d.hosts.named(m.name); {
 		case h != nil && h.isMember():
-		case m.trouble != "":
+		case m.healthProblem != "":
 			first = append(first, d.remove(m))
 		case h != nil:
 			replaced[h] = []step{d.remove(m)}
@@ -248,7 +249,7 @@ func (d *deployment) join(h *host, s service) step {
 // remove returns the step that removes a member. It makes no checks of its own, because the cluster rejects a removal that would lose
 // the majority or access to machines.
 func (d *deployment) remove(m member) step {
-	what := fmt.Sprintf("remove the server %s at %s for good (%s)", m.name, m.api, cmp.Or(m.trouble, "it stops")+", and its files stay")
+	what := fmt.Sprintf("remove the server %s at %s for good (%s)", m.name, m.api, cmp.Or(m.healthProblem, "it stops")+", and its files stay")
 	return step{what, func(ctx context.Context) error {
 		_, err := d.hosts.runCLI(ctx, "cluster", "remove", m.name, "--yes")
 		return err

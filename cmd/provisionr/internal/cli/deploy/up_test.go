@@ -21,22 +21,24 @@ func parseHosts(words string) (hs hosts) {
 
 // Safeguard: A change to the list of servers removes failed members first, and joins new names before it removes healthy members.
 func TestOrderOfJoinsAndRemovals(t *testing.T) {
-	// A member with a ! has failed.
+	// hosts is the list that the user wants, in the notation of parseHosts. members are the cluster's current servers, where "!" marks
+	// a failed server. The order must keep as many healthy Raft voters as possible.
 	for _, c := range []struct{ hosts, members, want string }{
-		{"s1 s2 s3", "", "create s1 join s2 join s3"},
-		{"s1 s2 s3=a", "s3", "join s1 join s2"},
-		{"s1 s2=a s3=a", "s1! s2 s3", "remove s1 join s1"},
-		{"s1=a s4 s5", "s1 s2 s3!", "remove s3 join s4 join s5 remove s2"},
-		{"s1=a s2 s4", "s1 s2 s3", "join s4 remove s2 join s2 remove s3"},
-		{"s1=a s2 s3", "s1 s2 s3", "remove s3 join s3 remove s2 join s2"},
-		{"s1=a s2=a s3=a", "s1 s2 s3!", ""},
+		{"s1 s2 s3", "", "create s1 join s2 join s3"},                      // A new cluster.
+		{"s1 s2 s3=a", "s3", "join s1 join s2"},                            // Growing from one server to three.
+		{"s1 s2=a s3=a", "s1! s2 s3", "remove s1 join s1"},                 // A new host takes the name of a failed server.
+		{"s1=a s4 s5", "s1 s2 s3!", "remove s3 join s4 join s5 remove s2"}, // The failed s3 goes first, the healthy s2 last.
+		{"s1=a s2 s4", "s1 s2 s3", "join s4 remove s2 join s2 remove s3"},  // A name must be freed before its new host joins.
+		{"s1=a s2 s3", "s1 s2 s3", "remove s3 join s3 remove s2 join s2"},  // Healthy servers are replaced one at a time.
+		{"s1=a s2=a s3=a", "s1 s2 s3!", ""},                                // A failed server that is still listed and has its data stays.
 	} {
 		var members []member
 		for word := range strings.FieldsSeq(c.members) {
-			members = append(members, member{name: word[:2], trouble: word[2:]})
+			members = append(members, member{name: word[:2], healthProblem: word[2:]})
 		}
 		var words []string
 		for _, s := range (&deployment{hosts: parseHosts(c.hosts)}).planMembers(members, nil) {
+			// Reduce the step's description to its verb and server name.
 			words = append(words, regexp.MustCompile(`^\w+|s\d`).FindAllString(s.what, -1)...)
 		}
 		if got := strings.Join(words, " "); got != c.want {
@@ -56,6 +58,7 @@ func TestRemovedServerPreventsANewCluster(t *testing.T) {
 
 // Safeguard: Hosts are refused if they belong to two clusters, have another name, or have a server without a known identity.
 func TestHostsThatDisagreeAreRefused(t *testing.T) {
+	// Each key is part of the expected error. "neither" and "nor" both match the error for a server that was set up by hand.
 	for want, change := range map[string]func(*host){
 		"two clusters":           func(h *host) { h.identity.Cluster = "b" },
 		"the file calls it s2":   func(h *host) { h.identity.Name = "s9" },
@@ -71,6 +74,8 @@ func TestHostsThatDisagreeAreRefused(t *testing.T) {
 	}
 }
 
+// checkSystem reports all of a host's problems together: an unsupported architecture, a clock that is 120 s behind, and too little free
+// space in two directories.
 func TestUnfitHostIsRefused(t *testing.T) {
 	now := time.Unix(1000, 0)
 	f, err := parseFacts(strings.ReplaceAll("machine riscv64 time 880 data-free 100 opt-free 200 ", " ", "\x00"), now, now)

@@ -19,7 +19,11 @@ const (
 		"and `--back` returns to the old version"
 )
 
-// NewUpgrade returns the command `cluster upgrade`.
+// NewUpgrade returns the command `cluster upgrade`, which upgrades the servers listed in a cluster file (cluster.yaml) over SSH.
+//
+// An upgrade has two stages, because old binaries cannot run once the cluster's feature level (the version of its enabled feature set)
+// has risen. First the servers restart with the new binary, but with the level pinned. Then --finish removes the pin, or --back
+// restores the old binary. Names passed to shell.run, such as "back_up", are functions in host.sh.
 func NewUpgrade(o *session.Options) *cobra.Command {
 	d := &deployment{}
 	var finish, back bool
@@ -68,7 +72,7 @@ func (d *deployment) requireHealthyCluster(ctx context.Context) (level uint32, m
 		}
 	}
 	// Wait if all services are running, because the cluster may not yet have noticed a server that an interrupted command restarted.
-	if _, err = d.hosts.healthy(members); err != nil && len(d.hosts.serving()) == len(d.hosts) {
+	if _, err = d.hosts.leaderIfHealthy(members); err != nil && len(d.hosts.serving()) == len(d.hosts) {
 		_, err = d.hosts.awaitHealthy(ctx)
 	}
 	return level, members, err
@@ -88,8 +92,8 @@ func (d *deployment) upgrade(ctx context.Context) error {
 			return err
 		}
 	}
-	// An interrupted command may have restarted a server and left it depending on its package.
-	if err := d.hosts.each(func(ctx context.Context, h *host) error { return h.assignService(ctx) })(ctx); err != nil {
+	// An interrupted command may have switched a server to the new binary without detaching its service from the OS package.
+	if err := d.hosts.each(func(ctx context.Context, h *host) error { return h.updateServiceOwner(ctx) })(ctx); err != nil {
 		return err
 	}
 	d.say("all servers run %s", d.releases[d.hosts[0].architecture].origin)

@@ -16,6 +16,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newAdopt returns the command `machine adopt`, which brings an existing host under a pool's management. The host takes a slot (a named
+// position in the pool, such as db-1). In audit mode its agent only reports differences from the pool's spec; in enforce mode the agent
+// also corrects them.
 func newAdopt(o *session.Options) *cobra.Command {
 	var address string
 	var audit bool
@@ -83,9 +86,12 @@ func inAuditPool(ctx context.Context, c *session.Client, name string) bool {
 	return err == nil && pool.GetSpec().GetMode() == "audit"
 }
 
+// newEnforce returns the command `machine enforce`, which ends a machine's audit mode. Bind calls ask once for all selected machines,
+// and then RunE for each machine.
 func newEnforce(o *session.Options) *cobra.Command {
 	var yes bool
 	var f render.Output
+	// acceptedLosses maps each machine to the closed ports and lost logins that the user was shown.
 	acceptedLosses := map[string][]string{}
 	cmd := &cobra.Command{
 		Use:   "enforce TARGET...",

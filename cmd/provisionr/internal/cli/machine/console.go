@@ -29,7 +29,9 @@ func NewConsole(o *session.Options) *cobra.Command {
 			return err
 		}),
 	}
+	// Bind makes the command resolve its argument or selector flags to one machine.
 	target.Verb{Kind: target.Machine}.Bind(o, cmd)
+	// A user who types only `provisionr console` may want the web console, so the error mentions both.
 	validateArgs := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 && !target.Selects(cmd) {

@@ -30,12 +30,14 @@ func TestOnlyACompleteCopyReplacesAFile(t *testing.T) {
 			t.Fatalf("after %s: content %q, %v, entries %v; want one file with mode 0600 and content %q", step, got, info, entries, want)
 		}
 	}
+	// A download that breaks halfway must leave the local file unchanged.
 	lost := errors.New("connection lost")
 	if err := replaceFile(dir+"/"+name, 0o755, func(w io.Writer) error { fmt.Fprint(w, "ne"); return lost }); err != lost {
 		t.Error(err)
 	}
 	check("a broken download", "old")
 
+	// An upload sends numbered parts, and then commits them with a checksum and a mode. Run the machine's side of it locally.
 	commit := fmt.Sprintf("%x 755", sha256.Sum256([]byte("new")))
 	for _, tt := range []struct {
 		step, args, stdin, want string

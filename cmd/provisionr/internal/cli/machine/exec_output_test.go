@@ -25,6 +25,8 @@ func report(t *testing.T, p *execPrinter, machine, stdout string, code ...int32)
 	}
 }
 
+// `exec` prints machines in numeric order (web-2 before web-10), whatever order their output arrives in. It prints complete lines of
+// the first machine immediately, and machines that it did not expect last.
 func TestExecPrintsInOrderWithoutWaitingForTheEnd(t *testing.T) {
 	var out strings.Builder
 	p := newExecPrinter(render.Streams{Out: &out, Err: io.Discard}, ordered, []string{"web-10", "web-2"})
@@ -40,6 +42,8 @@ func TestExecPrintsInOrderWithoutWaitingForTheEnd(t *testing.T) {
 	}
 }
 
+// With --group, machines with the same output and exit code share one block, the largest group first. db-1 has the majority's output,
+// but gets its own block because it exits with 3.
 func TestExecGroupsAThousandMachines(t *testing.T) {
 	var out strings.Builder
 	p := newExecPrinter(render.Streams{Out: &out, Err: io.Discard}, grouped, nil)
@@ -55,12 +59,14 @@ func TestExecGroupsAThousandMachines(t *testing.T) {
 	if err := p.finish(); err != session.Exit(3) || out.String() != want {
 		t.Errorf("got %v and\n%s\nwant exit status 3 and\n%s", err, &out, want)
 	}
+	// db-2 was selected but never reported, so the summary lists it as not running.
 	want = "1002 machines: 1000 succeeded, 1 failed with 3 (db-1), 1 not running (db-2)"
 	if got := p.summary([]string{"db-1", "db-2"}); got != want {
 		t.Errorf("summary = %q, want %q", got, want)
 	}
 }
 
+// Grouping buffers all output. After 1 MiB more than maxBuffered, the printer must switch to printing output as it arrives.
 func TestExecStreamsWhenItsBufferIsFull(t *testing.T) {
 	var stderr strings.Builder
 	p := newExecPrinter(render.Streams{Out: io.Discard, Err: &stderr}, grouped, nil)
@@ -72,6 +78,8 @@ func TestExecStreamsWhenItsBufferIsFull(t *testing.T) {
 	}
 }
 
+// Interleaved output is printed in whole lines, so that machines do not garble each other. A line longer than maxLine is printed
+// without waiting for its end.
 func TestExecStreamsWholeLinesOfLimitedLength(t *testing.T) {
 	var out strings.Builder
 	long := strings.Repeat("x", maxLine+1)

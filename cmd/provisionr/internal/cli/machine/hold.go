@@ -16,6 +16,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newHold returns the command `machine hold`. A hold is a time-limited maintenance mode, in which Provisionr keeps checking a machine
+// but does not repair, change or replace it. Bind calls RunE once for each selected machine, with its name in args[0].
 func newHold(o *session.Options) *cobra.Command {
 	var reason string
 	var duration time.Duration

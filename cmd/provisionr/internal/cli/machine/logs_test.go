@@ -28,6 +28,8 @@ func TestLogsCannotBeFollowedUntilATime(t *testing.T) {
 	}
 }
 
+// A machine's log must not be able to control the user's terminal. The input has an invalid byte, a clear-screen sequence and a bell,
+// and is written byte by byte so that the valid "ü" is split across writes.
 func TestLogsDoNotControlTheTerminal(t *testing.T) {
 	var got strings.Builder
 	w := &plainWriter{to: &got}

@@ -17,6 +17,10 @@ import (
 )
 
 // New returns the command `machine`.
+//
+// Its subcommands use target.Verb.Bind to expand arguments such as web-[1-3] or pool/web into machines. Bind calls Ask once with all
+// names, for confirmation, and then calls RunE once for each machine, with its name in args[0]. "Kept disks" in the help texts are
+// disks that survive their machine and pass to its replacement.
 func New(o *session.Options) *cobra.Command {
 	return session.Group("machine", "Adopt, hold, reboot, replace or remove machines",
 		newAdopt(o), newEnforce(o), newLeave(o), newUserData(o), newHold(o), newRelease(o), newReboot(o), newReplace(o), newRemove(o))
@@ -92,9 +96,9 @@ Follow it with "provisionr rollout status".`,
 				fmt.Fprintln(o.Streams.Err, "warning:", render.Clean(warning))
 			}
 		}
-		preview.Backups(ctx, c, o.Streams.Err, names)
+		preview.PrintBackupStatus(ctx, c, o.Streams.Err, names)
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
-		if preview.Adopted(ctx, c, o.Streams.Err, names) {
+		if preview.WarnIfAllAdopted(ctx, c, o.Streams.Err, names) {
 			question = "replace " + target.Describe(target.Machine, names) + "?"
 		}
 		return session.Confirm(ctx, o.Streams, false, question)

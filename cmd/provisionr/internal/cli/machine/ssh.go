@@ -114,7 +114,7 @@ func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags
 		}
 	}
 	// If the pool could not be read but the user named an account, pool is nil and the default port is used.
-	if number := (sshPorts{}).of(ctx, c, pool, m); number != port.SSH {
+	if number := (sshPorts{}).portOf(ctx, c, pool, m); number != port.SSH {
 		args = append(args, "-p", strconv.Itoa(int(number)))
 	}
 	args = append(append(args, "-l", f.user, "--", address), command...)

@@ -19,8 +19,9 @@ type poolGeneration struct {
 // of its pool's spec. The map caches these earlier settings, so that each generation is requested at most once.
 type sshPorts map[poolGeneration]*provisionrv1.PoolSpec
 
-// of returns the port of sshd on m. pool may be nil.
-func (cache sshPorts) of(ctx context.Context, c *session.Client, pool *provisionrv1.Pool, m *provisionrv1.Machine) uint16 {
+// portOf returns the port of sshd on m. pool may be nil.
+func (cache sshPorts) portOf(ctx context.Context, c *session.Client, pool *provisionrv1.Pool, m *provisionrv1.Machine) uint16 {
+	// SSHPortOf decides which generations apply to the machine, and calls this function to get their specs.
 	return firewall.SSHPortOf(m, func(generation uint64) *provisionrv1.PoolSpec {
 		if pool == nil || generation == 0 || generation >= pool.GetMetadata().GetGeneration() {
 			return pool.GetSpec()

@@ -138,7 +138,7 @@ func lockDirectory(dir string) (*os.File, error) {
 
 // sshHosts lists the current machine of each slot, if it has joined the cluster and is not being removed.
 func sshHosts(ctx context.Context, c *session.Client, principals []string, vpn bool) ([]sshHost, error) {
-	machines, err := target.Named(ctx, c, "")
+	machines, err := target.CurrentMachines(ctx, c, "")
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +159,7 @@ func sshHosts(ctx context.Context, c *session.Client, principals []string, vpn b
 		joined := phase >= provisionrv1.Phase_PHASE_CONVERGING && phase <= provisionrv1.Phase_PHASE_UNREACHABLE
 		if err == nil && joined {
 			pool := pools[m.GetSpec().GetPool()]
-			hosts = append(hosts, sshHost{m, pool, address.WithZone(""), ports.of(ctx, c, pool, m), defaultAccount(pool, principals)})
+			hosts = append(hosts, sshHost{m, pool, address.WithZone(""), ports.portOf(ctx, c, pool, m), defaultAccount(pool, principals)})
 		}
 	}
 	return hosts, nil

@@ -87,6 +87,8 @@ func printUpdates(out io.Writer, resp *provisionrv1.GetUpdatesResponse, full boo
 	fmt.Fprintln(out, strings.Join(append(lines, updates.Summary(resp)...), "\n"))
 }
 
+// exitOfUpdates returns the command's exit status as an error: 1 if any machine's state is unknown, otherwise 2 if any machine needs an
+// update or a restart, and otherwise nil.
 func exitOfUpdates(machines []*provisionrv1.MachineUpdates) (exit error) {
 	for _, m := range machines {
 		if m.Unknown != "" {

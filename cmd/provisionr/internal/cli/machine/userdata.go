@@ -13,6 +13,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newUserData returns the command `machine userdata`. A static provider launches nothing: users boot the machines themselves. With
+// --address, the command first registers that address for the empty slot (a named position in a pool), so that the user-data contains a
+// real join token.
 func newUserData(o *session.Options) *cobra.Command {
 	var address string
 	cmd := &cobra.Command{

@@ -66,8 +66,8 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 	return target.Verb{Kind: target.Pool, Optional: true}.Bind(o, cmd)
 }
 
-// warnOfHolds warns about each machine that is held for maintenance. Its agent applies no changes, so its firewall may differ from the
-// rules.
+// warnOfHolds warns about each machine that an operator has put on hold (maintenance mode). The agent of such a machine applies no
+// changes, so its firewall may differ from the rules that `reach` shows.
 func warnOfHolds(w io.Writer, machines []*provisionrv1.Machine) {
 	for _, m := range machines {
 		if name, hold := findings.Name(m), m.GetStatus().GetHold(); hold != nil {

@@ -190,13 +190,14 @@ func runGet(ctx context.Context, c *session.Client, s render.Streams, r Resource
 	return v.Print(s, f.output)
 }
 
-// namedBy reads the name out of the metadata.
-func namedBy[T interface{ GetMetadata() *provisionrv1.Metadata }](m proto.Message) string {
+// metadataName reads the name out of the metadata.
+func metadataName[T interface{ GetMetadata() *provisionrv1.Metadata }](m proto.Message) string {
 	t, _ := m.(T)
 	return t.GetMetadata().GetName()
 }
 
-// getSlots reads the watch stream up to its first bookmark, because the API has no method that lists slots.
+// getSlots lists slots, which are the stable machine identities in a pool, such as web-1. The API has no method for that, so it reads
+// the watch stream up to the first bookmark, which marks the end of the initial listing.
 func getSlots(ctx context.Context, c *session.Client, pool string, _ bool) ([]proto.Message, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

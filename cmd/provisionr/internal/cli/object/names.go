@@ -32,7 +32,11 @@ func resourceNames() []string {
 	return names
 }
 
-// ParseArgs reads "KIND [NAME...]", "KIND/NAME...", which is what -o name prints, or the bare names of pools or of machines.
+// ParseArgs returns the kind and the object names that command-line arguments refer to. It accepts three forms:
+//
+//	pools web db       a kind, followed by any number of names
+//	pool/web pool/db   the form that -o name prints
+//	web db             bare names of pools or of machines; the servers are asked for the kind
 func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Resource, []string, error) {
 	words, err := target.Unfold(args)
 	if err != nil {
@@ -41,10 +45,10 @@ func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Res
 	kind, _, slash := strings.Cut(words[0], "/")
 	r := Kind(kind)
 	switch {
-	case r.Fetch != nil && !slash:
+	case r.Fetch != nil && !slash: // KIND NAME...
 		words = words[1:]
-	case r.Fetch != nil:
-	case !slash && !lookup.Lacks(ctx, kind):
+	case r.Fetch != nil: // KIND/NAME...
+	case !slash && !lookup.Lacks(ctx, kind): // The first word is not a kind, but may name a pool or machine.
 		r = Kind(string(lookup.KindOf(ctx, kind)))
 	default:
 		hint := "use one of: " + strings.Join(resourceNames(), ", ")

@@ -17,7 +17,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// resources are the kinds of `get`, in the order of its help.
+// resources returns the kinds of objects that `provisionr get` can list, in the order of its help. Each kind has a name, aliases, a
+// function that fetches the objects, a table layout and an empty message. In the layouts below, Wide is the number of columns shown by
+// default; the remaining columns appear only with -o wide.
 func resources() []Resource {
 	return []Resource{
 		{"pools", []string{"pool"}, getPools, poolView, &provisionrv1.Pool{}},
@@ -45,7 +47,7 @@ func getPools(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto
 }
 
 func poolView() render.View {
-	return render.View{Kind: "pool", Name: namedBy[*provisionrv1.Pool], Wide: 7,
+	return render.View{Kind: "pool", Name: metadataName[*provisionrv1.Pool], Wide: 7,
 		Header: []string{"NAME", "READY", "UP-TO-DATE", "SIZE", "STATE", "AGE", "MESSAGE", "PROVIDER", "ZONE", "NETWORK", "GENERATION"},
 		Row: render.RowOf(func(p *provisionrv1.Pool) []any {
 			s, state := p.GetSpec(), render.PoolCell(p.GetStatus().GetState())
@@ -91,8 +93,10 @@ func MachineView() render.View {
 		})}
 }
 
+// slotView shows slots. A slot is a stable identity in a pool, such as web-1. Its holder is its current machine, and its heir is the
+// machine that is replacing the holder.
 func slotView() render.View {
-	return render.View{Kind: "slot", Name: namedBy[*provisionrv1.Slot], Wide: 5,
+	return render.View{Kind: "slot", Name: metadataName[*provisionrv1.Slot], Wide: 5,
 		Header: []string{"NAME", "POOL", "HOLDER", "HEIR", "FQDN"},
 		Row: render.RowOf(func(s *provisionrv1.Slot) []any {
 			return []any{s.GetMetadata().GetName(), s.GetPool(), render.OrDash(s.GetHolder()), render.OrDash(s.GetHeir()), s.GetFqdn()}
@@ -105,7 +109,7 @@ func getZones(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto
 }
 
 func zoneView() render.View {
-	return render.View{Kind: "zone", Name: namedBy[*provisionrv1.Zone], Wide: 4,
+	return render.View{Kind: "zone", Name: metadataName[*provisionrv1.Zone], Wide: 4,
 		Header: []string{"NAME", "DOMAIN", "TTL", "RECORDS"},
 		Row: render.RowOf(func(z *provisionrv1.Zone) []any {
 			return []any{z.GetMetadata().GetName(), z.GetSpec().GetDomain(), render.Decimal(z.GetSpec().GetTtl()), render.Decimal(len(z.GetSpec().GetRecords()))}
@@ -118,7 +122,7 @@ func getNetworks(ctx context.Context, c *session.Client, _ string, _ bool) ([]pr
 }
 
 func networkView() render.View {
-	return render.View{Kind: "network", Name: namedBy[*provisionrv1.Network], Wide: 5,
+	return render.View{Kind: "network", Name: metadataName[*provisionrv1.Network], Wide: 5,
 		Header: []string{"NAME", "CIDR", "GATEWAY", "PROVIDER", "ID", "SUBNETS", "MANAGED", "NTP", "DNS", "HTTP PROXY"},
 		Row: render.RowOf(func(n *provisionrv1.Network) []any {
 			s, managed := n.GetSpec(), "no"
@@ -137,7 +141,7 @@ func getProviders(ctx context.Context, c *session.Client, _ string, _ bool) ([]p
 }
 
 func providerView() render.View {
-	return render.View{Kind: "provider", Name: namedBy[*provisionrv1.Provider], Wide: 4,
+	return render.View{Kind: "provider", Name: metadataName[*provisionrv1.Provider], Wide: 4,
 		Header: []string{"NAME", "KIND", "REGION", "OWNER", "CALLS/S", "ACCOUNT"},
 		Row: render.RowOf(func(p *provisionrv1.Provider) []any {
 			calls := "-"
@@ -175,7 +179,7 @@ func getUsers(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto
 }
 
 func userView() render.View {
-	return render.View{Kind: "user", Name: namedBy[*provisionrv1.User], Wide: 4,
+	return render.View{Kind: "user", Name: metadataName[*provisionrv1.User], Wide: 4,
 		Header: []string{"NAME", "ROLE", "STATE", "AGE"},
 		Row: render.RowOf(func(u *provisionrv1.User) []any {
 			state := render.Cell{Text: "enabled", Style: render.Green}
@@ -192,7 +196,7 @@ func getTokens(ctx context.Context, c *session.Client, _ string, _ bool) ([]prot
 }
 
 func tokenView() render.View {
-	return render.View{Kind: "token", Name: namedBy[*provisionrv1.Token], Wide: 5,
+	return render.View{Kind: "token", Name: metadataName[*provisionrv1.Token], Wide: 5,
 		Header: []string{"NAME", "USER", "ROLE", "AGE", "EXPIRES"},
 		Row: render.RowOf(func(t *provisionrv1.Token) []any {
 			expires := "never"
@@ -209,7 +213,7 @@ func getSecrets(ctx context.Context, c *session.Client, _ string, _ bool) ([]pro
 }
 
 func secretView() render.View {
-	return render.View{Kind: "secret", Name: namedBy[*provisionrv1.SecretInfo], Wide: 4,
+	return render.View{Kind: "secret", Name: metadataName[*provisionrv1.SecretInfo], Wide: 4,
 		Header: []string{"NAME", "REVISION", "AGE", "POOLS"},
 		Row: render.RowOf(func(s *provisionrv1.SecretInfo) []any {
 			return []any{s.GetMetadata().GetName(), render.Decimal(s.GetRevision()), render.Age(s.GetMetadata().GetCreated()), render.OrDash(strings.Join(s.GetPools(), ","))}
@@ -222,7 +226,7 @@ func getVpns(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto.
 }
 
 func vpnView() render.View {
-	return render.View{Kind: "vpn", Name: namedBy[*provisionrv1.Vpn], Wide: 4,
+	return render.View{Kind: "vpn", Name: metadataName[*provisionrv1.Vpn], Wide: 4,
 		Header: []string{"NAME", "CIDR", "PORT", "ROUTES", "MESH", "MTU"},
 		Row: render.RowOf(func(v *provisionrv1.Vpn) []any {
 			s := v.GetSpec()
@@ -236,7 +240,7 @@ func getVpnPeers(ctx context.Context, c *session.Client, _ string, _ bool) ([]pr
 }
 
 func vpnPeerView() render.View {
-	return render.View{Kind: "vpn-peer", Name: namedBy[*provisionrv1.VpnPeer], Wide: 5,
+	return render.View{Kind: "vpn-peer", Name: metadataName[*provisionrv1.VpnPeer], Wide: 5,
 		Header: []string{"NAME", "VPN", "ADDRESS", "ROUTES", "AGE", "PUBLIC KEY"},
 		Row: render.RowOf(func(p *provisionrv1.VpnPeer) []any {
 			return []any{p.GetMetadata().GetName(), p.GetSpec().GetVpn(), render.OrDash(p.GetAddress()), render.OrDash(strings.Join(p.GetSpec().GetRoutes(), ",")),
@@ -259,7 +263,7 @@ func getWorkflows(ctx context.Context, c *session.Client, _ string, _ bool) ([]p
 }
 
 func workflowView() render.View {
-	return render.View{Kind: "workflow", Name: namedBy[*provisionrv1.Workflow], Wide: 4,
+	return render.View{Kind: "workflow", Name: metadataName[*provisionrv1.Workflow], Wide: 4,
 		Header: []string{"NAME", "STEPS", "RUNS", "DESCRIPTION"},
 		Row: render.RowOf(func(w *provisionrv1.Workflow) []any {
 			return []any{w.GetMetadata().GetName(), render.Decimal(len(w.GetSpec().GetSteps())), render.Decimal(w.GetStatus().GetRuns()), render.OrDash(w.GetSpec().GetDescription())}
@@ -268,7 +272,7 @@ func workflowView() render.View {
 
 // RunView shows workflow runs.
 func RunView() render.View {
-	return render.View{Kind: "run", Name: namedBy[*provisionrv1.WorkflowRun], Wide: 6,
+	return render.View{Kind: "run", Name: metadataName[*provisionrv1.WorkflowRun], Wide: 6,
 		Header: []string{"NAME", "STATE", "AGE", "TOOK", "BY", "REASON"},
 		Row: render.RowOf(func(r *provisionrv1.WorkflowRun) []any {
 			took := "-"
@@ -292,7 +296,8 @@ func recordView() render.View {
 		})}
 }
 
-// getDisks lists kept disks. It audits every provider, because only the response of an audit includes them.
+// getDisks lists the disks that outlive their machines ("kept" disks). Only AuditProvider reports them, so it is called for every
+// provider.
 func getDisks(ctx context.Context, c *session.Client, _ string, _ bool) ([]proto.Message, error) {
 	providers, err := c.Infra.ListProviders(ctx, &provisionrv1.ListInfraRequest{})
 	var disks []proto.Message

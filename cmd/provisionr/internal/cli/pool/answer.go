@@ -66,7 +66,7 @@ func machineHeadline(m *provisionrv1.Machine) string {
 		answer += ", but reports a problem"
 	case s.GetHold() != nil:
 		answer += ", and is " + findings.Held(s.GetHold())
-	case s.GetTurn() != nil:
+	case s.GetTurn() != nil: // A turn is permission to interrupt the machine's services.
 		answer += ", but is being interrupted"
 	case len(s.GetWarnings()) > 0:
 		answer += ", with " + text.Count(len(s.GetWarnings()), "warning")
@@ -89,12 +89,14 @@ func rolloutHeadline(r *provisionrv1.RolloutStatus) string {
 	return fmt.Sprintf("The %s of pool %s %s, with %d of %s up to date.", what, r.GetPool(), state, r.GetDone(), size)
 }
 
-// headline returns the sentences that say whether a pool passes `verify`. They agree with the command's exit code.
+// headline returns the sentences that say whether a pool passes `verify`, in agreement with the command's exit code. m contains the
+// result of each check (proof) on each machine.
 func (m matrix) headline() string {
 	const namedRanges = 3
 	pool := "Pool " + m.Pool.GetMetadata().GetName()
 	var faulty []string
 	for _, machine := range m.Machines {
+		// A machine fails if a proof is failed or missing, or if there is another reason (an objection), such as not being ready.
 		if !m.Totals(machine).Hold() || m.Objection(machine) != nil {
 			faulty = append(faulty, findings.Name(machine))
 		}
@@ -102,7 +104,7 @@ func (m matrix) headline() string {
 	switch {
 	case len(faulty) > 0:
 		return pool + " does not pass, because of " + fold.Brief(faulty, namedRanges) + ". The reasons follow the table."
-	case !m.Holds():
+	case !m.Passes():
 		return pool + " does not pass. The reason follows the table."
 	case len(m.Machines) == 0:
 		return pool + " has no machines to check."

@@ -10,6 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// The first sentence of `describe pool` is derived from the pool's conditions: AVAILABLE (enough machines are ready), SETTLED (the
+// latest change is complete) and STALLED (an operator must act). An older server reports no conditions, and gets no headline.
 func TestPoolHeadlineFollowsTheConditions(t *testing.T) {
 	const (
 		usable   = `conditions {type: CONDITION_TYPE_AVAILABLE status: true}`
@@ -37,7 +39,9 @@ func TestPoolHeadlineFollowsTheConditions(t *testing.T) {
 	}
 }
 
+// The output of `verify` starts with a sentence that says whether the pool passes.
 func TestVerifyBeginsWithAHeadline(t *testing.T) {
+	// newMatrix(n, checks, failing...) returns the results of n machines. The checks named in failing fail on web-2.
 	os := []string{"os"}
 	lacksAMachine, changing := newMatrix(2, os), newMatrix(2, os)
 	lacksAMachine.Pool.Spec = &provisionrv1.PoolSpec{Size: 3}

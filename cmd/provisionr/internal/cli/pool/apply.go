@@ -127,32 +127,33 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 			pools = append(pools, p.GetMetadata().GetName())
 		}
 	}
-	n := plantext.CountChanging(plan.Changes)
-	together := f.atOnce && len(pools) > 0
-	hasUnapprovedChanges := n > 0 && f.saved == nil
-	if hasUnapprovedChanges || together {
+	changeCount := plantext.CountChanging(plan.Changes)
+	changeAllAtOnce := f.atOnce && len(pools) > 0
+	hasUnapprovedChanges := changeCount > 0 && f.saved == nil
+	if hasUnapprovedChanges || changeAllAtOnce {
 		var question strings.Builder
 		question.WriteString(f.text.Reminder(s, plan.Changes))
-		if together {
+		if changeAllAtOnce {
 			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
 		}
-		fmt.Fprintf(&question, "apply %s?", text.Count(n, "change"))
+		fmt.Fprintf(&question, "apply %s?", text.Count(changeCount, "change"))
 		if err := session.Confirm(ctx, s, f.yes, question.String()); err != nil {
 			return err
 		}
 	}
 	req := cmp.Or(f.saved, &provisionrv1.ApplyRequest{Objects: objects, Origins: f.manifest.origins(objects)})
 	if hasUnapprovedChanges && !f.yes {
-		if req.Fingerprint, err = preview.Approved(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
+		if req.Fingerprint, err = preview.ApprovedFingerprint(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
 			return err
 		}
 	}
 	goals := goalsOf(pools)
-	if n == 0 {
+	if changeCount == 0 {
 		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
 		req.RequestId = session.RequestID()
-		// The client's guards against accidentally empty fields are off, because parsing already distinguished omitted from empty.
+		// By default, the client library rejects certain empty fields, which a Go caller may have forgotten to set. Turn these checks
+		// off, because the manifest parser has already distinguished omitted fields from empty ones.
 		applied, err := c.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req)
 		if err != nil {
 			return err
@@ -164,7 +165,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		}
 		fmt.Fprintln(s.Out, "applied")
 	}
-	if together {
+	if changeAllAtOnce {
 		for _, pool := range pools {
 			r, err := c.Rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, AtOnce: true, RequestId: session.RequestID()})
 			if err != nil {

@@ -46,7 +46,7 @@ func untilReady(ctx context.Context, c *session.Client, s render.Streams, f wait
 	for _, g := range goals {
 		w.pools = append(w.pools, g.pool)
 	}
-	err := w.until(ctx, f, func(ctx context.Context, _ poolSnapshot) (bool, error) {
+	err := w.pollUntil(ctx, f, func(ctx context.Context, _ poolSnapshot) (bool, error) {
 		all := true
 		for _, g := range goals {
 			reached, err := w.reached(ctx, g)
@@ -81,7 +81,7 @@ func (w *poolWaiter) reached(ctx context.Context, g *goal) (bool, error) {
 		return true, nil
 	case provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT:
 		if slices.ContainsFunc(response.GetConditions(), awaitsAgent) {
-			w.display.note(response.GetMessage()) // The table still shows that machine as ready.
+			w.display.showNotice(response.GetMessage()) // The table still shows that machine as ready.
 		}
 		return false, nil
 	case provisionrv1.WaitResult_WAIT_RESULT_ROLLED_BACK:

@@ -113,7 +113,7 @@ func newDeleteKind(o *session.Options, k deletable) *cobra.Command {
 			return d.abandonDisks(ctx, c, args)
 		}
 		lookup := target.NewResolver(c, cmd)
-		all, err := find(ctx, c, lookup, cmd, k.kind, args, false)
+		all, err := resolveObjects(ctx, c, lookup, cmd, k.kind, args, false)
 		if err != nil {
 			return err
 		}
@@ -166,7 +166,7 @@ func (d *deleter) deleteNamed(ctx context.Context, c *session.Client, cmd *cobra
 	var all []objectRef
 	for i, k := range deletables {
 		if names[i] != nil {
-			more, err := find(ctx, c, target.NewResolver(c, cmd), cmd, k.kind, names[i], true)
+			more, err := resolveObjects(ctx, c, target.NewResolver(c, cmd), cmd, k.kind, names[i], true)
 			if err != nil {
 				return err
 			}
@@ -176,9 +176,9 @@ func (d *deleter) deleteNamed(ctx context.Context, c *session.Client, cmd *cobra
 	return d.deleteSeveral(ctx, c, all)
 }
 
-// find resolves words and --selector to at least one object of a kind. It verifies that the objects exist, except that it accepts a
+// resolveObjects resolves words and --selector to at least one object of a kind. It verifies that the objects exist, except that it accepts a
 // single name unchecked if check is false.
-func find(ctx context.Context, c *session.Client, lookup *target.Resolver, cmd *cobra.Command,
+func resolveObjects(ctx context.Context, c *session.Client, lookup *target.Resolver, cmd *cobra.Command,
 	kind string, words []string, check bool) ([]objectRef, error) {
 	r := object.Kind(kind)
 	resolve, isTarget := r.Names, kind == "pool" || kind == "machine"
@@ -238,17 +238,17 @@ func (d *deleter) deleteOne(ctx context.Context, c *session.Client, item objectR
 	var approved []string
 	if !d.yes {
 		var err error
-		preview.Backups(ctx, c, d.streams.Err, namesOf([]objectRef{item}, "machine"))
+		preview.PrintBackupStatus(ctx, c, d.streams.Err, namesOf([]objectRef{item}, "machine"))
 		question := fmt.Sprintf(deletables[deletionOrder(item.kind)].question, item.name)
-		if item.kind == "machine" && preview.Adopted(ctx, c, d.streams.Err, []string{item.name}) {
+		if item.kind == "machine" && preview.WarnIfAllAdopted(ctx, c, d.streams.Err, []string{item.name}) {
 			question = "delete machine " + item.name + " from the cluster at once?"
 		}
-		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf([]objectRef{item}), nil, false, question); err != nil {
+		if approved, err = preview.ConfirmDeletion(ctx, c, d.streams, d.text, plannableDeletions([]objectRef{item}), nil, false, question); err != nil {
 			return err
 		}
 	} else if item.kind == "disk" {
 		// An error is ignored, because the deletion itself will report it.
-		_, _ = preview.ShowLosses(ctx, c, d.streams, d.text, &provisionrv1.PlanRequest{Deletions: planOf([]objectRef{item})})
+		_, _ = preview.ShowLosses(ctx, c, d.streams, d.text, &provisionrv1.PlanRequest{Deletions: plannableDeletions([]objectRef{item})})
 	}
 	return d.run(ctx, c, []objectRef{item}, nil, approved)
 }
@@ -259,7 +259,7 @@ func (d *deleter) abandonDisks(ctx context.Context, c *session.Client, slots []s
 	// Older servers ignore --abandon, and would delete a disk that is named by its ID. Detect them by requesting a plan for the
 	// deletion of a disk, which they reject as invalid.
 	for _, slot := range slots {
-		_, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Deletions: planOf([]objectRef{{"disk", slot}})})
+		_, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Deletions: plannableDeletions([]objectRef{{"disk", slot}})})
 		if errs.Is(err, errs.Invalid) {
 			return errs.New(errs.Unsupported, "cannot use --abandon: the servers are older than this program").
 				WithHint("with these servers, `provisionr delete disk PROVIDER/SLOT` does the same")
@@ -290,20 +290,20 @@ func (d *deleter) deleteSeveral(ctx context.Context, c *session.Client, all []ob
 	}
 	for _, k := range deletables {
 		if names := namesOf(all, k.kind); len(names) > 0 {
-			if k.kind == "machine" && preview.Adopted(ctx, c, d.streams.Err, names) {
+			if k.kind == "machine" && preview.WarnIfAllAdopted(ctx, c, d.streams.Err, names) {
 				k.loss = "at once"
 			}
 			fmt.Fprintln(d.streams.Err, strings.TrimSuffix("delete "+target.Describe(target.Kind(k.kind), names)+", "+k.loss, ", "))
 		}
 	}
-	preview.Backups(ctx, c, d.streams.Err, namesOf(all, "machine"))
+	preview.PrintBackupStatus(ctx, c, d.streams.Err, namesOf(all, "machine"))
 	// freed reports whether this command first deletes whatever uses the object, so that the plan's refusal to delete it can be
 	// ignored.
 	freed := func(kind, name string) bool {
 		return len(dependents[objectRef{deletables[deletionOrder(kind)].kind, name}]) > 0 || (kind == "Disk" && namesOf(all, "pool") != nil)
 	}
 	question := "delete " + text.Count(len(all), "object") + "?"
-	approved, err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, planOf(all), freed, d.yes, question)
+	approved, err := preview.ConfirmDeletion(ctx, c, d.streams, d.text, plannableDeletions(all), freed, d.yes, question)
 	if err != nil {
 		return err
 	}
@@ -319,7 +319,8 @@ func namesOf(all []objectRef, kind string) (names []string) {
 	return names
 }
 
-func planOf(all []objectRef) (deletions []*provisionrv1.Deletion) {
+// plannableDeletions returns a deletion for each object of a kind whose deletion the servers can preview in a plan.
+func plannableDeletions(all []objectRef) (deletions []*provisionrv1.Deletion) {
 	for _, item := range all {
 		if kind := plannedKind(item.kind); kind != "" {
 			deletions = append(deletions, &provisionrv1.Deletion{Kind: kind, Name: item.name})
@@ -332,8 +333,10 @@ func planOf(all []objectRef) (deletions []*provisionrv1.Deletion) {
 var childKinds = map[string]string{"zone": "record", "user": "token", "provider": "disk"}
 
 // run deletes the objects in order. Before it deletes a disk or an object that a pool uses, it waits until the deleted pools are gone,
-// because a pool keeps using these until its last machine is deleted. approved is nil, or contains the fingerprint of the confirmed
-// plan for each entry of planOf(all).
+// because a pool keeps using these until its last machine is deleted.
+//
+// approved is nil, or has one fingerprint for each entry of plannableDeletions(all). A fingerprint identifies the effects that the user
+// confirmed, and the servers refuse the deletion if its effects have changed since.
 func (d *deleter) run(ctx context.Context, c *session.Client, all []objectRef, dependents map[objectRef][]objectRef, approved []string) error {
 	poolsToAwait := namesOf(all, "pool")
 	for i, item := range all {

@@ -15,7 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// deletable is a kind that can be deleted.
+// deletable describes a kind of object that `provisionr delete` accepts. short is the help line of its subcommand.
 type deletable struct {
 	kind, short string
 	// question is the confirmation prompt for a single object. loss describes the consequences when several objects are listed.
@@ -50,7 +50,8 @@ type objectRef struct{ kind, name string }
 
 func (d objectRef) String() string { return d.kind + "/" + d.name }
 
-// plannedKind returns the kind as plans spell it, or "" if its deletion has no plan.
+// plannedKind converts a kind to the spelling of the Plan API, such as "vpn-peer" to "VpnPeer". It returns "" if the servers cannot
+// preview the deletion of that kind.
 func plannedKind(kind string) string {
 	for _, spelt := range append([]string{"Disk"}, spec.Kinds()...) {
 		if strings.EqualFold(spelt, strings.ReplaceAll(kind, "-", "")) {
@@ -60,7 +61,8 @@ func plannedKind(kind string) string {
 	return ""
 }
 
-// delete makes the request, and returns the line that reports its success. Any further lines are warnings.
+// delete asks the servers to delete the object, and returns the line that reports success, followed by any warnings. abandon is the
+// flag --abandon. fingerprint, if not empty, identifies the plan that the user confirmed.
 func (d objectRef) delete(ctx context.Context, c *session.Client, abandon bool, fingerprint string) (report string, err error) {
 	var response *provisionrv1.WriteResponse
 	id := session.RequestID()

@@ -107,7 +107,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	if err != nil {
 		return err
 	}
-	folded := render.Folds(poolSnapshot{machines: machines.Machines}.slots(), full)
+	folded := render.ShouldFold(poolSnapshot{machines: machines.Machines}.slots(), full)
 	events, err := recentEvents(ctx, c, name, folded)
 	if err != nil {
 		return err
@@ -198,7 +198,8 @@ func failuresOf(machines []*provisionrv1.Machine) (all []*provisionrv1.SlotFailu
 	return all
 }
 
-// writeProofs prints the results that are not proven, and the totals.
+// writeProofs prints the pool's proofs (checks that a machine matches the manifest) that did not pass, and the totals. shown lists the
+// failures that were already printed in full.
 func writeProofs(d render.Details, m matrix, shown ...*provisionrv1.Failure) {
 	if len(m.Assumptions) > 0 {
 		d.Title("Proofs")

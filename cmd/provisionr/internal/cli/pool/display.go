@@ -22,14 +22,14 @@ type display struct {
 	out   io.Writer
 	meter *progress.Meter
 	full  bool
-	// folded is true once there have been too many machines to show individually. It stays true when a pool shrinks, so that the
-	// remaining machines are not suddenly all printed.
+	// folded is true once there have been too many machines to show individually. Similar machines then share a row, such as
+	// "web-[1-200] ready". It stays true when a pool shrinks, so that the remaining machines are not suddenly all printed.
 	folded bool
 
 	status  progress.Status
 	tracker tracker
 	steps   stepLog
-	// lastNote is the last message that note printed.
+	// lastNote is the last message that showNotice printed.
 	lastNote string
 	// printedWaits contains a key for each reason for waiting that newWaits has already returned.
 	printedWaits map[string]bool
@@ -40,7 +40,7 @@ func newDisplay(out io.Writer, full bool) *display {
 }
 
 func (d *display) update(now poolSnapshot) {
-	d.folded = d.folded || render.Folds(now.slots(), d.full)
+	d.folded = d.folded || render.ShouldFold(now.slots(), d.full)
 	d.status = d.tracker.status(now)
 	switch {
 	case d.meter.Redraws():
@@ -58,8 +58,8 @@ func (d *display) update(now poolSnapshot) {
 	d.meter.Show(d.status)
 }
 
-// note shows a message alongside the progress: on a terminal until the next update, and in a log once.
-func (d *display) note(text string) {
+// showNotice shows a message alongside the progress: on a terminal until the next update, and in a log once.
+func (d *display) showNotice(text string) {
 	text = render.Clean(text)
 	if d.meter.Redraws() {
 		noted := d.status
@@ -77,7 +77,7 @@ func (d *display) note(text string) {
 // finish ends a wait with the table of machines and a line for each pool.
 func (d *display) finish(now poolSnapshot, goals []*goal) {
 	d.meter.Close()
-	writeMachines(d.out, now.machines, render.Folds(now.slots(), d.full))
+	writeMachines(d.out, now.machines, render.ShouldFold(now.slots(), d.full))
 	for _, p := range now.pools {
 		fmt.Fprintln(d.out, render.Clean(lastLine(p, goals)))
 	}
@@ -93,11 +93,11 @@ func (d *display) newWaits(now poolSnapshot) (lines []string) {
 				lines = append(lines, render.Clean(line))
 			}
 		}
-		waits := waitsFor(r)
+		waits := blockerText(r)
 		addOnce(waits, strings.FieldsFunc(waits, unicode.IsDigit))
 		for _, m := range r.GetMachines() {
 			if mayBeStarting(m) && !predates(m.GetFailure(), r) {
-				addOnce(awaitedText(m), fold.Likeness(m.GetMachine(), findings.Line(m.GetFailure())))
+				addOnce(gracePeriodText(m), fold.Likeness(m.GetMachine(), findings.Line(m.GetFailure())))
 			}
 		}
 	}
@@ -107,10 +107,10 @@ func (d *display) newWaits(now poolSnapshot) (lines []string) {
 // liveWaits returns, for the terminal, a line for each rollout that says what the rollout or one of its machines is waiting for.
 func liveWaits(now poolSnapshot) (lines []string) {
 	for _, r := range now.rollouts {
-		if waits := waitsFor(r); waits != "" {
+		if waits := blockerText(r); waits != "" {
 			lines = append(lines, render.Clean(waits))
 		} else if i := slices.IndexFunc(r.GetMachines(), mayBeStarting); i >= 0 && !predates(r.GetMachines()[i].GetFailure(), r) {
-			lines = append(lines, render.Clean(awaitedText(r.GetMachines()[i])))
+			lines = append(lines, render.Clean(gracePeriodText(r.GetMachines()[i])))
 		}
 	}
 	return lines
@@ -118,11 +118,11 @@ func liveWaits(now poolSnapshot) (lines []string) {
 
 // mayBeStarting reports whether a machine's failure may be part of a normal start. A refusal by the provider never is.
 func mayBeStarting(m *provisionrv1.RolloutMachine) bool {
-	return isAwaited(m) && !blocked(m.GetFailure())
+	return isInGracePeriod(m) && !isBlocked(m.GetFailure())
 }
 
-// blocked reports whether a failure means that the machine is waiting for something external.
-func blocked(f *provisionrv1.Failure) bool {
+// isBlocked reports whether a failure means that the machine is waiting for something external.
+func isBlocked(f *provisionrv1.Failure) bool {
 	return f.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
 }
 
@@ -143,14 +143,14 @@ func (s poolSnapshot) earlierFailure(m *provisionrv1.Machine) string {
 
 // failures returns the machines' current failures, except for machines that are still starting and failures that predate the rollout.
 func (s poolSnapshot) failures() (all []progress.Failure) {
-	lines := s.rolloutMachines()
+	rolloutByID := s.rolloutMachines()
 	for _, m := range s.machines {
 		id := m.GetMetadata().GetName()
 		text := findings.Line(findings.FailureOf(m))
-		if line := lines[id]; text == "" && line.GetState() == "failing" {
+		if line := rolloutByID[id]; text == "" && line.GetState() == "failing" {
 			text = rolloutMessage(line)
 		}
-		if text != "" && !mayBeStarting(lines[id]) && s.earlierFailure(m) == "" {
+		if text != "" && !mayBeStarting(rolloutByID[id]) && s.earlierFailure(m) == "" {
 			all = append(all, progress.Failure{ID: id, Machine: findings.Name(m), Text: text})
 		}
 	}
@@ -159,16 +159,17 @@ func (s poolSnapshot) failures() (all []progress.Failure) {
 
 // rolloutMachines returns the machines' states in their rollouts, by ID.
 func (s poolSnapshot) rolloutMachines() map[string]*provisionrv1.RolloutMachine {
-	lines := map[string]*provisionrv1.RolloutMachine{}
+	rolloutByID := map[string]*provisionrv1.RolloutMachine{}
 	for _, r := range s.rollouts {
 		for _, m := range r.GetMachines() {
-			lines[m.GetId()] = m
+			rolloutByID[m.GetId()] = m
 		}
 	}
-	return lines
+	return rolloutByID
 }
 
-// liveStates maps the rollout state of a ready machine to its table cell.
+// liveStates maps the rollout state of a ready machine to its table cell. A "turn" is a machine's permission to interrupt its services,
+// and a "held" machine has not been given the change yet.
 var liveStates = map[string]render.Cell{
 	"proven": {Text: "up to date", Style: render.Green}, "changing": {Text: "changing", Style: render.Yellow},
 	"turn": {Text: "in turn", Style: render.Yellow}, "waiting": {Text: "awaits turn"}, "held": {Text: "unchanged"},
@@ -178,9 +179,9 @@ var liveStates = map[string]render.Cell{
 // liveTable returns the table that is redrawn on a terminal. It has a row for each machine or, if folded, for each group of machines
 // with the same state and failure. The groups are not sorted by size, so that rows do not jump as machines move between them.
 func liveTable(now poolSnapshot, folded bool) *render.Table {
-	lines := now.rolloutMachines()
+	rolloutByID := now.rolloutMachines()
 	state := func(m *provisionrv1.Machine) render.Cell {
-		cell, ok := liveStates[lines[m.GetMetadata().GetName()].GetState()]
+		cell, ok := liveStates[rolloutByID[m.GetMetadata().GetName()].GetState()]
 		if phase := m.GetStatus().GetPhase(); !ok || phase != provisionrv1.Phase_PHASE_READY {
 			return render.PhaseCell(phase)
 		}
@@ -207,13 +208,13 @@ func liveTable(now poolSnapshot, folded bool) *render.Table {
 	}
 	slices.SortStableFunc(groups, func(a, b fold.Group[*provisionrv1.Machine]) int { return strings.Compare(rank(a), rank(b)) })
 	t := &render.Table{Header: []string{"COUNT", "STATE", "MACHINES", "MESSAGE"}}
-	for _, g := range fold.Last(groups, fails) {
+	for _, g := range fold.Last(groups, hasFailure) {
 		t.Add(render.Decimal(len(g.Items)), state(g.Items[0]), fold.Brief(g.Names, 3), g.Say(message))
 	}
 	return t
 }
 
-func fails(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }
+func hasFailure(m *provisionrv1.Machine) bool { return findings.FailureOf(m) != nil }
 
 // writeMachines prints a table of machines, if there are any. If folded is true, similar machines share a row, and only rows with a
 // single machine show an address.
@@ -229,7 +230,7 @@ func writeMachines(w io.Writer, machines []*provisionrv1.Machine, folded bool) e
 	}, true)
 	groups = fold.Last(groups, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY })
 	t := render.Table{Header: []string{"NAME", "COUNT", "PHASE", "ADDRESS", "MESSAGE"}}
-	for _, g := range fold.Last(groups, fails) {
+	for _, g := range fold.Last(groups, hasFailure) {
 		s, address := g.Items[0].GetStatus(), ""
 		if len(g.Items) == 1 {
 			address = s.GetAddress()

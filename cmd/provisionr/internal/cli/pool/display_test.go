@@ -12,7 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func machines(n int, phase provisionrv1.Phase) []*provisionrv1.Machine {
+func machinesInPhase(n int, phase provisionrv1.Phase) []*provisionrv1.Machine {
 	var out []*provisionrv1.Machine
 	for i := range n {
 		out = append(out, &provisionrv1.Machine{
@@ -24,14 +24,15 @@ func machines(n int, phase provisionrv1.Phase) []*provisionrv1.Machine {
 	return out
 }
 
+// When the output is not a terminal, the progress display prints an unchanged phase or a repeated notice only once.
 func TestLinesOnlyWhenSomethingChanges(t *testing.T) {
 	var out bytes.Buffer
 	d := newDisplay(&out, false)
 	for range 3 {
-		d.update(poolSnapshot{machines: machines(1, provisionrv1.Phase_PHASE_READY)})
+		d.update(poolSnapshot{machines: machinesInPhase(1, provisionrv1.Phase_PHASE_READY)})
 	}
-	d.note("waiting")
-	d.note("waiting")
+	d.showNotice("waiting")
+	d.showNotice("waiting")
 	d.meter.Close()
 	if got := out.String(); got != "web-1 ready\nwaiting\n" {
 		t.Errorf("got %q, want the phase and the note once each", got)
@@ -51,12 +52,13 @@ func TestCorrectionDoesNotShowThePreviousFailure(t *testing.T) {
 		"while it waits for its wave": {generation: 2, since: 30, shown: true},
 	} {
 		f := &provisionrv1.Failure{Cause: "a typo", Generation: tt.generation, Since: &timestamppb.Timestamp{Seconds: tt.since}}
-		now := poolSnapshot{machines: machines(1, provisionrv1.Phase_PHASE_DEGRADED), rollouts: []*provisionrv1.RolloutStatus{{
+		now := poolSnapshot{machines: machinesInPhase(1, provisionrv1.Phase_PHASE_DEGRADED), rollouts: []*provisionrv1.RolloutStatus{{
 			Pool: "web", Generation: 3, Since: &timestamppb.Timestamp{Seconds: 20}, State: "waiting", Reason: "web-1 fails: a typo",
 			Failure:  &provisionrv1.SlotFailure{Slot: "web-1", Failure: f},
 			Machines: []*provisionrv1.RolloutMachine{{Id: "m-0", Machine: "web-1", State: "failing", Failure: f}},
 		}}}
 		now.machines[0].Status.Failure = f
+		// Check every form of the display: the log's lines, the failures, the reasons for waiting, and the full and folded tables.
 		for _, part := range []any{new(stepLog).newLines(now), now.failures(), liveWaits(now), liveTable(now, false), liveTable(now, true)} {
 			if got := fmt.Sprint(part); strings.Contains(got, "a typo") != tt.shown {
 				t.Errorf("a failure %s: got %s, want it shown: %v", name, got, tt.shown)

@@ -36,7 +36,7 @@ func wantShort(t *testing.T, out string, patterns ...string) {
 // rollingOut returns a pool of 200 machines that is rolling out generation 2 in waves of 50. The first done machines have finished.
 func rollingOut(done int) poolSnapshot {
 	r := &provisionrv1.RolloutStatus{Pool: "web", Generation: 2, Settled: 1, Proven: 1, Size: 200, Changes: []string{"files"}, State: "progressing"}
-	s := poolSnapshot{machines: machines(200, provisionrv1.Phase_PHASE_READY),
+	s := poolSnapshot{machines: machinesInPhase(200, provisionrv1.Phase_PHASE_READY),
 		rollouts: []*provisionrv1.RolloutStatus{r}, pools: []*provisionrv1.Pool{{
 			Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2},
 			Spec:     &provisionrv1.PoolSpec{Size: 200, Rollout: &provisionrv1.RolloutPolicy{Waves: []string{"25%"}}},
@@ -54,7 +54,7 @@ func rollingOut(done int) poolSnapshot {
 	return s
 }
 
-// fail gives the machines with numbers from through to a failure whose cause includes the machine's name.
+// fail marks the machines web-FROM to web-TO, inclusive, as failing with the given cause followed by the machine's name.
 func (s poolSnapshot) fail(from, to int, cause string) poolSnapshot {
 	for i := from - 1; i < to; i++ {
 		f := &provisionrv1.Failure{Subject: "service/app", Cause: fmt.Sprintf("%s on web-%d", cause, i+1), Next: "the agent retries"}
@@ -79,6 +79,7 @@ func logOf(t *testing.T, seconds int, full bool, at func(second int) poolSnapsho
 	return out.String()
 }
 
+// One machine finishes every 3 s for ten minutes. The first summary, at 15 s, has no estimate of the remaining time; later ones do.
 func TestLogPrintsSummariesAtIntervals(t *testing.T) {
 	wantShort(t, logOf(t, 600, false, func(second int) poolSnapshot { return rollingOut(second / 3) }),
 		`^pool web: 200 of 200 ready, 4 up to date; wave 1 of 4, 15s so far$`,
@@ -100,6 +101,8 @@ func TestALogLosesNoFailure(t *testing.T) {
 		`^web-\[101-200\] +100 +ready.*\nweb-\[1-100\] +100 +ready +- +service/app: exit status 1 on web-1 \(as on web-1\)$`)
 }
 
+// Forty machines that are starting get one line, and the one machine with another reason gets a second. The provider's refusal of
+// web-42 to web-50 is not part of a normal start, so it is reported as a failure.
 func TestLogPrintsEachReasonForWaitingOnce(t *testing.T) {
 	out := logOf(t, 5, false, func(int) poolSnapshot {
 		s := rollingOut(0).fail(1, 40, "it is still starting").fail(41, 41, "check db fails").fail(42, 50, "no capacity")
@@ -131,6 +134,8 @@ func TestPausedRolloutHasNoTimeEstimate(t *testing.T) {
 	wantShort(t, out, `; wave 4 of 4, paused, 8m0s so far$`)
 }
 
+// `rollout status` has one row for each combination of generation, state and cause. The columns matched here are the machines, their
+// count, their generation and their state.
 func TestRolloutStatusFolds(t *testing.T) {
 	var out bytes.Buffer
 	r := rollingOut(60).fail(61, 190, "exit status 1").fail(7, 7, "exit status 137").rollouts[0]
@@ -139,6 +144,7 @@ func TestRolloutStatusFolds(t *testing.T) {
 		`^web-\[61-100\] +40 +2 +failing`, `^web-7 +1 +2 +failing .* exit status 137 on web-7$`)
 }
 
+// The error for a halted rollout merges 150 equal failures into one entry, but still lists each distinct failure.
 func TestAHaltNamesAllFailures(t *testing.T) {
 	s := rollingOut(0).fail(1, 150, "exit status 1")
 	for i := range 5 {
@@ -149,6 +155,8 @@ func TestAHaltNamesAllFailures(t *testing.T) {
 	wantShort(t, out.String(), `^web-\[1-150\]: service/app: exit status 1`, `^web-151: .*signal 0`, `^web-155: .*signal 4`)
 }
 
+// Of 200 machines, web-2 fails the check "files", web-101 to web-200 fail "clock" and have a disk warning, and web-51 to web-70 have no
+// result for "os". `verify` merges messages that differ only in their measurements.
 func TestVerifyFolds(t *testing.T) {
 	m := newMatrix(200, []string{"os", "clock", "files"}, "files")
 	for _, machine := range m.Machines[100:] {

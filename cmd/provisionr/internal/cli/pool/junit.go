@@ -48,7 +48,8 @@ func (s *junitSuite) add(c junitCase) {
 	s.Cases = append(s.Cases, c)
 }
 
-// writeJUnit writes a suite for each pool. A suite has a failure exactly if its pool makes verify fail.
+// writeJUnit writes the results of `provisionr verify` as JUnit XML, with one suite for each pool. A matrix contains a pool's results
+// for each machine and assumption (a requirement such as "nginx is running"). A suite has a failure exactly if its pool fails verify.
 func writeJUnit(w io.Writer, matrices []matrix) error {
 	var out junitSuites
 	for _, m := range matrices {
@@ -71,7 +72,7 @@ func (m matrix) junitSuite() junitSuite {
 	for _, machine := range m.Machines {
 		slot := findings.Name(machine)
 		class := suite.Name + "." + slot
-		if objection := m.Objection(machine); objection != nil && !m.explains(machine, objection) {
+		if objection := m.Objection(machine); objection != nil && !m.proofsShowFailure(machine, objection) {
 			suite.add(junitCase{Class: class, Name: "ready", Failure: junitFailure(slot, objection)})
 		}
 		for _, a := range m.Assumptions {

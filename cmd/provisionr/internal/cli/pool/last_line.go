@@ -9,8 +9,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// lastLine returns the final line of output about a pool that a command waited for. It says that the pool is ready only if the awaited
-// generation in goals was reached. A pool without a goal is being deleted.
+// lastLine returns the final line that a command such as `apply` prints after waiting for pool p, for example "pool web is ready: 3 of
+// 3 machines are up to date".
+//
+// Each goal names a pool and the version of its spec that the command waited for, and contains the servers' last response. The line
+// says "ready" only if that version was fully rolled out. A command that waits for a deletion has no goals.
 func lastLine(p *provisionrv1.Pool, goals []*goal) string {
 	name, status := p.GetMetadata().GetName(), p.GetStatus()
 	i := slices.IndexFunc(goals, func(g *goal) bool { return g.pool == name })

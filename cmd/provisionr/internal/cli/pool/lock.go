@@ -17,7 +17,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// NewLock returns the command `lock`.
+// NewLock returns the command `lock`. A package lock is like a lock file: it records the exact version of each OS package of a pool, so
+// that all machines install the same versions. Each generation (version) of a pool's spec refers to its lock by ID.
 func NewLock(o *session.Options) *cobra.Command {
 	return session.Group("lock", "Show, update and copy the locked package versions of pools",
 		newLockShow(o), newLockUpdate(o), newLockExport(o), newLockImport(o))
@@ -117,6 +118,7 @@ func (f *lockUpdateFlags) run(ctx context.Context, c *session.Client, s render.S
 	}
 	req := &provisionrv1.UpdateLockRequest{Pool: pool, Lock: plan.GetLock(), Generation: plan.GetGeneration(), RequestId: session.RequestID()}
 	if !f.yes {
+		// The fingerprint makes the servers refuse the request if its effects differ from the plan that the user confirmed.
 		req.Fingerprint = plan.GetFingerprint()
 	}
 	r, err := c.Locks.UpdateLock(ctx, req)

@@ -14,6 +14,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newLockExport returns the command `lock export`. A package lock records the exact versions of a pool's OS packages. The archive also
+// contains the package files, so that another cluster can install them without a repository.
 func newLockExport(o *session.Options) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "export POOL-OR-ID FILE",

@@ -27,8 +27,11 @@ func (f *manifestFlags) origins(objects []*provisionrv1.Object) map[string]*prov
 	return all
 }
 
-// recordOrigins stores the origins of pools when `apply` has found nothing to change. planned is the version of the state that the plan
-// was based on. Errors are ignored, because an apply without changes must also succeed for users who may only read.
+// recordOrigins stores the origins of pools when `apply` has found nothing to change, for example because the manifest was only moved
+// to another file. It applies the unchanged pools again, together with their origins.
+//
+// planned is the version of the cluster's state at which the plan found no changes. Errors are ignored, because an apply without
+// changes must also succeed for read-only users.
 func recordOrigins(ctx context.Context, c *session.Client, planned *provisionrv1.Version,
 	objects []*provisionrv1.Object, origins map[string]*provisionrv1.Origin) {
 	req := &provisionrv1.ApplyRequest{Origins: origins, RequestId: session.RequestID()}
@@ -40,7 +43,7 @@ func recordOrigins(ctx context.Context, c *session.Client, planned *provisionrv1
 		pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: spec.Name(o)})
 		m, stored := pool.GetMetadata(), pool.GetOrigin()
 		recorded := stored.GetTool() == wanted.GetTool() && stored.GetFile() == wanted.GetFile() && stored.GetGeneration() == m.GetGeneration()
-		// The user has confirmed nothing, so skip a pool that changed after the plan: applying it would revert that change.
+		// Skip a pool that someone changed after the plan was made. Applying it would revert that change without confirmation.
 		if err == nil && !recorded && m.GetVersion().GetIndex() <= planned.GetIndex() {
 			o = proto.CloneOf(o)
 			spec.Metadata(o).Version = m.GetVersion()
@@ -50,6 +53,7 @@ func recordOrigins(ctx context.Context, c *session.Client, planned *provisionrv1
 	if len(req.Objects) == 0 {
 		return
 	}
+	// A cluster below this feature level cannot store origins.
 	if info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{}); err == nil && info.GetCluster().GetFeatureLevel() >= origin.Level {
 		_, _ = c.Manifests.Apply(ctx, req)
 	}

@@ -63,12 +63,12 @@ type poolWaiter struct {
 // untilGone waits until none of the pools exists.
 func untilGone(ctx context.Context, c *session.Client, s render.Streams, f waitFlags, pools []string) error {
 	w := &poolWaiter{client: c, streams: s, pools: pools}
-	return w.until(ctx, f, func(_ context.Context, now poolSnapshot) (bool, error) { return len(now.pools) == 0, nil })
+	return w.pollUntil(ctx, f, func(_ context.Context, now poolSnapshot) (bool, error) { return len(now.pools) == 0, nil })
 }
 
-// until polls and displays the pools until done returns true or an error. It retries after timeouts and unavailable servers, even if
+// pollUntil polls and displays the pools until done returns true or an error. It retries after timeouts and unavailable servers, even if
 // the error comes from done.
-func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.Context, poolSnapshot) (bool, error)) error {
+func (w *poolWaiter) pollUntil(ctx context.Context, f waitFlags, done func(context.Context, poolSnapshot) (bool, error)) error {
 	bounded, cancel := f.withTimeout(ctx)
 	defer cancel()
 	w.display = newDisplay(w.streams.Out, f.full())
@@ -96,7 +96,7 @@ func (w *poolWaiter) until(ctx context.Context, f waitFlags, done func(context.C
 			times.Sleep(bounded, time.Second)
 		case errs.Is(errs.FromRPC(err), errs.Unavailable):
 			// Keep waiting while servers restart or fail over.
-			w.display.note("waiting for a server: " + err.Error())
+			w.display.showNotice("waiting for a server: " + err.Error())
 			index = 0
 			times.Sleep(bounded, time.Second)
 		case err != nil:

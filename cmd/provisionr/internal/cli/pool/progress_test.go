@@ -20,6 +20,7 @@ func TestTimeoutGivesTheServersReason(t *testing.T) {
 	}
 }
 
+// If `apply` times out while it waits for an automatic rollback, its error must still say that the user's change was rolled back.
 func TestTimeoutSaysThatTheChangeWasRolledBack(t *testing.T) {
 	w := &poolWaiter{pools: []string{"web"}, goals: []*goal{{pool: "web", rolledBack: errors.New("undone")}}}
 	got := w.waitError(t.Context(), waitFlags{}, poolSnapshot{}).Error()

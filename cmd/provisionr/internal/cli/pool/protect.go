@@ -99,7 +99,8 @@ func setProtection(ctx context.Context, c *session.Client, name string, protect 
 	}
 }
 
-// protectionChange returns the stored pool, with its version and the wanted safety.protect. It returns nil if the pool has that already.
+// protectionChange returns the object to apply in order to set safety.protect: the stored pool with that one field changed. The object
+// keeps its version, so that a concurrent change causes a conflict. It returns nil if the field already has the wanted value.
 func protectionChange(ctx context.Context, c *session.Client, name string, protect bool) ([]*provisionrv1.Object, error) {
 	pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
 	if err != nil || pool.GetSpec().GetSafety().GetProtect() == protect {

@@ -16,7 +16,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// NewRollout returns the command `rollout`.
+// NewRollout returns the command `rollout`. A rollout delivers a changed pool spec to the machines in batches (waves). In the help
+// texts, a change is "proven" on a machine once the machine's checks pass with it, and a "turn" is a machine's permission to interrupt
+// its services.
 func NewRollout(o *session.Options) *cobra.Command {
 	c := session.Group("rollout", "Inspect and control rollouts",
 		newRolloutStatus(o), newRolloutPause(o), newRolloutResume(o), newRolloutAbort(o), newRolloutUndo(o), newRolloutHistory(o),
@@ -29,7 +31,8 @@ fails on a machine, the rollout halts and the remaining machines stay unchanged.
 	return c
 }
 
-// newSteerCommand builds a command that controls the rollout of each of its pools. If all is not nil, the command also accepts --all.
+// newSteerCommand builds a subcommand such as pause or resume. The command calls steer for each selected pool, and prints the response.
+// If all is not nil, the command also has the flag --all, which calls steer once with an empty pool name.
 func newSteerCommand(o *session.Options, use, short, long string, all *bool,
 	steer func(ctx context.Context, c *session.Client, pool string) (*provisionrv1.SteerRolloutResponse, error),
 ) *cobra.Command {

@@ -21,6 +21,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newRolloutHistory returns the command `rollout history`. A generation, which the API also calls a revision, is a numbered version of
+// a pool's spec. It is "proven" once all machines have passed their checks with it.
 func newRolloutHistory(o *session.Options) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{
@@ -114,6 +116,7 @@ resizes.`,
 				Pool: args[0], To: plan.GetTo(), Generation: plan.GetGeneration(), RequestId: session.RequestID(),
 			}
 			if !yes {
+				// The fingerprint makes the servers refuse the request if its effects differ from the plan that the user confirmed.
 				req.Fingerprint = plan.GetFingerprint()
 			}
 			r, err := c.Rollouts.UndoRollout(ctx, req)

@@ -20,6 +20,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newRolloutStatus returns the command `rollout status`. A rollout delivers a generation (a numbered version of a pool's spec) to the
+// pool's machines. The generation is "proven" on a machine once the machine's checks pass with it.
 func newRolloutStatus(o *session.Options) *cobra.Command {
 	var f render.Output
 	var wait bool
@@ -115,7 +117,7 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
 	d.Field("ready", fmt.Sprintf("%d of %d", findings.ReadyIn(r), r.GetSize()))
 	if len(r.GetMachines()) > 0 {
 		fmt.Fprintln(w)
-		writeRolloutMachines(w, r.GetMachines(), render.Folds(len(r.GetMachines()), full))
+		writeRolloutMachines(w, r.GetMachines(), render.ShouldFold(len(r.GetMachines()), full))
 	}
 	if undo := r.GetUndo(); undo.GetFailure() != nil {
 		d.Title("Why it was rolled back")
@@ -127,6 +129,8 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
 	}
 }
 
+// writeRolloutMachines prints a row for each machine. If folded is true, machines in the same state share a row, such as web-[1-50],
+// which shows the longest time that any of them has been in that state. Failing machines then come last.
 func writeRolloutMachines(w io.Writer, machines []*provisionrv1.RolloutMachine, folded bool) error {
 	if !folded {
 		t := render.Table{Header: []string{"MACHINE", "GENERATION", "STATE", "FOR", "WHY"}}
@@ -159,8 +163,8 @@ func undoText(r *provisionrv1.RolloutStatus) string {
 
 func rolloutMessage(m *provisionrv1.RolloutMachine) string {
 	switch {
-	case isAwaited(m):
-		return awaitedText(m)
+	case isInGracePeriod(m):
+		return gracePeriodText(m)
 	case m.GetFailure() != nil:
 		return findings.Headline("", m.GetFailure())
 	}

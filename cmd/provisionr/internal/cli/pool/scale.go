@@ -70,6 +70,7 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 	return target.Verb{Kind: target.Pool, Count: allButLast, Then: 1}.Bind(o, cmd)
 }
 
+// allButLast tells Bind that every argument except the last, which is the size, names a pool.
 func allButLast(_ context.Context, _ *target.Resolver, args []string) (int, error) {
 	return len(args) - 1, nil
 }
@@ -120,7 +121,7 @@ func previewScaling(ctx context.Context, c *session.Client, s render.Streams, pr
 	}
 	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?",
 		name, from, size, text.Count(int(from-size), "machine"))
-	if plan != nil && preview.Static(ctx, c, pool.GetSpec().GetProvider()) {
+	if plan != nil && preview.IsStaticProvider(ctx, c, pool.GetSpec().GetProvider()) {
 		question = fmt.Sprintf("scale pool %s from %d to %d, with these losses?", name, from, size)
 	}
 	if err := session.Confirm(ctx, s, false, question); err != nil {

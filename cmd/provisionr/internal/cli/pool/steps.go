@@ -11,8 +11,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// stepLog produces the progress lines for output that is not a terminal. It remembers the last state of each machine and pool, so that
-// it reports only changes: new phases and messages, turns (a machine's permission to interrupt its services), and reasons for waiting.
+// stepLog produces the progress lines of commands such as `apply` when the output is not a terminal. It remembers the last state of
+// each machine and pool, so that it reports only changes, such as:
+//
+//	web-1 begins its turn: restart nginx.service
+//	web-1 has generation 4, proven after 12s
+//
+// A turn is a machine's permission to interrupt its services. A generation is a version of the pool's spec, and it is proven when the
+// machine's checks pass with it.
 type stepLog struct {
 	// These maps are keyed by machine ID.
 	phases   map[string]provisionrv1.Phase
@@ -48,7 +54,7 @@ func (w *stepLog) newLines(now poolSnapshot) []string {
 func (w *stepLog) newPhases(now poolSnapshot) (out []string) {
 	for _, m := range now.machines {
 		id, phase := m.GetMetadata().GetName(), m.GetStatus().GetPhase()
-		message := cmp.Or(now.earlierFailure(m), render.OwnMessage(m))
+		message := cmp.Or(now.earlierFailure(m), render.ActivityMessage(m))
 		hasNewMessage := phase == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
 		if w.phases[id] == phase && !hasNewMessage {
 			continue
@@ -94,12 +100,12 @@ func (w *stepLog) newTurns(now poolSnapshot) (out []string) {
 				}
 			}
 			key := failureKey{m.GetFailure().GetKind(), m.GetFailure().GetSubject(), m.GetWanted()}
-			if isAwaited(m) && !predates(m.GetFailure(), r) && key != w.awaited[m.GetId()] {
+			if isInGracePeriod(m) && !predates(m.GetFailure(), r) && key != w.awaited[m.GetId()] {
 				w.awaited[m.GetId()] = key
-				out = append(out, awaitedText(m))
+				out = append(out, gracePeriodText(m))
 			}
 		}
-		waits := waitsFor(r)
+		waits := blockerText(r)
 		waitKey := waits
 		if i := slices.IndexFunc(r.GetMachines(), func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" }); i >= 0 && waits != "" {
 			waitKey = r.GetMachines()[i].GetMachine() // Compare by machine, because its error may differ on each retry.
@@ -117,16 +123,18 @@ func hasDeadline(m *provisionrv1.RolloutMachine) bool {
 	return (m.GetState() == "turn" || m.GetState() == "changing") && m.GetDeadline() != nil
 }
 
-// isAwaited reports whether a machine has a failure but still has time to recover, for example while a service is starting.
-func isAwaited(m *provisionrv1.RolloutMachine) bool { return hasDeadline(m) && m.GetFailure() != nil }
+// isInGracePeriod reports whether a machine has a failure but still has time to recover, for example while a service is starting.
+func isInGracePeriod(m *provisionrv1.RolloutMachine) bool {
+	return hasDeadline(m) && m.GetFailure() != nil
+}
 
-func awaitedText(m *provisionrv1.RolloutMachine) string {
+func gracePeriodText(m *provisionrv1.RolloutMachine) string {
 	deadline := m.GetDeadline().AsTime().Local().Format(time.TimeOnly)
 	return fmt.Sprintf("waiting until %s for %s", deadline, findings.Headline(m.GetMachine(), m.GetFailure()))
 }
 
-// waitsFor describes what blocks a rollout and the command that unblocks it, or returns "".
-func waitsFor(r *provisionrv1.RolloutStatus) string {
+// blockerText describes what blocks a rollout and the command that unblocks it, or returns "".
+func blockerText(r *provisionrv1.RolloutStatus) string {
 	waiting := r.GetState() == "waiting" && !predates(r.GetFailure().GetFailure(), r)
 	if !waiting && r.GetState() != "paused" {
 		return ""

@@ -21,12 +21,14 @@ type tracker struct {
 	byPool map[string]*generationProgress
 }
 
-// generationProgress is the progress of the rollout of one generation of a pool.
+// generationProgress is the progress of the rollout of one generation (version) of a pool's spec. A rollout changes the machines in
+// batches, called waves.
 type generationProgress struct {
 	generation uint64
 	// mostLeft is the highest number of remaining machines seen so far. wave is the current wave: the group of machines being changed.
 	mostLeft, wave int
-	// byMachine is the pace within that wave, and byWave the pace from one wave's start to the next, which includes the pauses.
+	// byMachine measures how fast machines finish within the current wave. byWave measures from the start of one wave to the start of
+	// the next, and so includes the pauses between waves.
 	byMachine, byWave progress.Pace
 }
 
@@ -108,6 +110,7 @@ func machinesLeft(p *provisionrv1.Pool) int {
 // waveOf returns the current wave and the number of waves. Both are 0 for a change without waves, such as a new pool or a resize.
 func waveOf(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) (wave, waves int) {
 	changesMoreThanSize := slices.ContainsFunc(r.GetChanges(), func(field string) bool { return field != "size" })
+	// Proven is the last generation that passed its checks on all machines. AtOnce is a generation applied with --at-once.
 	isNewPool := r.GetProven() == 0
 	isFinished := r.GetProven() == r.GetGeneration()
 	isAtOnce := p.GetRollout().GetAtOnce() == r.GetGeneration()
@@ -164,7 +167,7 @@ func summary(now poolSnapshot) string {
 	lines := now.rolloutMachines()
 	for _, m := range now.machines {
 		phase, failure := m.GetStatus().GetPhase(), findings.FailureOf(m)
-		if failure != nil && !blocked(failure) && !isAwaited(lines[m.GetMetadata().GetName()]) {
+		if failure != nil && !isBlocked(failure) && !isInGracePeriod(lines[m.GetMetadata().GetName()]) {
 			failing++
 		} else if phase != provisionrv1.Phase_PHASE_READY {
 			phases[phase]++

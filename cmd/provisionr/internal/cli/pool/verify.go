@@ -64,7 +64,8 @@ a warning. The JUnit report has a failure in the same cases.`,
 	return target.Verb{Kind: target.Pool, Takes: target.Several, Optional: true}.Bind(o, cmd)
 }
 
-// A matrix is a pool's proof results, by machine and assumption, with the methods that print them.
+// A matrix contains the results that `verify` prints for one pool, by machine and assumption. An assumption is a requirement from the
+// manifest, such as "nginx is running", and a proof is the result of checking it on a machine.
 type matrix struct {
 	findings.Sheet
 	// folded merges machines with equal results into one row.
@@ -97,12 +98,12 @@ func runVerify(ctx context.Context, c *session.Client, s render.Streams, f verif
 			return err
 		}
 		sheet := findings.NewSheet(pool, proofs)
-		matrices = append(matrices, matrix{sheet, render.Folds(len(sheet.Machines), f.full)})
+		matrices = append(matrices, matrix{sheet, render.ShouldFold(len(sheet.Machines), f.full)})
 	}
 	if err := writeMatrices(s, f.output.Format, matrices); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(matrices, func(m matrix) bool { return !m.Holds() }) {
+	if slices.ContainsFunc(matrices, func(m matrix) bool { return !m.Passes() }) {
 		return session.ExitError
 	}
 	return nil

@@ -16,8 +16,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// writeObjections prints the objections: the reasons other than proof results why the pool fails `verify`, such as a machine that is
-// not ready. It skips an objection that the proof results already show. It also lists the machines that are on hold.
+// writeObjections prints the first part of the details below the table of `provisionr verify`. That table shows proofs: the results of
+// checking each of the manifest's requirements (assumptions) on each machine.
+//
+// An objection is any other reason why the pool fails, such as a machine that is not ready. writeObjections skips an objection that the
+// proofs already show. It also lists the machines that are on hold for maintenance. If m.folded is set, machines with the same message
+// share a line, here and in the functions below.
 func (m matrix) writeObjections(w io.Writer) {
 	if objection := m.PoolObjection(); objection != "" {
 		fmt.Fprintln(w, render.Red.Paint(render.Clean(objection), render.Colours(w)))
@@ -29,7 +33,7 @@ func (m matrix) writeObjections(w io.Writer) {
 		if machine.GetStatus().GetHold() != nil {
 			held = append(held, machine)
 		}
-		if objection := m.Objection(machine); objection != nil && !m.explains(machine, objection) {
+		if objection := m.Objection(machine); objection != nil && !m.proofsShowFailure(machine, objection) {
 			objections = append(objections, findings.OnSlot(findings.Name(machine), objection))
 		}
 	}
@@ -42,8 +46,8 @@ func (m matrix) writeObjections(w io.Writer) {
 	}
 }
 
-// explains reports whether a machine's proof results already show its failure f, so that f need not be printed separately.
-func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure) bool {
+// proofsShowFailure reports whether a machine's proof results already show its failure f, so that f need not be printed separately.
+func (m matrix) proofsShowFailure(machine *provisionrv1.Machine, f *provisionrv1.Failure) bool {
 	totals := m.Totals(machine)
 	switch f.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_SILENT:
@@ -51,8 +55,8 @@ func (m matrix) explains(machine *provisionrv1.Machine, f *provisionrv1.Failure)
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP:
 		return false // A proof shows the effect of a failed configuration step, but not its cause.
 	case provisionrv1.FailureKind_FAILURE_KIND_UNIT:
-		// Require a proof with the same kind of failure, because a service that rejected a change may be starting with its earlier
-		// files.
+		// Only a proof with the same kind of failure will do. A service that rejected its new configuration may be restarting with the
+		// old files, and its proof then fails for a different reason.
 		shows := func(p *provisionrv1.Proof) bool { return p.GetFailure().GetKind() == f.GetKind() }
 		return slices.ContainsFunc(m.Assumptions, func(a string) bool { return slices.ContainsFunc(m.Proofs(machine, a), shows) })
 	}
@@ -201,7 +205,7 @@ func (m matrix) writeTotals(w io.Writer) {
 	fmt.Fprintf(w, "pool %s: %s\n", m.Pool.GetMetadata().GetName(), totals)
 	// A machine that rejected a change still passes the proofs of its earlier configuration. The last line must not look like a success
 	// then.
-	if totals.Hold() && !m.Holds() {
+	if totals.Hold() && !m.Passes() {
 		fmt.Fprintln(w, render.Red.Paint("the pool is not as its manifest says: see above", render.Colours(w)))
 	}
 }

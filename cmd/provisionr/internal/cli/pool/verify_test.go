@@ -12,9 +12,11 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 )
 
-// newMatrix returns the proof results of n machines. All assumptions are proven, except that those in fails fail on the second machine.
+// newMatrix returns the results that `verify` would get for the machines web-1 to web-n. Each assumption (a requirement to check, such
+// as "os") passes everywhere, except that those listed in fails fail on web-2. Their found value has an escape sequence, to test
+// sanitising.
 func newMatrix(n int, assumptions []string, fails ...string) matrix {
-	r := &provisionrv1.ListProofsResponse{Machines: machines(n, provisionrv1.Phase_PHASE_READY)}
+	r := &provisionrv1.ListProofsResponse{Machines: machinesInPhase(n, provisionrv1.Phase_PHASE_READY)}
 	for i, m := range r.Machines {
 		id := m.Metadata.Name
 		for _, a := range assumptions {
@@ -37,7 +39,13 @@ func TestMatrixWraps(t *testing.T) {
 		many = append(many, fmt.Sprintf("assumption.%02d", i))
 	}
 	for _, c := range []struct{ machines, assumptions, width, tables int }{
-		{2, 31, 80, 1}, {10, 31, 80, 2}, {10, 31, 30, 5}, {11, 31, 120, 5}, {200, 5, 120, 1}, {3, 3, 1, 3}, {0, 0, 80, 1},
+		{machines: 2, assumptions: 31, width: 80, tables: 1}, // Up to ten machines are columns.
+		{machines: 10, assumptions: 31, width: 80, tables: 2},
+		{machines: 10, assumptions: 31, width: 30, tables: 5},
+		{machines: 11, assumptions: 31, width: 120, tables: 5}, // With more, the assumptions are the columns.
+		{machines: 200, assumptions: 5, width: 120, tables: 1},
+		{machines: 3, assumptions: 3, width: 1, tables: 3}, // A table has at least one column, even if it does not fit.
+		{machines: 0, assumptions: 0, width: 80, tables: 1},
 	} {
 		m := newMatrix(c.machines, many[:c.assumptions])
 		tables, cells := m.tables(c.width), 0
@@ -67,7 +75,7 @@ func TestMatrixTellsWhatToDo(t *testing.T) {
 	}
 	want := "FAIL web-2 hadoop.ptr\n     expected: x\n     found:    y[31m\n     by:       web-2\n     remedy:   do z\n" +
 		"pool web: 5 proven, 1 failed, 0 not provable, 0 missing\n"
-	if !strings.HasSuffix(out.String(), want) || m.Holds() {
+	if !strings.HasSuffix(out.String(), want) || m.Passes() {
 		t.Errorf("got %q, want it to end with %q", out.String(), want)
 	}
 }

@@ -139,7 +139,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	if err != nil && ctx.Err() == nil && (bounded.Err() != nil || errs.Is(errs.FromRPC(err), errs.Timeout)) {
 		slices.SortFunc(pending, fold.Compare)
 		names := strings.Join(pending, ", ")
-		if render.Folds(len(pending), f.wait.full()) {
+		if render.ShouldFold(len(pending), f.wait.full()) {
 			names = fold.Brief(pending, fold.Few)
 		}
 		return errs.New(errs.Timeout, "the condition %q was not met within %s: still waiting for %s", f.condition, f.wait.timeout, names).

@@ -52,9 +52,10 @@ func withoutErrors(changes []*provisionrv1.Change) (out []*provisionrv1.Change) 
 	return out
 }
 
-// Approved returns the fingerprint of the plan that the user has confirmed. The servers reject a request with this fingerprint if its
-// effects have changed since. For older servers, Approved returns "" and instead plans again to check that the plan is unchanged.
-func Approved(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, shown *provisionrv1.PlanResponse) (string, error) {
+// ApprovedFingerprint returns the fingerprint (a hash of the effects) of the plan that the user has confirmed. The servers reject a
+// request with this fingerprint if its effects have changed since. shown.Binding is false if the servers are too old for that. The
+// function then returns "", and instead plans again to check that the plan is unchanged.
+func ApprovedFingerprint(ctx context.Context, c *session.Client, req *provisionrv1.PlanRequest, shown *provisionrv1.PlanResponse) (string, error) {
 	if shown.Binding {
 		return shown.GetFingerprint(), nil
 	}

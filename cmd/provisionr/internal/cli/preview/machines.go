@@ -11,19 +11,19 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Static reports whether the named provider is static, which means that it adopts existing machines instead of launching them. It
+// IsStaticProvider reports whether the named provider is static, which means that it adopts existing machines instead of launching them. It
 // returns false if the provider cannot be read.
-func Static(ctx context.Context, c *session.Client, provider string) bool {
+func IsStaticProvider(ctx context.Context, c *session.Client, provider string) bool {
 	p, _ := c.Infra.GetProvider(ctx, &provisionrv1.GetObjectRequest{Name: provider})
 	return p.GetSpec().GetStatic() != nil
 }
 
-// Adopted reports whether all the machines belong to static providers, so that deleting them destroys no data. If so, it warns that the
-// machines keep running.
-func Adopted(ctx context.Context, c *session.Client, w io.Writer, machines []string) bool {
+// WarnIfAllAdopted reports whether all the machines belong to static providers, so that deleting them destroys no data. If so, it also
+// prints a warning that the machines keep running.
+func WarnIfAllAdopted(ctx context.Context, c *session.Client, w io.Writer, machines []string) bool {
 	for _, name := range machines {
 		m, err := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})
-		if err != nil || !Static(ctx, c, m.GetSpec().GetProvider()) {
+		if err != nil || !IsStaticProvider(ctx, c, m.GetSpec().GetProvider()) {
 			return false
 		}
 	}
@@ -31,9 +31,9 @@ func Adopted(ctx context.Context, c *session.Client, w io.Writer, machines []str
 	return true
 }
 
-// Backups prints the state of the backups of each pool whose machines are about to lose their data. It ignores errors, because the
+// PrintBackupStatus prints the state of the backups of each pool whose machines are about to lose their data. It ignores errors, because the
 // caller's next request reports them.
-func Backups(ctx context.Context, c *session.Client, w io.Writer, machines []string) {
+func PrintBackupStatus(ctx context.Context, c *session.Client, w io.Writer, machines []string) {
 	seen := map[string]bool{"": true}
 	for _, name := range machines {
 		m, _ := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name})

@@ -8,6 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// In the output of `plan --machines`, the 199 machines with an identical diff share one entry. big-200 gets its own, although its diff
+// differs only in an address.
 func TestMachinesWithEqualDifferencesAreFolded(t *testing.T) {
 	var plans []*provisionrv1.MachinePlan
 	for i := range 200 {

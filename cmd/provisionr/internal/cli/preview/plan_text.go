@@ -60,11 +60,11 @@ func (p Text) Reminder(s render.Streams, changes []*provisionrv1.Change) string 
 // Machines prints what each machine would do.
 func (p Text) Machines(w io.Writer, machines []*provisionrv1.MachinePlan) {
 	on := render.Colours(w)
-	// Group machines only if their diffs are identical. The hash keeps fold.Alike from ignoring names and addresses, which the reader
-	// must check.
+	// In a large pool, machines with identical diffs share one entry. fold.Alike normally treats texts as equal if they differ only in
+	// names and addresses. The user must review those differences, so the diffs are compared by their hash.
 	groups := fold.Alike(machines, (*provisionrv1.MachinePlan).GetMachine, func(m *provisionrv1.MachinePlan) string {
 		return fmt.Sprintf("%s %d %x", m.Error, m.Checked, sha256.Sum256(fmt.Append(nil, m.Resources, m.Losses)))
-	}, render.Folds(len(machines), p.Full))
+	}, render.ShouldFold(len(machines), p.Full))
 	for _, g := range groups {
 		m := proto.CloneOf(g.Items[0])
 		m.Machine, m.Error = g.Title(), g.Say((*provisionrv1.MachinePlan).GetError)

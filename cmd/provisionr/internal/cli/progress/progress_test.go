@@ -55,15 +55,17 @@ func (t *terminal) meter() *Meter {
 	return start(t, &screen{size: func() (int, int, bool) { return t.width, t.height, true }})
 }
 
+// After many redraws with overlong lines, closing the meter must erase the whole status, even on a tiny terminal. Only the failures
+// remain, once for each machine.
 func TestOnlyFailuresStayOnATerminal(t *testing.T) {
 	long := render.Red.Paint(strings.Repeat("long ", 40), true)
 	for _, term := range []*terminal{{width: 100, height: 12}, {width: 20, height: 3}} {
 		m := term.meter()
 		for i := range 30 {
 			m.Show(Status{Summary: long, Details: strings.Split(strings.Repeat(long+"\n", i%20), "\n"), Done: i, Total: 30})
-			m.Fail(Failure{"a", "web-1", "broken"})
+			m.Fail(Failure{ID: "a", Machine: "web-1", Text: "broken"})
 		}
-		m.Fail(Failure{"b", "web-2", "broken"})
+		m.Fail(Failure{ID: "b", Machine: "web-2", Text: "broken"})
 		m.Close()
 		if diff := cmp.Diff([]string{"web-1: broken", "also web-2: broken"}, term.rows); diff != "" {
 			t.Errorf("%d columns: %s", term.width, diff)
@@ -71,6 +73,7 @@ func TestOnlyFailuresStayOnATerminal(t *testing.T) {
 	}
 }
 
+// Narrowing the terminal wraps the status line onto three rows. The meter must erase all three, but not the permanent line above them.
 func TestANarrowedTerminalIsErasedWhole(t *testing.T) {
 	term := &terminal{width: 100, height: 40}
 	m := term.meter()
@@ -93,12 +96,12 @@ func TestTimeLeftIsHonest(t *testing.T) {
 		now   int
 		want  string
 	}{
-		"steady":            {[]int{10, 20, 30, 40}, 45, "about 16m left"},
-		"after a long boot": {[]int{300, 301, 302, 304, 306, 308, 310, 312}, 312, "about 4m left"},
-		"too few steps":     {[]int{10, 20}, 20, ""},
-		"a burst":           {[]int{60, 61, 62, 63}, 63, ""},
-		"slowing down":      {[]int{10, 20, 30, 90}, 90, ""},
-		"stalled":           {[]int{10, 20, 30, 40}, 61, ""},
+		"steady":            {steps: []int{10, 20, 30, 40}, now: 45, want: "about 16m left"}, // 96 machines at 10 s each.
+		"after a long boot": {steps: []int{300, 301, 302, 304, 306, 308, 310, 312}, now: 312, want: "about 4m left"},
+		"too few steps":     {steps: []int{10, 20}, now: 20, want: ""},
+		"a burst":           {steps: []int{60, 61, 62, 63}, now: 63, want: ""}, // Too short to measure a pace.
+		"slowing down":      {steps: []int{10, 20, 30, 90}, now: 90, want: ""},
+		"stalled":           {steps: []int{10, 20, 30, 40}, now: 61, want: ""}, // No progress for twice the usual gap.
 	} {
 		at := func(second int) time.Time { return time.Unix(int64(second), 0) }
 		var p Pace

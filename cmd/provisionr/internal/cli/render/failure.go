@@ -13,7 +13,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// WriteFailure prints a failure: its cause first and alone, and the rest indented below it.
+// WriteFailure prints a failure of the machine named slot, such as web-1. The first line has the cause. Indented lines follow with the
+// failure's age, its evidence (log lines), what happens next, and a command to run.
 func WriteFailure(w io.Writer, slot string, f *provisionrv1.Failure) {
 	on := Colours(w)
 	fmt.Fprintln(w, Red.Paint(Clean(findings.Headline(slot, f)), on))

@@ -19,8 +19,8 @@ func RegisterFull(cmd *cobra.Command, full *bool) {
 	cmd.Flags().BoolVar(full, "full", false, "show each machine, instead of folding equal ones")
 }
 
-// Folds reports whether the output about this number of machines should be folded. full is the value of --full.
-func Folds(machines int, full bool) bool { return machines > fold.Few && !full }
+// ShouldFold reports whether the output about this number of machines should be folded. full is the value of --full.
+func ShouldFold(machines int, full bool) bool { return machines > fold.Few && !full }
 
 // WriteFolded prints a table of folded machines, followed by a hint about --full.
 func (t *Table) WriteFolded(w io.Writer) error {
@@ -33,7 +33,8 @@ func (t *Table) WriteFolded(w io.Writer) error {
 // cause.
 const maxDetailed = 3
 
-// FoldFailures merges similar failures if folded is true. The Slot of a merged failure is the range of its machines' names.
+// FoldFailures merges similar failures if folded is true. For example, the same error on web-1, web-2 and web-3 becomes one failure
+// whose Slot (the machine's name) is "web-[1-3]".
 func FoldFailures(failures []*provisionrv1.SlotFailure, folded bool) []*provisionrv1.SlotFailure {
 	var out []*provisionrv1.SlotFailure
 	line := func(f *provisionrv1.SlotFailure) string { return findings.Line(f.GetFailure()) }

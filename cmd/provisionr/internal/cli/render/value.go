@@ -54,11 +54,12 @@ func MachineMessage(m *provisionrv1.Machine) string {
 	if healthy && s.GetHold() == nil && turnMessage(s) != "" {
 		return turnMessage(s)
 	}
-	return OwnMessage(m)
+	return ActivityMessage(m)
 }
 
-// OwnMessage describes a machine's own activity, apart from any rollout.
-func OwnMessage(m *provisionrv1.Machine) string {
+// ActivityMessage returns the most important thing to say about a machine: a quarantine, a maintenance hold, a failure, its current
+// work or a warning. Unlike MachineMessage, it does not mention interruptions by a rollout.
+func ActivityMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	switch {
 	case s.GetQuarantined() != "":

@@ -17,8 +17,8 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// pathSeparator joins the source and the destination of a copy into the one argument that Rundeck passes. Java normalizes the source,
-// so that it never contains this.
+// pathSeparator joins the source and the destination of a copy, because Rundeck passes both in a single argument. The source cannot
+// contain "//", because Rundeck (in Java) normalizes that path.
 const pathSeparator = "//"
 
 func newCopy(o *session.Options) *cobra.Command {

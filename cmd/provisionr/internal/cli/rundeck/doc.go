@@ -1,6 +1,7 @@
-// Package rundeck connects a Rundeck server to the cluster: `rundeck setup` writes its files, which call `rundeck nodes` and
-// `rundeck copy`.
+// Package rundeck integrates Provisionr with the job runner Rundeck. `rundeck setup` generates credentials, project settings and job
+// definitions for a Rundeck server. With these, Rundeck calls `rundeck nodes` to list the machines and `rundeck copy` to copy files to
+// them.
 //
-// No text from a job or an option ever reaches a shell on Rundeck's host. What the comments say of Rundeck's behaviour was read in
+// Text from a job or an option is never evaluated by a shell on Rundeck's host. The comments about Rundeck's behaviour are based on
 // revision 2f047102 of its source (August 2026, before 6.2.0).
 package rundeck

@@ -17,7 +17,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The files of a setup, besides the user's key and certificate.
+// The files that `provisionr rundeck setup` writes for a Rundeck server, besides the key and certificate of Rundeck's user.
 const (
 	configFile     = "config.yaml"
 	caFile         = "ca.pem"

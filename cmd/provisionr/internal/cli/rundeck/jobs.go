@@ -77,6 +77,7 @@ func (s *setup) jobs(workflows []*provisionrv1.Workflow) (string, error) {
 	return string(data), nil
 }
 
+// job returns a Rundeck job that runs the Provisionr workflow w through the CLI. Each parameter of the workflow becomes a job option.
 func (s *setup) job(w *provisionrv1.Workflow) job {
 	name := w.GetMetadata().GetName()
 	// A job's UUID must be unique across Rundeck's projects. Including the directory distinguishes the jobs of two clusters.
@@ -95,7 +96,8 @@ func (s *setup) job(w *provisionrv1.Workflow) job {
 		variable := "RD_OPTION_" + strings.ToUpper(optionName)
 		flag := fmt.Sprintf("--parameter-env %s=%s", parameters[i].GetName(), variable)
 		if !o.Required && o.Default == "" {
-			// An empty option then means the workflow's default. The blank within the braces keeps Rundeck from expanding them itself.
+			// Let the shell add the flag only if the option is not empty, so that the workflow's default applies otherwise. Rundeck
+			// leaves this ${...} alone, because it contains a space.
 			flag = fmt.Sprintf("${%s:+%s}", variable, flag)
 		}
 		words = append(words, flag)
@@ -109,7 +111,7 @@ func (s *setup) job(w *provisionrv1.Workflow) job {
 // optionNames returns a Rundeck option name for each parameter. Rundeck passes options in upper-case environment variables, so names
 // that differ only in case get a suffix: "id" and "ID" become "id" and "ID_2".
 func optionNames(parameters []*provisionrv1.WorkflowParameter) []string {
-	// A workflow's step of the kind rundeck sets this option itself.
+	// Reserve the option "provisionr", which Provisionr sets when one of its own workflows starts a Rundeck job.
 	taken := map[string]bool{"PROVISIONR": true}
 	var names []string
 	for _, p := range parameters {

@@ -11,6 +11,8 @@ import (
 
 type parameter = provisionrv1.WorkflowParameter
 
+// optionOf converts a workflow's parameter into an option of a Rundeck job. If Rundeck would alter a default or a choice, the value
+// must appear only in the option's description, which is escaped as Markdown.
 func TestParametersBecomeOptions(t *testing.T) {
 	for name, test := range map[string]struct {
 		parameter *parameter
@@ -18,6 +20,7 @@ func TestParametersBecomeOptions(t *testing.T) {
 	}{
 		"required": {&parameter{}, option{Required: true}},
 		"default":  {&parameter{Default: new("a b")}, option{Default: "a b"}},
+		// The option is required despite its default, because Rundeck would otherwise offer an empty choice.
 		"boolean": {
 			&parameter{Type: "boolean", Default: new("false")},
 			option{Required: true, Default: "false", Values: []quoted{"true", "false"}, Delimiter: ",", Enforced: true},
@@ -47,7 +50,8 @@ func TestParametersBecomeOptions(t *testing.T) {
 	}
 }
 
-// Rundeck passes options in upper-case environment variables, so names that would collide there get a numeric suffix.
+// Rundeck passes options in upper-case environment variables, so names that would collide there get a numeric suffix. The name
+// "provisionr" is reserved.
 func TestOptionsShareNoVariable(t *testing.T) {
 	got := optionNames([]*parameter{{Name: "host"}, {Name: "Host"}, {Name: "host_2"}, {Name: "provisionr"}})
 	if diff := cmp.Diff([]string{"host", "Host_2", "host_2_2", "provisionr_2"}, got); diff != "" {

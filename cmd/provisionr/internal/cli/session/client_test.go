@@ -10,6 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
+// gRPC's own "unknown method" and "unknown service" errors mean that the server is older than the CLI, so Explain suggests an upgrade.
+// Another error with the code Unimplemented, such as a machine without a console, must not get that hint.
 func TestUnknownMethodHintsAtUpgrading(t *testing.T) {
 	for message, want := range map[string]bool{"unknown method GetUpdates for service S": true, "unknown service S": true, "it has no console": false} {
 		hint := errs.HintOf(new(Client).Explain(status.Error(codes.Unimplemented, message)))

@@ -10,7 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// deletedBy describes each cause for which Provisionr may delete a machine without a person's approval.
+// deletedBy completes the sentence "web-1 was deleted ..." for each cause (called a permission) for which Provisionr may delete a
+// machine without a person's approval.
 var deletedBy = map[provisionrv1.Permission]string{
 	provisionrv1.Permission_PERMISSION_REPAIR:   "by repair",
 	provisionrv1.Permission_PERMISSION_SCALING:  "by automatic scaling",
@@ -32,6 +33,7 @@ func deletionItems(all []*provisionrv1.AutomaticDeletion) []item {
 		if d.GetCount() > 1 {
 			verb = " were deleted "
 		}
+		// The count exceeds the distinct names if a name was reused, or if the record has only the most recent names.
 		if int(d.GetCount()) > len(names) {
 			which = fmt.Sprintf("%d machines since %s, most recently %s,", d.GetCount(), timeOf(d.GetFirst()).Format(time.DateOnly), which)
 		}

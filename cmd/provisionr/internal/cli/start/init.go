@@ -164,8 +164,8 @@ func create(name, content string) error {
 	return nil
 }
 
-// printSteps says what to do next. kind is that of the manifest's own Provider, or "". The secrets to set are those that the manifest's
-// opening comment names.
+// printSteps prints the commands to run after `init`. kind is the kind of the Provider that the manifest declares, such as "aws", or ""
+// if it declares none. The `secret set` commands are copied from the manifest's opening comment.
 func printSteps(o *session.Options, file, manifest, kind string) {
 	w := o.Streams.Out
 	fmt.Fprintf(w, "wrote %s\n\nNext:\n", file)

@@ -57,6 +57,8 @@ type poolLine struct {
 	BackupNotes []string `json:"backupNotes,omitempty"`
 }
 
+// report builds the report from the API responses in s. Package attention decides what counts as a concern: a problem that needs a
+// person.
 func (s survey) report(now time.Time) report {
 	r := report{Cluster: s.info.GetCluster().GetName(), Leader: s.info.GetLeader(), Concerns: []item{}, Changing: []item{}, Pools: []poolLine{}}
 	r.partial = s.info.GetCaller().GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED
@@ -86,6 +88,7 @@ func (s survey) report(now time.Time) report {
 		})
 	}
 	for _, run := range s.cluster.Runs {
+		// A workflow run that is paused or waits for approval (at a gate) is not listed as changing.
 		if name := run.GetMetadata().GetName(); run.GetState() != runstate.Paused && attention.Gate(run) == nil {
 			r.Changing = append(r.Changing, item{
 				State: run.GetState(), Title: "Run " + name, Detail: run.GetReason(), Since: timeOf(run.GetSince()), Command: "provisionr workflow show " + name,
@@ -128,8 +131,9 @@ func changeInProgress(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStat
 	return []item{change}
 }
 
-// mergeConcerns converts concerns to items, merging the machines that fail in the same way. A merged item has the details of its first
-// concern and the earliest start time.
+// mergeConcerns converts concerns to items, merging the machines that fail in the same way. For example, "web-1 fails a proof" and
+// "web-2 fails a proof" become "Each of web-[1-2] fails a proof". A merged item has the details of its first concern and the earliest
+// start time.
 func mergeConcerns(pool string, concerns []attention.Concern) (items []item) {
 	type likeness struct {
 		predicate, subject string

@@ -45,6 +45,8 @@ func contains(t *testing.T, got string, want ...string) {
 
 var refused = &provisionrv1.Failure{Subject: "check.http", Cause: "refused\x1b[2J", Next: "it is tried again", Command: "provisionr verify big-1"}
 
+// `status` reports 10,000 machines with the same failed check (proof) as one entry, with the age of the oldest failure. It strips the
+// escape character from the cause.
 func TestEqualMachinesAreOneConcern(t *testing.T) {
 	var s survey
 	s.addPool("big", "degraded", 10000, refused)
@@ -57,6 +59,7 @@ func TestEqualMachinesAreOneConcern(t *testing.T) {
 Pools`)
 }
 
+// The halted rollout of web is listed as needing a person, with its remedy. Only the progressing rollout of db is listed as changing.
 func TestAStoppedRolloutNeedsAPersonAndIsNotChanging(t *testing.T) {
 	s := survey{rollouts: []*provisionrv1.RolloutStatus{
 		{Pool: "db", State: "progressing", Generation: 4, Proven: 3, Done: 1, Size: 3, Reason: "wave 2"},
@@ -68,6 +71,7 @@ func TestAStoppedRolloutNeedsAPersonAndIsNotChanging(t *testing.T) {
 		"The rollout of web is halted\n    run:  provisionr rollout undo web\n", "Changing\n  Pool db has 1 of 3 machines up to date: wave 2\n\n")
 }
 
+// With 300 pools, `status` truncates its lists and shows the unhealthy pools first. --full shows everything.
 func TestTheWorstCaseFitsAScreen(t *testing.T) {
 	var s survey
 	for i := range 100 {
@@ -82,6 +86,8 @@ func TestTheWorstCaseFitsAScreen(t *testing.T) {
 	contains(t, s.text(true), "Each of sick99-[1-100]", "Pool new99", "calm99")
 }
 
+// A caller without a cluster-wide role sees only the pools granted to it, so an empty list does not prove that there are none. For a
+// viewer of the whole cluster, it does.
 func TestOnlyACallerWithGrantsIsToldOfHiddenPools(t *testing.T) {
 	contains(t, survey{}.text(false), "no pool that you may see")
 	viewer := &provisionrv1.GetClusterResponse{Caller: &provisionrv1.Caller{Role: provisionrv1.Role_ROLE_VIEWER}}
@@ -99,6 +105,7 @@ func TestStatusShowsAutomaticDeletions(t *testing.T) {
 		"t-1 was deleted on schedule (3h ago): the ttl of pool t had passed")
 }
 
+// On an 80-column terminal, long texts stay complete. A long message moves below its table row, and a short message stays in the row.
 func TestANarrowScreenCutsNoSentence(t *testing.T) {
 	const long = "the pool is deleted at 2030-01-31 12:00:00 UTC; to keep it, change or remove spec.ttl"
 	var out strings.Builder

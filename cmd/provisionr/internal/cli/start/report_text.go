@@ -35,8 +35,8 @@ func (r report) write(w io.Writer, full bool) {
 	}
 	fmt.Fprintf(s, "Cluster %s: %d of %s ready in %s\n", r.Cluster, ready, text.Count(int(size), "machine"), text.Count(len(r.Pools), "pool"))
 	s.concerns(r.Concerns)
-	s.list("Changing", r.Changing, item.age)
-	s.list("Deleted automatically", r.Deleted, item.ago)
+	s.list("Changing", r.Changing, item.durationSuffix)
+	s.list("Deleted automatically", r.Deleted, item.deletedAgoSuffix)
 	s.pools(r.Pools, r.partial)
 }
 
@@ -51,15 +51,15 @@ func (s screen) section(title string, n, limit int, show func(n int)) {
 	fmt.Fprintf(s, "  and %d more, which --full shows\n", n-limit)
 }
 
-func (i item) age() string {
+func (i item) durationSuffix() string {
 	if i.Since.IsZero() {
 		return ""
 	}
 	return " (" + render.Age(timestamppb.New(i.Since)) + ")"
 }
 
-// ago says when the last of an item's machines was deleted.
-func (i item) ago() string {
+// deletedAgoSuffix says when the last of an item's machines was deleted.
+func (i item) deletedAgoSuffix() string {
 	age := render.Age(timestamppb.New(i.Since))
 	if len(i.Machines) > 1 {
 		return " (the last one " + age + " ago)"
@@ -78,7 +78,7 @@ func (s screen) concerns(items []item) {
 			if slices.Contains([]string{"warning", "slow", "waiting", "paused"}, i.State) {
 				style = render.Yellow
 			}
-			fmt.Fprintf(s, "  %s%s\n", style.Paint(render.Clean(i.Title), s.colour), i.age())
+			fmt.Fprintf(s, "  %s%s\n", style.Paint(render.Clean(i.Title), s.colour), i.durationSuffix())
 			for _, line := range [][2]string{{"why: ", i.Detail}, {"next:", i.Next}, {"run: ", i.Command}} {
 				if line[1] != "" {
 					fmt.Fprintf(s, "    %s %s\n", line[0], render.Clean(line[1]))

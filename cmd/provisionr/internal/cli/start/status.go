@@ -68,7 +68,7 @@ type survey struct {
 	leaderless bool
 	pools      []*provisionrv1.Pool
 	rollouts   []*provisionrv1.RolloutStatus
-	// machines contains the machines of the pools that may need attention. See attention.Calm.
+	// machines contains only the machines of pools that may need attention. Skipping the healthy ("calm") pools keeps `status` fast.
 	machines []*provisionrv1.Machine
 	// cluster and deliveries (the events about sent and failed notifications) need a cluster-wide role. Without one, cluster contains
 	// at most the workflows and runs of a pool's owner, and deliveries is empty.
@@ -110,6 +110,8 @@ func (s *survey) readMachines(ctx context.Context, c *session.Client) error {
 	return err
 }
 
+// readCluster fetches the cluster-wide data. A caller without a cluster-wide role may not read it, and gets only workflows, provided
+// that the caller owns a pool.
 func (s *survey) readCluster(ctx context.Context, c *session.Client) (err error) {
 	if s.info.GetCaller().GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED {
 		self, err := c.Access.GetSession(ctx, &provisionrv1.GetSessionRequest{})

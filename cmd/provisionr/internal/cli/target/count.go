@@ -73,10 +73,14 @@ func (r *Resolver) mayBeInJournal(ctx context.Context, target, unit string) bool
 	return !unknown
 }
 
-// BeforeCommand is a [Verb.Count] for targets that are followed by a remote command, with or without "--" between them.
+// BeforeCommand is a [Verb.Count] for targets that are followed by a remote command. It returns how many arguments are targets. A "--"
+// may end the targets, or belong to the remote command. With the pools web and db:
 //
-// A "--" can also belong to the remote command, as in "exec web-1 git checkout -- file". That is assumed if a single machine or
-// pool/NAME is followed by other words. If these words look like mistyped targets, BeforeCommand returns an error instead.
+//	web-1 uptime                 1
+//	web db -- uptime             2
+//	web-1 git checkout -- file   1: the "--" belongs to git
+//	web-1 db -- uptime           error: db could be the pool or a command
+//	web-1 wbe-2 -- uptime        error: wbe-2 looks like a mistyped machine
 func BeforeCommand(ctx context.Context, r *Resolver, args []string) (int, error) {
 	dash, n := slices.Index(args, "--"), r.countLeadingTargets(ctx, args)
 	barePool := args[0] != All && !strings.ContainsAny(args[0], "/,[") && !machineLike(args[0])

@@ -41,7 +41,8 @@ func (r *Resolver) notFound(ctx context.Context, kind Kind, name string) error {
 	return r.Hint(ctx, kind, []string{name}, errs.New(errs.NotFound, "cannot find %s %q", kind, name))
 }
 
-// suggest returns a hint about what the user may have meant by a name that does not exist, or "".
+// suggest returns a hint about what the user may have meant by a name that does not exist, or "". If the pool web has three machines,
+// "wbe-1" gets "did you mean web-1?", and "web-9" gets "pool web has web-[1-3]".
 func (r *Resolver) suggest(ctx context.Context, kind Kind, name string) string {
 	if kind == Pool {
 		name = strings.TrimPrefix(name, "machine/")

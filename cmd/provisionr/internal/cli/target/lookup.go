@@ -54,7 +54,7 @@ func (r *Resolver) machinesOf(ctx context.Context, pool string) ([]*provisionrv1
 		return nil, r.failure
 	}
 	if _, listed := r.machines[pool]; !listed {
-		if r.machines[pool], r.failure = Named(ctx, r.client, pool); r.failure != nil {
+		if r.machines[pool], r.failure = CurrentMachines(ctx, r.client, pool); r.failure != nil {
 			return nil, r.failure
 		}
 		for _, m := range r.machines[pool] {
@@ -64,9 +64,9 @@ func (r *Resolver) machinesOf(ctx context.Context, pool string) ([]*provisionrv1
 	return r.machines[pool], nil
 }
 
-// Named returns the current machine of each slot of a pool, or of all pools if pool is "", sorted. During a replacement a slot has two
-// machines, and Named returns the one that has the slot's name.
-func Named(ctx context.Context, c *session.Client, pool string) ([]*provisionrv1.Machine, error) {
+// CurrentMachines returns the current machine of each slot of a pool, or of all pools if pool is "", sorted. A slot is a stable name
+// such as web-1. During a replacement it has two machines, and only the machine that the name resolves to is returned.
+func CurrentMachines(ctx context.Context, c *session.Client, pool string) ([]*provisionrv1.Machine, error) {
 	list, err := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: pool})
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ const fewLookups = 8
 // machine finds a machine by its name, ID or FQDN, or returns nil.
 func (r *Resolver) machine(ctx context.Context, name string) *provisionrv1.Machine {
 	if pool := poolOf(name); len(r.bySlot) >= fewLookups && r.pool(ctx, pool) != nil {
-		_, _ = r.machinesOf(ctx, pool) // notFound reports a failure.
+		_, _ = r.machinesOf(ctx, pool) // An error is recorded in r.failure.
 		return r.bySlot[name]
 	}
 	if r.failure == nil && r.bySlot[name] == nil && machineLike(name) {

@@ -18,7 +18,8 @@ import (
 // All is the target that selects every machine.
 const All = "all"
 
-// Name is a target as it was typed. A bare name has no Kind.
+// Name is a target (a pool or machine that a command acts on) as the user typed it. "pool/web" has the Kind Pool, and a bare "web" has
+// no Kind until it is looked up.
 type Name struct {
 	Kind Kind
 	Name string
@@ -136,7 +137,8 @@ func (v Verb) Resolve(ctx context.Context, r *Resolver, words []string) ([]strin
 	return names, nil
 }
 
-// classify determines a target's kind. A name that belongs to both a pool and a machine gets the verb's kind. [All] gets no kind.
+// classify decides whether a target is a pool or a machine. A name that belongs to both gets the kind that the command acts on
+// (v.Kind), and [All] gets no kind. A destructive command (v.Disrupts) rejects "all" and bare pool names in place of machines.
 func (v Verb) classify(ctx context.Context, r *Resolver, t Name) (Name, error) {
 	switch {
 	case v.Kind == Pool && t.Kind == Machine:

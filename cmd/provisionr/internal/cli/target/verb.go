@@ -21,7 +21,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
-// Kind is what a verb acts on.
+// Kind is the type of object that a command acts on.
 type Kind string
 
 // The kinds, spelt as in pool/NAME.
@@ -47,7 +47,11 @@ const (
 // Annotation marks the commands that are bound to a Verb.
 const Annotation = "targets"
 
-// Verb describes the targets of a command.
+// A Verb describes which targets a command accepts, and how its RunE receives them. For example, after
+//
+//	Verb{Kind: Machine, Takes: Each}.Bind(o, cmd)
+//
+// the argument "web-[1-2]" makes cmd.RunE run twice, with ["web-1"] and then with ["web-2"].
 type Verb struct {
 	Kind  Kind
 	Takes Takes
@@ -165,7 +169,8 @@ func Selectors(joined string) (one string, several []string) {
 	return joined, nil
 }
 
-// Unsupported explains the error with which older servers refuse several selectors.
+// Unsupported replaces the error with which older servers refuse several selectors by a clearer one. It returns other errors
+// unchanged.
 func Unsupported(several []string, err error) error {
 	if len(several) > 0 && errs.Is(errs.FromRPC(err), errs.Invalid) && strings.Contains(err.Error(), "selector:") {
 		return errs.New(errs.Unsupported, "cannot name several targets: the servers are older than this program").

@@ -109,8 +109,9 @@ func required(cmd *cobra.Command) []string {
 	return strings.Fields(strings.ReplaceAll(form, "...", ""))[1:]
 }
 
-// firstMissingArg returns the placeholder of the first missing argument, such as SIZE, if the command was given has arguments.
-func firstMissingArg(cmd *cobra.Command, has int) string {
+// firstMissingArg returns the placeholder of the first missing argument. given is the number of arguments that the user passed: for
+// "scale POOL SIZE" and one argument, the result is SIZE.
+func firstMissingArg(cmd *cobra.Command, given int) string {
 	words := required(cmd)
 	var placeholders []string
 	for i, word := range words {
@@ -120,10 +121,10 @@ func firstMissingArg(cmd *cobra.Command, has int) string {
 		}
 	}
 	if cmd.Flags().Changed("selector") && !slices.Contains(placeholders, "KIND") {
-		has++ // The selector replaces the first argument.
+		given++ // The selector replaces the first argument.
 	}
-	if has < len(placeholders) {
-		return placeholders[has]
+	if given < len(placeholders) {
+		return placeholders[given]
 	}
 	return "an argument"
 }

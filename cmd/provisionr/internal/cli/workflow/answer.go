@@ -14,8 +14,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// newWorkflowAnswer returns the command `workflow approve` or `workflow reject`, which answers a run's open approval request (its
-// gate). The answer includes the text that the user was shown, so that it applies only to that request.
+// newWorkflowAnswer returns the command `workflow approve` or `workflow reject`. A workflow run can stop at an approval request (a
+// gate), which shows what the run will do next. The command prints that text and sends it back with the answer, so that the answer
+// cannot apply to a different request.
 func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 	use, done, short := "approve RUN", "approved", "Approve a run that is waiting"
 	if !approve {
@@ -36,6 +37,8 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 				return errs.New(errs.Conflict, "run %s is not waiting for approval: its state is %s", args[0], r.GetState()).
 					WithHint("`provisionr workflow show %s` lists who has answered", args[0])
 			}
+			// With --plan, approve only the plan that the user reviewed earlier. runplan.Shown returns the fingerprint of the gate's
+			// plan.
 			if reviewedFingerprint != "" && reviewedFingerprint != runplan.Shown(gate) {
 				return errs.New(errs.Conflict, "cannot approve run %s: its plan does not have the fingerprint %s", args[0], reviewedFingerprint).
 					WithHint("review it again with `provisionr workflow show %s`", args[0])

@@ -22,7 +22,8 @@ const (
 	cancelTimeout = 10 * time.Second
 )
 
-// followFlags control how a run is followed.
+// followFlags control how the CLI follows a workflow run. detach returns immediately, lines prints a plain log even on a terminal,
+// cancel cancels the run on Ctrl-C, and full lists each machine separately.
 type followFlags struct {
 	detach, lines, cancel, full bool
 	// step, machine and tail select output.
@@ -113,7 +114,7 @@ func renderRun(r *provisionrv1.WorkflowRun, colour, full bool) []string {
 			t.Add("", "", "", render.Clean(answerLine(a)))
 		}
 		if i == len(r.GetSteps())-1 || s.GetState() == runstate.Failed {
-			addMachines(&t, s.GetMachines(), render.Folds(len(s.GetMachines()), full))
+			addMachines(&t, s.GetMachines(), render.ShouldFold(len(s.GetMachines()), full))
 		}
 	}
 	if r.GetEnded() == nil && r.GetOutcome() == "" {

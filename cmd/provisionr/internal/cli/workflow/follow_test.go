@@ -16,7 +16,8 @@ func TestARunOnManyMachinesIsFolded(t *testing.T) {
 		step.Machines = append(step.Machines, &provisionrv1.MachineRun{Name: fmt.Sprint("big-", i+1), State: runstate.Succeeded})
 	}
 	step.Machines[0].State, step.Machines[0].Reason = runstate.Failed, "exit 3"
-	lines := renderRun(&provisionrv1.WorkflowRun{Steps: []*provisionrv1.StepRun{step}}, false, false)
+	const colour, full = false, false
+	lines := renderRun(&provisionrv1.WorkflowRun{Steps: []*provisionrv1.StepRun{step}}, colour, full)
 	got := strings.Join(strings.Fields(strings.Join(lines[1:], " ")), " ")
 	if want := "patch failed big-[2-200] succeeded big-1 failed exit 3"; got != want {
 		t.Errorf("got %q, want %q", got, want)

@@ -11,13 +11,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// An unfinished line is printed after maxPartial frames (calls of tick), or when it reaches maxLine bytes.
+// An unfinished line of a command's output is printed after maxPartial frames (periodic calls of tick), or when it reaches maxLine
+// bytes.
 const (
 	maxPartial = 10
 	maxLine    = 64 << 10
 )
 
-// partialLine is the beginning of a line on one of a command's two streams.
+// A partialLine buffers output of a workflow's remote command until its line is complete. The servers stream output in arbitrary chunks
+// (pieces), and the runLog methods in this file reassemble them into lines such as "web-1: done". log identifies one execution of a
+// command, and frames counts how long the line has waited.
 type partialLine struct {
 	log, machine string
 	stderr       bool
@@ -38,10 +41,12 @@ func (l *runLog) readyFor(p *provisionrv1.WorkflowOutput) bool {
 
 // addPiece adds the lines of a piece of output.
 func (l *runLog) addPiece(p *provisionrv1.WorkflowOutput) {
-	if strings.HasPrefix(p.GetLog(), runstate.StoredLog) { // This output is stored in the run, as in 0.2.0, and printed from there.
+	// Skip output that is stored in the run's record, as release 0.2.0 did. runlog.go prints it from there.
+	if strings.HasPrefix(p.GetLog(), runstate.StoredLog) {
 		return
 	}
 	ofLog := func(line *partialLine) bool { return line.log == p.GetLog() }
+	// Only the first piece of a command has the command line.
 	if p.GetCommand() != "" {
 		at := place{p.GetStep(), p.GetUndoes(), p.GetMachine()}
 		l.awaited[at] = p.GetLog()

@@ -13,38 +13,39 @@ const (
 	longestInterval = 2 * time.Minute
 )
 
-// repeats shortens the log of a workflow step that runs on many machines. A line such as "web-1 succeeded" is printed for the first
-// machine only. Its repetitions are collected, and summarised periodically as "also web-[2-200] succeeded". A nil *repeats defers
-// nothing.
-type repeats struct {
+// repeatFilter shortens the log of a workflow step that runs on many machines. A line such as "web-1 succeeded" is printed for the
+// first machine only. Its repetitions are collected, and summarised periodically as "also web-[2-200] succeeded". A nil *repeatFilter
+// defers nothing.
+type repeatFilter struct {
 	// large records which steps have enough machines for their lines to be summarised.
 	large map[place]bool
 	// deferred maps each line that has been printed to the machines that have repeated it since the last summary.
-	deferred map[repeated][]string
-	order    []repeated
+	deferred map[lineKey][]string
+	order    []lineKey
 	interval time.Duration
 	next     time.Time
 }
 
-// repeated is a line of a step, without its machine's name.
-type repeated struct {
+// A lineKey identifies a line regardless of its machine. step identifies the workflow step, and rest is the text after the machine's
+// name, such as " succeeded".
+type lineKey struct {
 	step place
 	rest string
 }
 
-func newRepeats() *repeats {
-	return &repeats{large: map[place]bool{}, deferred: map[repeated][]string{}, interval: firstInterval, next: time.Now().Add(firstInterval)}
+func newRepeatFilter() *repeatFilter {
+	return &repeatFilter{large: map[place]bool{}, deferred: map[lineKey][]string{}, interval: firstInterval, next: time.Now().Add(firstInterval)}
 }
 
-func (r *repeats) registerStep(s *provisionrv1.StepRun) {
+func (r *repeatFilter) registerStep(s *provisionrv1.StepRun) {
 	if r != nil {
 		r.large[place{step: s.GetName(), undoes: s.GetUndoes()}] = len(s.GetMachines()) > fold.Few
 	}
 }
 
 // deferIfRepeated records a machine's line, and reports whether it is a repetition that is left for the next summary.
-func (r *repeats) deferIfRepeated(at place, rest string) bool {
-	line := repeated{place{step: at.step, undoes: at.undoes}, rest}
+func (r *repeatFilter) deferIfRepeated(at place, rest string) bool {
+	line := lineKey{place{step: at.step, undoes: at.undoes}, rest}
 	if r == nil || !r.large[line.step] {
 		return false
 	}
@@ -59,7 +60,7 @@ func (r *repeats) deferIfRepeated(at place, rest string) bool {
 }
 
 // take returns the summary of the deferred lines, and clears them.
-func (r *repeats) take() (lines []string) {
+func (r *repeatFilter) take() (lines []string) {
 	if r == nil {
 		return nil
 	}
@@ -72,7 +73,7 @@ func (r *repeats) take() (lines []string) {
 }
 
 // due returns the result of take if the interval has passed, and otherwise nil.
-func (r *repeats) due() []string {
+func (r *repeatFilter) due() []string {
 	if r == nil || time.Now().Before(r.next) {
 		return nil
 	}

@@ -10,17 +10,26 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// runLog merges two streams into the lines of a workflow run's log: successive revisions of the run's record, and the pieces (chunks)
-// of its commands' output. It prints each event once, and delays a command's result until all of the command's output has been printed.
+// runLog builds the log that the CLI prints for a workflow run:
+//
+//	step build begins
+//	web-1 $ make
+//	web-1: no space left
+//	web-1: exit 2
+//
+// It merges two independent streams. Revisions are successive complete copies of the run's record, with the states and exit codes.
+// Pieces are chunks of the commands' output (see output.go). runLog prints each event once, although every revision repeats it, and
+// delays a command's result until all of the command's output has been printed.
 type runLog struct {
 	filter *provisionrv1.GetWorkflowOutputRequest
 	colour bool
 	// stateShown means that the run's state and its approval request are shown elsewhere.
 	stateShown bool
 	// repeats is nil if each machine gets its own lines.
-	repeats *repeats
+	repeats *repeatFilter
 
-	run     *provisionrv1.WorkflowRun
+	run *provisionrv1.WorkflowRun
+	// printed contains a key for each event that has been added to the log.
 	printed map[string]bool
 	// done has the machines of this revision that have nothing left to print.
 	done map[*provisionrv1.MachineRun]bool
@@ -39,7 +48,7 @@ type runLog struct {
 	lines       []string
 }
 
-// place is a machine in a step, or the step itself.
+// A place identifies one machine in a workflow step or, if machine is empty, the step itself. undoes marks the rollback of that step.
 type place struct {
 	step    string
 	undoes  bool
@@ -78,14 +87,14 @@ func (l *runLog) update(r *provisionrv1.WorkflowRun) {
 		}
 	}
 	if !l.stateShown && (l.filter.GetFollow() || l.outputOver) {
-		l.once("state "+r.GetState()+r.GetSince().String(), runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))
-		l.once("asked "+openGate(r).GetAsked().String(), approvalRequest(r)...)
+		l.addOnce("state "+r.GetState()+r.GetSince().String(), runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))
+		l.addOnce("asked "+openGate(r).GetAsked().String(), approvalRequest(r)...)
 	}
 }
 
 func selects(wanted, name string) bool { return wanted == "" || wanted == name }
 
-func (l *runLog) once(key string, lines ...string) {
+func (l *runLog) addOnce(key string, lines ...string) {
 	if !l.printed[key] {
 		l.printed[key] = true
 		l.add(l.repeats.take()...)
@@ -120,9 +129,9 @@ func (l *runLog) addStep(index int, s *provisionrv1.StepRun) bool {
 	if s.GetUndoes() {
 		name = "undo of " + name
 	}
-	l.once(attempt, name+" begins")
+	l.addOnce(attempt, name+" begins")
 	for _, warning := range s.GetWarnings() {
-		l.once(name+warning, "warning: "+name+": "+warning)
+		l.addOnce(name+warning, "warning: "+name+": "+warning)
 	}
 	l.begun[place{step: s.GetName(), undoes: s.GetUndoes()}] = true
 	l.repeats.registerStep(s)
@@ -137,13 +146,14 @@ func (l *runLog) addStep(index int, s *provisionrv1.StepRun) bool {
 		return false
 	}
 	for _, a := range s.GetGate().GetAnswers() {
-		l.once(name+answerLine(a), name+" "+answerLine(a))
+		l.addOnce(name+answerLine(a), name+" "+answerLine(a))
 	}
 	defined := l.run.GetSpec().GetSteps()
 	runsWorkflow := int(s.GetStep()) < len(defined) && defined[s.GetStep()].GetWorkflow() != nil
 	if s.GetHandle() != "" && runsWorkflow {
-		l.once(name+s.GetHandle(), fmt.Sprintf("%s has its own log: provisionr workflow logs %s", name, s.GetHandle()))
+		l.addOnce(name+s.GetHandle(), fmt.Sprintf("%s has its own log: provisionr workflow logs %s", name, s.GetHandle()))
 	}
+	// A step without machines stores only the end of its output in the run. Print the lines that do not overlap the previous revision.
 	if len(s.GetMachines()) == 0 && l.filter.GetMachine() == "" {
 		seen, tail := l.tails[attempt], labelLines(s.GetName(), s.GetOutput())
 		overlap := min(len(seen), len(tail))
@@ -154,7 +164,7 @@ func (l *runLog) addStep(index int, s *provisionrv1.StepRun) bool {
 		l.tails[attempt] = tail
 	}
 	if s.GetEnded() != nil {
-		l.once(attempt+s.GetState(), fmt.Sprintf("%s %s: %s", name, s.GetState(), s.GetReason()))
+		l.addOnce(attempt+s.GetState(), fmt.Sprintf("%s %s: %s", name, s.GetState(), s.GetReason()))
 	}
 	return true
 }
@@ -167,13 +177,13 @@ func (l *runLog) addMachine(at place, m *provisionrv1.MachineRun) bool {
 			continue
 		}
 		switch header := " $ " + firstLine(c.GetCommand()); {
-		case c.GetLog() == "":
+		case c.GetLog() == "": // The output is stored in the run instead of being streamed.
 			l.addMachineLine(at, header)
 			l.add(labelLines(m.GetName(), c.GetOutput())...)
-		case l.ended[c.GetLog()]:
-		case !l.outputOver:
+		case l.ended[c.GetLog()]: // All of the output has been printed.
+		case !l.outputOver: // More output may arrive.
 			return false
-		case l.awaited[at] != c.GetLog():
+		case l.awaited[at] != c.GetLog(): // The stream ended before this command's first piece.
 			l.addMachineLine(at, header)
 			l.addMachineLine(at, " [its output was not received]")
 		}

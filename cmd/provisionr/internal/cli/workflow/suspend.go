@@ -34,8 +34,9 @@ func newWorkflowAcknowledge(o *session.Options) *cobra.Command {
 		"Clear the failure of a workflow's triggered runs, until the next one", "needs no person until it fails again")
 }
 
-// newTriggerSteer returns a command that sends an action about a workflow's triggers to SteerWorkflow. result completes the success
-// message "workflow NAME ...". It is empty if the printed state of the triggers says enough.
+// newTriggerSteer builds `workflow suspend`, `unsuspend` or `acknowledge`. These commands act on a workflow's triggers: the rules, such
+// as schedules, that start it automatically. verb is the command's name, and action is sent to the API. result completes the success
+// message "workflow NAME ...", or is empty for no such message.
 func newTriggerSteer(o *session.Options, verb, action, short, result string) *cobra.Command {
 	var (
 		f        render.Output

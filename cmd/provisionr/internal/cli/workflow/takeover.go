@@ -8,7 +8,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// stillPausedNotice returns a notice for an approver if the run remains paused despite the answer, and otherwise "".
+// stillPausedNotice returns the notice that `workflow approve` or `workflow reject` prints if the run remains paused, and otherwise "".
+//
+// A run's starter is the user on whose behalf it runs. An approval step with notStarter requires a second person. The notice warns of
+// that, because an approver who took the paused run over would become its starter, and their own approval would not count.
 func stillPausedNotice(r *provisionrv1.WorkflowRun) string {
 	if r.GetState() != runstate.Paused {
 		return ""

@@ -10,8 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A paused run waits at a step that its starter may not approve. An approver is told that the run stays paused. A user who takes the
-// run over becomes its starter, and is told that someone else must approve.
+// A paused workflow run waits for an approval that its starter (the user on whose behalf it runs) may not give. A user who approves is
+// told that the run stays paused. A user who takes the run over becomes its starter, and is told that someone else must approve.
 func TestTakeOverIsExplainedAtAnApproval(t *testing.T) {
 	gate := &provisionrv1.Gate{Approval: &provisionrv1.Approval{NotStarter: true}}
 	r := &provisionrv1.WorkflowRun{State: runstate.Paused, Steps: []*provisionrv1.StepRun{{State: runstate.Waiting, Gate: gate}}}

@@ -110,7 +110,7 @@ func (f followFlags) watch(ctx context.Context, c *session.Client, s render.Stre
 
 	log := newRunLog(req, render.Colours(s.Out))
 	if !f.lines && !f.full {
-		log.repeats = newRepeats()
+		log.repeats = newRepeatFilter()
 	}
 	show := f.screen(s, log)
 	defer func() {
