@@ -26,7 +26,8 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 	}
 	for i, o := range objects {
 		if zone := o.GetZone(); zone != nil {
-			zone.AddedRecords = nil // It is output only, so the state machine does not get it either.
+			// The servers manage AddedRecords, so replace the request's value with the stored records.
+			zone.AddedRecords = nil
 			objects[i] = state.ObjectOf(snapshot.WithAddedRecords(zone))
 		}
 	}

@@ -13,7 +13,8 @@ import (
 
 const agentTooOld = "the agent is too old for this spec"
 
-// agentBelowLevel reports whether a machine's agent last reported a feature level below level. It is false if the agent has not reported yet.
+// agentBelowLevel reports whether a machine's agent is too old for a feature level, the number that says which features a release
+// understands. It is false if the agent has not reported its level yet.
 func agentBelowLevel(m *provisionrv1.Machine, level uint32) bool {
 	agent := m.GetStatus().GetAgent()
 	return agent != nil && agent.GetLevel() < level

@@ -55,25 +55,27 @@ func backupScope(p *provisionrv1.Pool) string {
 	return "the pool backs up only " + text.Few(saved)
 }
 
-// addBackupLosses adds a line for each way in which the new backup settings save or retain less than the old ones. was and is may be nil.
-func (l *lineList) addBackupLosses(was, is *provisionrv1.Backups) {
-	if was == nil || is == nil {
+// addBackupLosses adds a line for each way in which the new backup settings save or retain less than the old ones. It adds nothing if
+// either is nil.
+func (l *lineList) addBackupLosses(oldSettings, newSettings *provisionrv1.Backups) {
+	if oldSettings == nil || newSettings == nil {
 		return
 	}
-	l.addIfAny("no longer backed up:", slices.Concat(difference(was.Paths, is.Paths, stringKey), difference(is.Exclude, was.Exclude, stringKey)))
-	if was.Load != "" && is.Load == "" {
+	l.addIfAny("no longer backed up:", slices.Concat(difference(oldSettings.Paths, newSettings.Paths, stringKey),
+		difference(newSettings.Exclude, oldSettings.Exclude, stringKey)))
+	if oldSettings.Load != "" && newSettings.Load == "" {
 		l.add("the snapshots of dumps can no longer be restored: keep backups.load while you need them")
 	}
-	if is.OncePer == "pool" && was.OncePer != "pool" {
+	if newSettings.OncePer == "pool" && oldSettings.OncePer != "pool" {
 		l.add("only the first machine is backed up")
 	}
-	before, now := spec.Kept(was.Keep), spec.Kept(is.Keep)
+	before, now := spec.Kept(oldSettings.Keep), spec.Kept(newSettings.Keep)
 	fewer := slices.DeleteFunc(slices.Sorted(maps.Keys(before)), func(unit string) bool { return now[unit] >= before[unit] })
 	switch {
-	case was.Repository != is.Repository:
+	case oldSettings.Repository != newSettings.Repository:
 		l.add("the snapshots stay in the earlier repository, where restores no longer look")
-	case is.AppendOnly: // No snapshot is deleted.
-	case was.AppendOnly:
+	case newSettings.AppendOnly: // No snapshot is deleted.
+	case oldSettings.AppendOnly:
 		l.add("the snapshots beyond backups.keep are deleted after the next backup")
 	case len(fewer) > 0:
 		l.add("snapshots are deleted after the next backup, because backups.keep has fewer: %s", strings.Join(fewer, ", "))

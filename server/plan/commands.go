@@ -13,11 +13,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// describeCommands adds to c which of a pool's commands will run when its spec changes from was to is. It uses only the manifests,
-// because only a machine can render a template or evaluate a command's guard (its creates or test field).
-func describeCommands(was, is *provisionrv1.PoolSpec, c *provisionrv1.Change) {
-	before := byKey(was.GetCommands(), (*provisionrv1.Command).GetName)
-	for _, command := range is.GetCommands() {
+// describeCommands adds to the plan entry c which of a pool's commands will run because of a change to its spec. A command runs if a
+// file that it watches (runOn) changes, or if its guard (the creates path or the test command) shows that its work is not done. The
+// prediction uses only the two specs, because only a machine can render a template or evaluate a guard.
+func describeCommands(oldSpec, newSpec *provisionrv1.PoolSpec, c *provisionrv1.Change) {
+	before := byKey(oldSpec.GetCommands(), (*provisionrv1.Command).GetName)
+	for _, command := range newSpec.GetCommands() {
 		old := before[command.Name]
 		where, unless := "each machine", "its test succeeds"
 		if command.OncePer == "pool" {
@@ -30,7 +31,7 @@ func describeCommands(was, is *provisionrv1.PoolSpec, c *provisionrv1.Change) {
 			old.GetUser() != command.User || old.GetDirectory() != command.Directory
 		guardChanged := old == nil || old.Creates != command.Creates || old.Test != command.Test
 		switch {
-		case len(command.RunOn) > 0 && (edited || !slices.EqualFunc(watchedEntries(was, old), watchedEntries(is, command), proto.Equal)):
+		case len(command.RunOn) > 0 && (edited || !slices.EqualFunc(watchedEntries(oldSpec, old), watchedEntries(newSpec, command), proto.Equal)):
 			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s", command.Name, where, restartClause(command)))
 		case guardChanged || old.OncePer != command.OncePer:
 			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s, unless %s", command.Name, where, restartClause(command), unless))

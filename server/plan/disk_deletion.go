@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// DiskKind is the value of Deletion.Kind for a kept disk.
+// DiskKind is the value of Deletion.Kind for a kept disk: a persistent disk that belongs to a slot (a stable name such as db-1) and
+// outlives the slot's machines.
 const DiskKind = "Disk"
 
 // planDiskDeletion plans the deletion of a kept disk. It describes the loss even if the disk is in use, because the caller may be about to delete

@@ -12,11 +12,16 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// describeDisks adds warnings and losses for the kept disks of one slot: disks that block its next machine, are left behind at the old
-// provider, are reattached with outdated data, or change in size. It adds nothing for a disk that remains in use unchanged.
+// describeDisks adds warnings and losses for the kept disks of one slot. A slot is a stable name such as db-1, and its kept disks
+// normally pass from each machine to its replacement. The plan reports the exceptions: disks that block the next machine, are left
+// behind at the old provider, are reattached with outdated data, or change in size.
+//
+// o is the decision about the slot with this request, and o.baseline the decision without it. o.From is the provider that has the data,
+// and o.To the spec of the next machine. o.Via is set if a machine must first start at o.From, so that the data can be copied. say
+// appends a message to a list, replacing SLOTS with the slot's name.
 //
 // A loss is shown if this request causes it or if the slot is about to get a new machine. Only a loss that this request causes is
-// recorded for the plan's fingerprint.
+// recorded for the plan's fingerprint, the hash with which the user confirms the plan.
 func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
 	getsNewMachine := o.stays && (o.machine == nil || o.Differs != "")
 	machineOrProviderChanges := getsNewMachine || o.To.GetProvider() != o.baseline.To.GetProvider()
@@ -102,7 +107,7 @@ func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, getsNewMachi
 	for _, mount := range home.GetDisks() {
 		d := replace.Disk{Number: mount.GetNumber(), Path: mount.GetPath()}
 		mayReturn := func(p *provisionrv1.Pool) bool {
-			return state.FallsBack(p) && state.Names(p, home.GetProvider()) && slices.Contains(state.KeptDisks(p.GetSpec().GetHardware()), d.Number)
+			return state.FallsBack(p) && state.UsesProvider(p, home.GetProvider()) && slices.Contains(state.KeptDisks(p.GetSpec().GetHardware()), d.Number)
 		}
 		if !mayReturn(pool) {
 			continue

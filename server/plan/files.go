@@ -74,7 +74,8 @@ func modeOf(f *provisionrv1.File) uint64 {
 	return mode
 }
 
-// ifMissingWarnings warns of changed entries with ifMissing, which existing machines ignore.
+// ifMissingWarnings warns of each changed entry that has ifMissing. Such a file is written only where it does not exist, so the change
+// does not reach machines that already have the file.
 func ifMissingWarnings(was, is []*provisionrv1.File) (warnings []string) {
 	before := byKey(was, fileKey)
 	for _, f := range is {

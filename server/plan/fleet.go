@@ -108,6 +108,7 @@ func expiredMachinesClause(snapshot *state.Snapshot, pool *provisionrv1.Pool, no
 	return ", starting now with " + text.Few(names)
 }
 
+// fleetWarnings returns warnings about scaling, job and spot settings that may not work as the user expects.
 func fleetWarnings(snapshot *state.Snapshot, s *provisionrv1.PoolSpec) (warnings []string) {
 	demand := s.GetScaling().GetDemand()
 	if demand != nil && s.GetJobs() == nil {

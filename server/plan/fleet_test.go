@@ -13,27 +13,30 @@ import (
 
 // Safeguard: The plan lists a new or shorter spot.returnAfter as a loss.
 func TestPlanNamesTheReturnToSpot(t *testing.T) {
-	pool := func(after *durationpb.Duration, keep bool) *provisionrv1.Pool {
+	// With spot.returnAfter, a machine that had to be launched on demand is later replaced by a spot machine. Every case sets it to 2h.
+	// Only a new or shorter time causes additional replacements; an unchanged one is listed as information, in Outlook. Machines with
+	// kept (persistent) disks are exempt, which the plan warns of.
+	pool := func(returnAfter *durationpb.Duration, keptDisk bool) *provisionrv1.Pool {
 		return &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{
-			Spot:     &provisionrv1.Spot{Fallback: true, ReturnAfter: after},
-			Hardware: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{Keep: keep}}},
+			Spot:     &provisionrv1.Spot{Fallback: true, ReturnAfter: returnAfter},
+			Hardware: &provisionrv1.Hardware{Disks: []*provisionrv1.Disk{{Keep: keptDisk}}},
 		}}
 	}
 	const line = "a machine that fell back to on-demand is replaced 2h after its launch, once there is spot capacity"
 	for name, c := range map[string]struct {
-		before         *durationpb.Duration
-		keep, wantLoss bool
+		oldReturnAfter     *durationpb.Duration
+		keptDisk, wantLoss bool
 	}{
 		"new":             {wantLoss: true},
-		"shorter":         {before: durationpb.New(3 * time.Hour), wantLoss: true},
-		"with kept disks": {before: durationpb.New(2 * time.Hour), keep: true},
+		"shorter":         {oldReturnAfter: durationpb.New(3 * time.Hour), wantLoss: true},
+		"with kept disks": {oldReturnAfter: durationpb.New(2 * time.Hour), keptDisk: true},
 	} {
 		got := &provisionrv1.Change{}
-		describeFleetPolicies(state.New().Read(), pool(c.before, c.keep), pool(durationpb.New(2*time.Hour), c.keep), got, time.Now())
+		describeFleetPolicies(state.New().Read(), pool(c.oldReturnAfter, c.keptDisk), pool(durationpb.New(2*time.Hour), c.keptDisk), got, time.Now())
 		inLosses, inOutlook := slices.Contains(got.Losses, line), slices.Contains(got.Outlook, line)
 		warned := len(got.Warnings) > 0
-		if inLosses != c.wantLoss || inOutlook == c.wantLoss || warned != c.keep {
-			t.Errorf("%s: got %v, want a loss %t and a warning %t", name, got, c.wantLoss, c.keep)
+		if inLosses != c.wantLoss || inOutlook == c.wantLoss || warned != c.keptDisk {
+			t.Errorf("%s: got %v, want a loss %t and a warning %t", name, got, c.wantLoss, c.keptDisk)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package plan
 
 import "testing"
 
+// The agent of db-1 predicts that two changed files each restart db.service. The plan merges both predictions into one sentence.
 func TestRestartWithTwoReasonsIsAnnouncedOnce(t *testing.T) {
 	const a, b = "restart db.service: /a changes", "restart db.service: /b changes"
 	e := &Sample{order: []string{a, b}, machines: map[string][]string{a: {"db-1"}, b: {"db-1"}}}

@@ -7,8 +7,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
-// describeUserRevocation describes the side effects of deleting a user or reducing the user's permissions. It lists the unused join tokens
-// that are revoked, and warns about access that remains valid afterwards.
+// describeUserRevocation adds to the plan the side effects of deleting the user c.Name or reducing that user's permissions. Unused join
+// tokens (credentials for joining the cluster) that the user has obtained and that the change revokes are listed as losses. Access that
+// outlasts the change, which package lasting finds, is listed as warnings.
 func (r *Plan) describeUserRevocation(c *provisionrv1.Change) {
 	remaining := r.After.UnusedJoinTokens(r.Now)
 	for _, token := range r.Before.UnusedJoinTokens(r.Now) {

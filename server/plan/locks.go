@@ -52,8 +52,8 @@ func (r *Plan) describeLock(before *provisionrv1.Pool, c *provisionrv1.Change) {
 	}
 }
 
-// describePendingLock describes a change that needs a new lock. The plan cannot list the versions, because a machine has yet to resolve
-// them.
+// describePendingLock describes a change that needs a new package lock. The plan cannot list the versions, because one of the pool's
+// machines resolves them only after the apply.
 func (r *Plan) describePendingLock(before, after *provisionrv1.Pool, c *provisionrv1.Change) {
 	outlook, interruptions := (*lineList)(&c.Outlook), (*lineList)(&OverviewOf(c).Interruptions)
 	switch {

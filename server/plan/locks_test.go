@@ -38,11 +38,12 @@ func lockedState(t *testing.T, generation uint64, lock string) *state.Snapshot {
 	return store.Read()
 }
 
+// A package lock pins a pool's exact package versions. Each case changes the lock, and expects the plan to mention the consequence.
 func TestPlanDescribesPackageLockChanges(t *testing.T) {
 	for _, test := range []struct{ from, to, want string }{
-		{"off", "pending", "may restart its services"},
-		{"off", "1", "upgraded or downgraded"},
-		{"1", "2", "2 (security)"},
+		{"off", "pending", "may restart its services"}, // The versions are not resolved yet, so restarts are only possible.
+		{"off", "1", "upgraded or downgraded"},         // The existing machine must change to the locked versions.
+		{"1", "2", "2 (security)"},                     // Version 2 of app is a security update.
 		{"1", "off", "no longer locked"},
 	} {
 		r := &Plan{Request: Request{Before: lockedState(t, 1, test.from)}, After: lockedState(t, 2, test.to)}

@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// lineList collects lines of text for a plan. In the methods that compare two versions of an object, was is the old version and is the
-// new one.
+// lineList collects lines of text for a plan. Its methods that compare two versions of an object take the old version as "was" and the
+// new version as "is".
 type lineList []string
 
 func (l *lineList) add(format string, args ...any) { *l = append(*l, fmt.Sprintf(format, args...)) }
@@ -135,7 +135,7 @@ func (l *lineList) addEndpointChanges(snapshot *state.Snapshot, was, is *provisi
 func (l *lineList) addBalancerLosses(was, is *provisionrv1.Pool) {
 	for _, at := range spec.Providers(was.GetSpec()) {
 		for _, group := range spec.Balancers(was.GetSpec(), at) {
-			if !state.Names(is, at) || spec.GroupIndex(spec.Balancers(is.GetSpec(), at), group) < 0 {
+			if !state.UsesProvider(is, at) || spec.GroupIndex(spec.Balancers(is.GetSpec(), at), group) < 0 {
 				l.add("the machines leave load balancer %s of provider %s", spec.GroupName(group), at)
 			}
 		}

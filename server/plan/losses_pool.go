@@ -14,8 +14,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// addAccountChanges lists the accounts and groups that are deleted from a pool's machines, and the access that accounts lose or gain. Throughout
-// this file, was is the pool's old spec and is the new one.
+// addAccountChanges lists the accounts and groups that are deleted from a pool's machines, and the access that accounts lose or gain.
+//
+// Like the other methods in this file, it compares the pool's old spec ("was") with its new spec ("is"), and adds a line for each
+// change that removes something or widens access. The plan shows these lines before the user confirms the change.
 func (l *lineList) addAccountChanges(was, is *provisionrv1.PoolSpec) {
 	before, listed := byKey(was.GetUsers(), (*provisionrv1.UserAccount).GetName), byKey(is.GetUsers(), (*provisionrv1.UserAccount).GetName)
 	for _, u := range slices.Concat(was.GetUsers(), difference(is.GetUsers(), was.GetUsers(), (*provisionrv1.UserAccount).GetName)) {

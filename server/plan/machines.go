@@ -14,14 +14,16 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// maxMissing limits the machines that are listed although they do not exist yet.
+// maxMissing limits how many machines that have yet to be created are listed by [Machines].
 const maxMissing = 100
 
-// maxHolds limits the holds that a plan names.
+// maxHolds limits the warnings about machines that an operator has put on hold.
 const maxHolds = 10
 
 // outcome describes what happens to one slot if the request is applied: whether its machine is replaced, and what becomes of its disks.
+// A slot is a stable name such as db-1. The name and the slot's kept (persistent) disks pass from a machine to its replacement.
 type outcome struct {
+	// In the decision, To is the spec of the slot's next machine. Differs says why the current machine must be replaced, or is empty.
 	replace.Decision
 	baseline replace.Decision // the decision without the request, for comparison
 	slot     string
@@ -86,12 +88,14 @@ func (r *Plan) unaffectedSlots(pool *provisionrv1.Pool) map[uint32]bool {
 	return numbers
 }
 
+// decide returns whether and how m must be replaced to match pool.
 func decide(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) replace.Decision {
 	return replace.Decide(s, replace.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m})
 }
 
-// describeInterim reports the losses of an interim machine: a machine that slot n may get from an older generation, before the rollout
-// of this change reaches the slot. The change may then replace that machine too.
+// describeInterim reports the losses of an interim machine: a machine that slot n may get from an older version of the spec, before the
+// rollout of this change reaches the slot. For example, if a request both adds web-4 and changes the operating system, web-4 may be
+// launched with the old system and then be replaced.
 func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slotMessages, c *provisionrv1.Change) {
 	o := outcome{slot: state.SlotNamed(c.Name, n), machine: replace.Interim(r.After, pool, n), stays: true}
 	if o.machine == nil {
@@ -126,7 +130,7 @@ func (r *Plan) describeRepairDuringRollout(pool *provisionrv1.Pool, o outcome, s
 	if o.machine == nil && r.Before.DiskHome(o.slot) == nil {
 		return
 	}
-	next := outcome{slot: o.slot, machine: replace.SetBack(r.After, pool, o.To.GetIndex()), stays: true}
+	next := outcome{slot: o.slot, machine: replace.ReplacementIfLost(r.After, pool, o.To.GetIndex()), stays: true}
 	if next.machine == nil {
 		return
 	}

@@ -17,7 +17,7 @@ type Request struct {
 	Apply  []*provisionrv1.Object
 	Scale  *raftlogv1.ScalePool
 	Delete *provisionrv1.Deletion
-	// Undo and Origins, if set, are recorded with Apply.
+	// Undo marks an Apply as a rollback, and Origins records where its manifests came from. Both are optional.
 	Undo    *provisionrv1.Undo
 	Origins map[string]*provisionrv1.Origin
 	// PackageLocks maps pool names to the IDs of new package locks. It applies to the pools in Apply that have packageLock: auto.
@@ -65,7 +65,9 @@ type Plan struct {
 	wipedSlots map[string][]string
 }
 
-// Make plans a request. It fails if the request is invalid or ctx ends.
+// Make previews a request to apply, scale or delete objects. It runs the request's command on a copy of the state, describes the
+// differences, and checks them with the providers. It fails if the request is invalid or ctx is done. A refusal by the state machine or
+// a provider is returned in the plan instead.
 func Make(ctx context.Context, request Request) (*Plan, error) {
 	r := &Plan{Request: request, wipedSlots: map[string][]string{}}
 	var err error
@@ -133,7 +135,7 @@ func (r *Plan) checkProvidersAndRoutes(ctx context.Context) {
 	}
 }
 
-// Try returns the state after applying other objects instead, or the state machine's refusal.
+// Try simulates applying objects in place of the request's own objects. It returns the resulting state, or the state machine's error.
 func (r Request) Try(objects []*provisionrv1.Object) (*state.Snapshot, error) {
 	return r.Future(r.applyCommand(objects))
 }

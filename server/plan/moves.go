@@ -19,20 +19,21 @@ import (
 const disksRemain = "the old kept disks of SLOTS stay at %s, with their data, until you delete them; `provisionr get disks` lists them"
 
 // describeMove describes the move of a slot to another provider or network: its destination, the order of the steps, the data that is
-// copied, the downtime, and the addresses that are lost.
+// copied, the downtime, and the addresses that are lost. A slot is a stable name such as db-1; it moves by getting a replacement
+// machine at the destination. o is the decision about that replacement, and say appends a message to one of c's lists.
 func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
 	oldSpec, caveat := o.machine.GetSpec(), ""
 	from, to := state.PlaceOf(o.machine), state.Place{Provider: o.To.GetProvider(), Network: o.To.GetNetwork()}
 	// An earlier change may already be moving the slot.
 	pendingReplacement := cmp.Or(r.After.Machine(r.After.Slot(o.slot).GetHeir()), replace.Interim(r.After, pool, oldSpec.GetIndex()))
 	switch pendingProvider := pendingReplacement.GetSpec().GetProvider(); {
-	case state.FallsBack(pool) && state.Names(pool, pendingProvider) && pendingProvider != to.Provider:
+	case state.FallsBack(pool) && state.UsesProvider(pool, pendingProvider) && pendingProvider != to.Provider:
 		caveat = ", or to " + pendingProvider + " if the move that is under way gets there first"
 	case from.Provider == to.Provider:
 		if repairProvider := state.ProviderFor(pool, oldSpec.GetIndex()); repairProvider != to.Provider && len(o.With(replace.Reattached)) == 0 {
 			caveat = ", or to " + repairProvider + " if the machine dies first"
 		}
-	case state.Names(pool, from.Provider):
+	case state.UsesProvider(pool, from.Provider):
 		caveat = ", because machines are spread evenly; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
 		caveat = ", or to the next provider that has capacity"
@@ -48,7 +49,7 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say slotReporter
 	case reserved != "" && reserved != state.PublicAddress(o.To.GetPlacement(), oldSpec.GetIndex()):
 		say(&c.Losses, "SLOTS loses the public address %s, which stays reserved at %s", reserved, from.Provider)
 	}
-	if !state.Names(pool, from.Provider) && spec.Cloud(r.After.Provider(from.Provider)) {
+	if !state.UsesProvider(pool, from.Provider) && spec.Cloud(r.After.Provider(from.Provider)) {
 		say(&c.Moves, "%s", markAsDetail(c, "the pool's firewall group at "+from.Provider+", if it has one, is deleted with its last machine there"))
 	}
 }
@@ -103,10 +104,11 @@ func (o outcome) describeData(say slotReporter, c *provisionrv1.Change) {
 	}
 }
 
-// describeProviders says how a pool uses several providers, and warns of settings for one that does not exist.
+// describeProviders says how a pool's machines are distributed over its providers. It also warns if spec.perProvider names an unknown
+// provider.
 func describeProviders(future *state.Snapshot, pool *provisionrv1.Pool, c *provisionrv1.Change) {
 	for _, name := range slices.Sorted(maps.Keys(pool.GetSpec().GetPerProvider())) {
-		if future.Provider(name) == nil && !state.Names(pool, name) {
+		if future.Provider(name) == nil && !state.UsesProvider(pool, name) {
 			c.Warnings = append(c.Warnings, fmt.Sprintf("perProvider has settings for %s, but there is no such provider", name))
 		}
 	}

@@ -141,7 +141,7 @@ func templateRestartClause(pool *provisionrv1.PoolSpec, site sites.Site) (end st
 	return end, restarted != nil
 }
 
-// referencesTo returns the references to some roles and, unless it is "", to a pool.
+// referencesTo returns the references to the named pool and to any of the roles. pool may be empty.
 func (n *indirectEffects) referencesTo(pool string, roles []string) []reference {
 	all := slices.Clone(n.references()[poolSource(pool)])
 	for _, role := range roles {
@@ -231,7 +231,7 @@ func (n *indirectEffects) getsNetworkSettings(pool string) bool {
 
 // describeNetwork describes a change of a network to the pools in it.
 func (n *indirectEffects) describeNetwork(c *provisionrv1.Change) {
-	// The other fields of a network reach machines as a generation, or only at their launch.
+	// Only a new cidr applies immediately. Other fields reach machines through a rollout, or only when a machine is launched.
 	cidrChanged := slices.ContainsFunc(c.Fields, func(f *provisionrv1.FieldChange) bool { return f.GetPath() == "spec.cidr" })
 	for _, pool := range n.existingPools(n.inNetwork(c.Name)) {
 		n.describeFirewall(c, pool)

@@ -39,8 +39,9 @@ func atATime(n int) string {
 	return fmt.Sprintf("%d at a time", n)
 }
 
-// describeOutage says whether and for how long the replacement of a machine interrupts its services. say replaces SLOTS with slot
-// names.
+// describeOutage adds to the plan whether and for how long the replacement of a machine interrupts its services. That depends on
+// o.Order, the order in which the old machine stops and the new machine takes over its name. say replaces the placeholder SLOTS with
+// the names of the affected machines.
 func (r *Plan) describeOutage(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
 	list := &OverviewOf(c).Interruptions
 	services := servicesOf(r.Before.Pool(c.Name))

@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// OverviewOf returns the overview of a change, after adding one if there is none.
+// OverviewOf returns c.Overview, creating it if necessary. The overview contains the summaries from which the brief form of a plan is
+// printed.
 func OverviewOf(c *provisionrv1.Change) *provisionrv1.Overview {
 	c.Overview = cmp.Or(c.Overview, &provisionrv1.Overview{})
 	return c.Overview

@@ -9,7 +9,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// addImmediateEffect adds an effect that reaches a pool's machines immediately, without a rollout. Pausing the pool does not defer such an effect.
+// addImmediateEffect adds to the plan an effect that reaches a pool's machines immediately, without a rollout.
+//
+// An operator who has paused a pool's rollouts may expect its machines not to change. Some changes to shared objects, such as VPNs and
+// DNS zones, reach them anyway, so the plan points that out. In these messages, a pause "holds" a change if it defers the change.
 func (n *indirectEffects) addImmediateEffect(c *provisionrv1.Change, pool, text string) {
 	if n.after.Paused(n.after.Pool(pool)) {
 		text += "; its pause does not hold this, except for restarts"
@@ -69,8 +72,8 @@ func (n *indirectEffects) describeZone(c *provisionrv1.Change) {
 	}
 }
 
-// describeZoneSwitch handles a pool that starts to use a DNS zone. It reports the paused pools for which that zone was deferred, because they
-// start resolving it immediately.
+// describeZoneSwitch reports a side effect of moving a pool into another DNS zone. The machines of paused pools that did not resolve
+// that zone yet start resolving it immediately, despite the pause.
 func (n *indirectEffects) describeZoneSwitch(c *provisionrv1.Change) {
 	name := n.after.ZoneName(n.after.Pool(c.Name))
 	if name == n.before.ZoneName(n.before.Pool(c.Name)) {

@@ -58,6 +58,7 @@ func TestReferencesAreCheap(t *testing.T) {
 	}
 }
 
+// Network.Written is the servers' copy of the spec as the user wrote it. A value in a request is discarded.
 func TestNetworkWrittenFieldIsOutputOnly(t *testing.T) {
 	n := &provisionrv1.Network{Written: &provisionrv1.NetworkSpec{Cidr: "10.9.0.0/24"}}
 	if got := withoutOutputFields([]*provisionrv1.Object{state.ObjectOf(n)})[0].GetNetwork().GetWritten(); got != nil {

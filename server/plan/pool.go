@@ -18,9 +18,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// describeMachines adds to c what happens to each machine of a changed pool, and permits the command to cause the losses that it lists. It
-// reports whether any machine is created, replaced or deleted. before is nil for a new pool. The simulated state, r.After, determines
-// which slots are removed.
+// describeMachines adds to c what happens to each machine of a changed pool: it is created, replaced, updated in place ("converge") or
+// deleted. It reports whether any machine is created, replaced or deleted. before is nil for a new pool.
+//
+// It works slot by slot. A slot is a stable name such as web-1, which passes from a machine to its replacement; the simulated state,
+// r.After, determines which slots are removed. In messages, SLOTS is a placeholder for the names of the affected slots.
+//
+// The servers delete a machine only with consent, so each loss that is shown to the user is also permitted in the plan's command.
 func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv1.Change) (membersChange bool) {
 	snapshot, future := r.Before, r.After
 	name := after.GetMetadata().GetName()
@@ -44,7 +48,7 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 				messages.forSlot(o.slot)(&c.Warnings, "it is too late to keep SLOTS: the deletion has begun, and %s", o.Lost())
 			}
 			membersChange = true
-		case o.Differs != "":
+		case o.Differs != "": // The machine differs from the spec in a way that cannot be changed in place.
 			lines.add("replace %s", o.slot)
 			membersChange = true
 			if o.baseline.Differs == "" {
@@ -187,7 +191,7 @@ func (r *Plan) describeMachineDeletion(pool *provisionrv1.Pool, m *provisionrv1.
 	say(&OverviewOf(c).Interruptions, "this stops %s on SLOTS for good", services)
 	if decision.From != "" && len(state.KeptDisks(m.GetSpec().GetHardware())) > 0 {
 		list := &c.Outlook
-		if pool != nil && !state.Names(pool, decision.From) {
+		if pool != nil && !state.UsesProvider(pool, decision.From) {
 			list = &c.Moves // The rest of the pool leaves its disks there too, so one sentence names all.
 		}
 		say(list, disksRemain, decision.From)

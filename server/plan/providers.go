@@ -43,11 +43,11 @@ func setOwners(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 	return nil
 }
 
-// checkProviderChange rejects a change after which a provider would no longer list its machines. They would be replaced and keep running
-// unnoticed.
+// checkProviderChange rejects new settings with which a provider could not find its existing machines. The servers would consider those
+// machines lost and launch replacements, while the old machines kept running unnoticed.
 func checkProviderChange(snapshot *state.Snapshot, before, after *provisionrv1.Provider) error {
 	name := after.GetMetadata().GetName()
-	changedSetting := state.Moved(before, after)
+	changedSetting := state.ChangedLocationField(before, after)
 	machines := state.MachinesAt(snapshot, name)
 	if before == nil || changedSetting == "" || machines == 0 {
 		return checkSingleLocalProvider(snapshot, after)

@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Between lists the fields that differ between two revisions of a pool.
+// Between lists the differences between two revisions (stored versions) of a pool. Besides the spec, it compares the other inputs that
+// a revision records: secrets, network settings and locked package versions.
 func Between(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
 	asObject := func(r *provisionrv1.Revision) *provisionrv1.Object {
 		return state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: r.GetPool()}, Spec: r.GetSpec()})
@@ -20,8 +21,8 @@ func Between(snapshot *state.Snapshot, from, to *provisionrv1.Revision) []*provi
 		lockFields(snapshot, from, to))
 }
 
-// settingsFields returns the network settings that differ between two revisions of a pool. It looks up from in the state before, and to
-// in the state after.
+// settingsFields returns the network settings that differ between two revisions of a pool. The snapshot before must contain the old
+// revision, and the snapshot after the new one.
 func settingsFields(before, after *state.Snapshot, from, to *provisionrv1.Revision) []*provisionrv1.FieldChange {
 	settings := func(s *state.Snapshot, r *provisionrv1.Revision) *provisionrv1.Object {
 		pool := s.PoolAt(s.Pool(r.GetPool()), r.GetGeneration())

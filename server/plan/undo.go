@@ -71,7 +71,8 @@ func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say slot
 	}
 }
 
-// addUnrevertedPackages lists the packages that a rollback from one spec to another does not restore.
+// addUnrevertedPackages lists the packages that a rollback does not restore. Here and below, from is the version that is abandoned, and
+// to is the earlier version that the pool returns to.
 func (l *lineList) addUnrevertedPackages(from, to *provisionrv1.PoolSpec) {
 	wanted := byKey(to.GetPackages(), (*provisionrv1.Package).GetName)
 	for _, p := range from.GetPackages() {

@@ -92,14 +92,14 @@ func (q *objectCheck) checkBake(ctx context.Context, p provider.Provider, wish *
 	}
 }
 
-// keepsBakedImage reports whether the change needs no other baked image, and asks the provider for the same machines as before.
+// keepsBakedImage reports whether the pool keeps its baked image and its request for machines is unchanged.
 func (q *objectCheck) keepsBakedImage(network *provisionrv1.Network) bool {
 	before := state.At(q.snapshot.Pool(q.change.Name), state.ProviderName(q.pool))
 	sameWish := proto.Equal(q.snapshot.WishOf(before, network), q.snapshot.WishOf(q.pool, network))
 	return sameWish && len(recipe.Changes(q.snapshot, q.after, q.change.Name, nil)) == 0
 }
 
-// refusedBakes returns the providers' reasons for not baking, by pool and then by provider.
+// refusedBakes collects the reasons why providers cannot bake images. The result is indexed by pool name and then by provider name.
 func refusedBakes(pools []*objectCheck) map[string]map[string]string {
 	refused := map[string]map[string]string{}
 	for _, q := range pools {

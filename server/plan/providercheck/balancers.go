@@ -14,7 +14,7 @@ import (
 // the pool.
 func (q *objectCheck) checkBalancers(ctx context.Context, p provider.Provider, providerName string) {
 	oldGroups := spec.Balancers(q.snapshot.Pool(q.pool.GetMetadata().GetName()).GetSpec(), providerName)
-	if !state.Names(q.snapshot.Pool(q.pool.GetMetadata().GetName()), providerName) {
+	if !state.UsesProvider(q.snapshot.Pool(q.pool.GetMetadata().GetName()), providerName) {
 		oldGroups = nil
 	}
 	for _, group := range q.pool.GetSpec().GetLoadBalancers() {
@@ -25,12 +25,14 @@ func (q *objectCheck) checkBalancers(ctx context.Context, p provider.Provider, p
 		case err != nil:
 			q.recordProviderError(providerName, what, fmt.Errorf("%s: %w", what, err))
 		case !q.unchanged:
+			// A turn is the period in which a rollout or workflow may interrupt the machine's services.
 			q.addInfo("%s: a machine leaves it for each turn, and drains for %s at most", what, provider.DrainTimeout(group))
 		}
 	}
 }
 
-// checkBalancers adds a finding for each load balancer group that the requested machines would join.
+// checkBalancers is the counterpart of [objectCheck.checkBalancers] for the check of a whole cloud account. It records whether each
+// load balancer group that the requested machines would join exists.
 func (c *accountCheck) checkBalancers(ctx context.Context) {
 	for _, group := range c.wish.GetLoadBalancers() {
 		c.step(ctx, "balancer", group.GetName(), func(ctx context.Context) (string, error) {

@@ -80,7 +80,7 @@ func wishToCheck(snapshot *state.Snapshot, r *provisionrv1.CheckProviderRequest)
 		switch pool = proto.CloneOf(snapshot.Pool(r.GetPool())); {
 		case pool == nil:
 			return nil, errs.New(errs.NotFound, "there is no pool %q", r.GetPool()).WithHint("apply it first; with size 0 it launches nothing")
-		case !state.Names(pool, r.GetName()):
+		case !state.UsesProvider(pool, r.GetName()):
 			named := strings.Join(spec.Providers(pool.GetSpec()), " and ")
 			return nil, errs.New(errs.Invalid, "pool %s uses provider %s, not %s", r.GetPool(), named, r.GetName())
 		}
@@ -219,7 +219,7 @@ func (c *accountCheck) checkRouteToServers(seed *provisionrv1.Seed, err error) {
 		return
 	}
 	dialled := "machines dial " + strings.Join(seed.GetApiEndpoints(), ", ") + " and " + strings.Join(seed.GetAgentEndpoints(), ", ")
-	switch stranded := state.Stranded(c.wish.GetNetwork().GetMetadata().GetName(), seed); {
+	switch stranded := state.CheckServersReachable(c.wish.GetNetwork().GetMetadata().GetName(), seed); {
 	case c.provider.Capabilities().HostBound:
 		c.findings.OK(provider.Route, subject, dialled)
 	case stranded != nil:

@@ -81,7 +81,8 @@ func firewallsIn(s *state.Snapshot, name, providerName string) (all []provider.F
 	return all
 }
 
-// rulesIn returns the rules of [firewallsIn], which are the same in each network.
+// rulesIn returns the set of rules, as text, that the named pool's firewall group should have at a provider. The rules are the same in
+// each of the provider's networks.
 func rulesIn(s *state.Snapshot, name, providerName string) map[string]bool {
 	if all := firewallsIn(s, name, providerName); len(all) > 0 {
 		return all[0].Texts()

@@ -48,7 +48,8 @@ func (q *objectCheck) lookForNewerImage(ctx context.Context, p provider.Provider
 	}
 }
 
-// Image asks a pool's provider for the image with an ID, or for the selector's newest if id is empty.
+// Image looks up a machine image at a pool's provider. It returns the image with the given ID or, if id is empty, the newest image that
+// matches selector.
 func (d *Checker) Image(
 	ctx context.Context, snapshot *state.Snapshot, pool *provisionrv1.Pool, selector *provisionrv1.ImageSelector, id string,
 ) (*provisionrv1.PinnedImage, error) {

@@ -39,8 +39,9 @@ func (q *objectCheck) resolveNetwork(ctx context.Context) {
 	}
 }
 
-// checkOverlaps refuses networks whose resolved range overlaps another network. The FSM refuses them too, but only after the provider has
-// reported the range, which would leave their machines waiting forever.
+// checkOverlaps rejects a network whose address range, as reported by its cloud, overlaps another network of the cluster. A manifest
+// may omit the range, so without this check the state machine would notice the overlap only after the apply, and the network's machines
+// would wait forever.
 func checkOverlaps(ctx context.Context, m *plan.Plan, checks []*objectCheck) {
 	objects := m.Objects
 	resolved := slices.DeleteFunc(slices.Clone(checks), func(q *objectCheck) bool { return q.resolvedNetwork == nil || len(q.change.Errors) > 0 })

@@ -106,6 +106,7 @@ func combineRejections(checks []*objectCheck) error {
 		WithHint("run `provisionr plan` for details; nothing was changed")
 }
 
+// fail records a problem that rejects the plan.
 func (q *objectCheck) fail(kind errs.Kind, format string, args ...any) {
 	q.change.Errors = append(q.change.Errors, fmt.Sprintf(format, args...))
 	q.errorKinds = append(q.errorKinds, kind)
@@ -119,6 +120,7 @@ func (q *objectCheck) addInfo(format string, args ...any) {
 	q.change.Provider = append(q.change.Provider, fmt.Sprintf(format, args...))
 }
 
+// run makes the provider calls for q's object, and records the findings in q.change.
 func (q *objectCheck) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx) // Cancelling releases a temporary provider.
 	defer cancel()
@@ -217,7 +219,7 @@ func (q *objectCheck) checkOffer(ctx context.Context, p provider.Provider, netwo
 	}
 	q.checkBake(ctx, p, wish, offer)
 	q.checkTemporaryDisk(offer)
-	first, second := state.InTurn(offer.GetChoices(), 1), state.InTurn(offer.GetChoices(), 2)
+	first, second := state.RotateZones(offer.GetChoices(), 1), state.RotateZones(offer.GetChoices(), 2)
 	spreads := state.Spreads(s.GetPlacement()) && wish.GetCount() != 1
 	if spreads && len(first) > 0 && first[0].GetZone() != second[0].GetZone() {
 		one, two := firstSlots(q.wholePool, name)

@@ -33,6 +33,8 @@ func TestSilentProvider(t *testing.T) {
 	})
 }
 
+// The pool names no network, and the same request creates two at its provider. The check must use the network that the pool gets by
+// default: the one named after the provider.
 func TestProviderIsAskedAboutTheNetworkThatThePoolGets(t *testing.T) {
 	store := state.New()
 	q := &objectCheck{snapshot: store.Read(), pool: &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Provider: "cloud"}}}
@@ -52,6 +54,8 @@ func TestProviderIsAskedAboutTheNetworkThatThePoolGets(t *testing.T) {
 	}
 }
 
+// The machine type "scratch" mounts a temporary disk at /mnt. The pool's file system at /mnt conflicts with that disk; /mnt/data does
+// not.
 func TestFileSystemInPlaceOfTheTemporaryDiskIsWarnedOf(t *testing.T) {
 	offer := &provisionrv1.Offer{Choices: []*provisionrv1.Choice{
 		{Type: "plain"}, {Type: "scratch", Extra: map[string]string{provider.ExtraTemporaryDisk: "/mnt"}},
@@ -64,7 +68,7 @@ func TestFileSystemInPlaceOfTheTemporaryDiskIsWarnedOf(t *testing.T) {
 	}
 }
 
-// neverBakes is a provider that refuses only bakes.
+// neverBakes is a provider that can launch machines, but refuses to bake (build) an image with a pool's software preinstalled.
 type neverBakes struct{ provider.Provider }
 
 func (neverBakes) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv1.Offer, error) {
@@ -74,6 +78,7 @@ func (neverBakes) Resolve(_ context.Context, w *provisionrv1.Wish) (*provisionrv
 	return &provisionrv1.Offer{}, nil
 }
 
+// If the provider refuses to bake an image, the plan says that machines use the base image, and gives the provider's reason.
 func TestPlanPromisesNoBakeThatTheProviderRefuses(t *testing.T) {
 	store := state.New()
 	pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Provider: "azure", Bake: new(true)}}

@@ -55,9 +55,10 @@ func shareOf(pool *provisionrv1.Pool, provider string) (n uint32) {
 	return n
 }
 
-// firstSlots returns the numbers of the first two slots that a provider may get.
+// firstSlots returns the two lowest machine numbers that a provider may be assigned, for use as examples in the plan. If a pool
+// alternates between the providers a and b, they are 2 and 4 for b.
 func firstSlots(pool *provisionrv1.Pool, provider string) (first, second int) {
-	if !state.SpreadsOverProviders(pool) || !state.Names(pool, provider) {
+	if !state.SpreadsOverProviders(pool) || !state.UsesProvider(pool, provider) {
 		return 1, 2
 	}
 	var found []int

@@ -18,18 +18,20 @@ const (
 	tokenBytes           = 43
 )
 
-// checkUserData checks that the pool's user-data names a reachable server and fits the provider's limit. Only ids, names and tokens differ
-// between machines, so it checks the one with the longest name.
+// checkUserData checks the cloud-init user-data that the pool's new machines would get: it must name a reachable server and fit the
+// provider's size limit. Only IDs, names and tokens differ between machines, so it is enough to check the machine with the longest
+// name.
 func (q *objectCheck) checkUserData(network *provisionrv1.Network, c provider.Capabilities) {
 	if !q.grows {
 		return
 	}
+	// The seed is the part of the user-data that all machines share: the servers' addresses, CA pins and agent checksums.
 	seed, err := q.checker.Seed(q.snapshot, network)
 	if err != nil {
 		q.warn("the user-data is unknown: %s", err)
 		return
 	}
-	if unreachable := state.Stranded(network.GetMetadata().GetName(), seed); unreachable != nil && !c.HostBound {
+	if unreachable := state.CheckServersReachable(network.GetMetadata().GetName(), seed); unreachable != nil && !c.HostBound {
 		q.fail(errs.Invalid, "%s", state.Sentence(unreachable))
 		return
 	}

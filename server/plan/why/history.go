@@ -74,6 +74,7 @@ func explainsDeparture(reason string) bool {
 	return slices.Contains([]string{"MachineDeleting", "ReplacementAsked", "MachineNotice", "MachineFailed", "MachineDraining", "MachineTerminating"}, reason)
 }
 
+// stageOf returns the category under which the timeline shows an event with this reason.
 func stageOf(reason string) string {
 	switch reason {
 	case "MachineCreated", "MachineAdopted", "MachineDeleting", "ReplacementAsked", "ReplacementCancelled":

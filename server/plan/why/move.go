@@ -44,8 +44,9 @@ func abandonRecoveryEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) st
 	return "leaves the data behind"
 }
 
-// addMoveProgress adds the progress of a slot's move to another provider or network, if there is one, to the machine's entry in a rollout's
-// status.
+// addMoveProgress extends line, a machine's entry in a rollout's status, with the progress of its move to another provider or network.
+// During a move, a slot (a stable name such as db-1) has two machines: the holder, which has the name, and the heir, which will take it
+// over. line is unchanged if the slot is not moving.
 func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, decision replace.Decision) {
 	holder, replacement := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
 	switch {

@@ -38,7 +38,12 @@ const (
 	machineFailing  = "failing"
 )
 
-// Rollout describes a rollout's progress, what blocks it, and what an operator can do.
+// Rollout builds the output of `provisionr rollout status` for one pool: how far its latest change has got, what blocks it, and which
+// commands may help (the remedies). It only describes the rollout, which the leader drives in package rollout.
+//
+// A generation is a numbered version of the pool's spec. A machine has proven a generation once it has applied it and passed its
+// checks. A machine that must interrupt a service to apply the change first waits for its turn, so that only a few machines are down at
+// once.
 func Rollout(snapshot *state.Snapshot, p *provisionrv1.Pool, now time.Time) *provisionrv1.RolloutStatus {
 	return rolloutStatus(snapshot, p, rolloutHistories(snapshot), now)
 }
@@ -73,6 +78,7 @@ func rolloutsOf(snapshot *state.Snapshot, now time.Time, wanted func(*provisionr
 	return rollouts
 }
 
+// rolloutStatus classifies each of a pool's machines, and then derives the state of the whole rollout from them.
 func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[string]rolloutHistory, now time.Time) *provisionrv1.RolloutStatus {
 	name, generation := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
 	revision := snapshot.Revision(name, generation)

@@ -12,10 +12,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// rolloutHistory summarizes the events of a pool's rollout.
+// rolloutHistory contains the times that a rollout's status needs from the pool's events.
 type rolloutHistory struct {
+	// paused and halted are when the rollout was last paused, and last stopped by a failure.
 	paused, halted *timestamppb.Timestamp
-	// released is when the latest wave began.
+	// released is when the change was last released to another wave (group of machines).
 	released *timestamppb.Timestamp
 	// turns are the durations of the latest turns. A turn is the period in which a machine may interrupt its services.
 	turns []time.Duration

@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The rollout starts at 10 s, the wave at 20 s, and the machine's failure at 35 s. The default deadline of 600 s is measured from the
-// wave.
+// A rollout delivers a change to groups of machines, called waves, and each wave has 600 s by default to become ready. Here the rollout
+// starts at 10 s, the wave at 20 s, and the machine begins to fail at 35 s. The status must show the deadline 20 + 600 = 620 s.
 func TestDeadlineCountsFromTheWave(t *testing.T) {
 	tx := state.New().Begin()
 	defer tx.Abort()
@@ -23,6 +23,7 @@ func TestDeadlineCountsFromTheWave(t *testing.T) {
 	tx.Put(m)
 	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: p.Spec})
 	tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-1"}, Pool: "web", Index: 1, Holder: "m-new", Served: true})
+	// This event marks the start of the last wave, at 20 s.
 	recordEvent(tx, 20, "GenerationSettled", "", nil)
 	if got := Rollout(&tx.Snapshot, p, at(40).AsTime()).Machines[0]; got.GetDeadline().GetSeconds() != 620 {
 		t.Errorf("got %v, want a deadline ten minutes after the wave began", got)

@@ -43,7 +43,8 @@ type TurnWaits struct {
 	pools    map[string]TurnWait
 }
 
-// Of returns the reason why a run that would execute steps on m cannot get m's turn.
+// Of returns the reason why a run that would execute steps on m may not interrupt m yet. It only explains the wait: package rollout
+// grants the turns.
 func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) TurnWait {
 	s, slot, name := t.Snapshot, findings.Name(m), m.GetSpec().GetPool()
 	pool, status := s.Pool(name), m.GetStatus()
@@ -52,7 +53,7 @@ func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineSte
 		return TurnWait{Cause: poolview.BalancerWait(s, m)}
 	case status.GetHold() != nil:
 		return TurnWait{slot + " is " + findings.Held(status.GetHold()), findings.HoldRemedy(slot, status.GetHold())}
-	case rollout.HaltKeeps(s, m, steps):
+	case rollout.HaltBlocksWorkflow(s, m, steps):
 		cause := fmt.Sprintf("the rollout is halted, and interrupting %s would apply the halted change to it", slot)
 		if s.RollbackTarget(pool) == nil {
 			return turnWait(cause, "rollout resume "+name, "retries it")
@@ -131,7 +132,8 @@ func (t *TurnWaits) describe(w state.Work, remedies *[]*provisionrv1.Remedy) str
 	return fmt.Sprintf("run %s waits until it may interrupt %s: %s", w.Run.GetMetadata().GetName(), w.Machine.GetName(), wait.Cause)
 }
 
-// addWaitingRuns adds each run that waits for a turn to the status of a rollout, with the first machine that it waits for.
+// addWaitingRuns extends a rollout's status with each workflow run that is waiting to interrupt one of the pool's machines. It names
+// only the first such machine of each run.
 func addWaitingRuns(out *provisionrv1.RolloutStatus, s *state.Snapshot, now time.Time) {
 	works := s.Works()
 	waits := TurnWaits{Snapshot: s, Now: now}

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// step is one line of a machine's timeline.
 type step = provisionrv1.ExplanationStep
 
 // maxSteps bounds an explanation. A longer one keeps its first firstSteps steps and its end.
@@ -22,7 +23,9 @@ const (
 	firstSteps = 30
 )
 
-// Machine explains a machine's current state, with a summary, a timeline, and commands that may help.
+// Machine builds the output of `provisionr why` for one machine: a one-line summary of its state, a timeline, and commands that may
+// help. The timeline lists the machine's history, then its proofs (the results of checking each assumption of the manifest, such as
+// "nginx is running"), and then its current failure.
 func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisionrv1.MachineExplanation {
 	m = s.WithHold(m)
 	steps := slices.Concat(history(s, m), proofSteps(s, m), failureSteps(m))
@@ -42,6 +45,7 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisi
 	return out
 }
 
+// summary returns one line with the machine's phase and the main reason for it, such as "web-1 is degraded (since ...): a proof fails".
 func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	reason := status.GetReason()

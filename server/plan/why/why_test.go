@@ -16,6 +16,7 @@ import (
 
 func at(second int64) *timestamppb.Timestamp { return &timestamppb.Timestamp{Seconds: second} }
 
+// degradedMachine returns the machine m-new in slot web-1. It was created at 4 s, launched at 5 s, and has failed a check since 8 s.
 func degradedMachine() *provisionrv1.Machine {
 	return &provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{Name: "m-new", Created: at(4)},
@@ -29,12 +30,15 @@ func degradedMachine() *provisionrv1.Machine {
 	}
 }
 
-// recordEvent adds an event whose time, in seconds, is its log index.
+// recordEvent adds an event for slot web-1. index is both its position in the Raft log and its time in seconds. machine is empty for an
+// event about the whole pool, and by is the caller who caused the event, if any.
 func recordEvent(tx *state.Tx, index int64, reason, machine string, by *provisionrv1.Caller) {
 	e := &provisionrv1.Event{Time: at(index), Reason: reason, Message: reason, Pool: "web", Slot: "web-1", Machine: machine, Caller: by}
 	tx.AddEvent(e, &provisionrv1.Version{Incarnation: 1, Index: uint64(index)})
 }
 
+// A machine's timeline merges events, pool revisions, the launch, workflow steps and proofs. Of the slot's earlier machines, it
+// mentions only the direct predecessor, m-old. It omits the workflow's output, and does not call dns proven because a peer saw it fail.
 func TestExplanationMergesAllSourcesInOrder(t *testing.T) {
 	ann, bob := &provisionrv1.Caller{Kind: "user", Name: "ann"}, &provisionrv1.Caller{Kind: "user", Name: "bob"}
 	tx := state.New().Begin()
@@ -58,6 +62,7 @@ func TestExplanationMergesAllSourcesInOrder(t *testing.T) {
 	for _, s := range r.Steps {
 		got = append(got, fmt.Sprintf("%d %s [%s] %s", s.Index, s.Stage, s.By, s.Text))
 	}
+	// Steps that do not come from an event have the index 0. The last two lines are the summary and the first suggested command.
 	if diff := cmp.Diff([]string{
 		"1 request [ann] PoolCreated (generation 1, size 2)",
 		"3 request [bob] previous machine m-old: ReplacementAsked",
@@ -74,6 +79,8 @@ func TestExplanationMergesAllSourcesInOrder(t *testing.T) {
 	}
 }
 
+// The timeline has 502 steps: the creation, the launch and 500 events. To fit into maxSteps (200), 303 steps in the middle are replaced
+// by one note.
 func TestLongHistoryKeepsItsOriginAndEnd(t *testing.T) {
 	tx := state.New().Begin()
 	defer tx.Abort()
@@ -107,6 +114,8 @@ func TestRemediesForUnreachableMachineListDeletionLast(t *testing.T) {
 	}
 }
 
+// Four pools are at generation 2 and require approval for rollouts. Settled is the generation that is released to all machines. Only
+// the unapproved pool ("asks") and the halted pool need an operator's decision.
 func TestOnlyRolloutsThatMayNeedADecisionAreDescribed(t *testing.T) {
 	tx := state.New().Begin()
 	defer tx.Abort()
@@ -127,6 +136,7 @@ func TestOnlyRolloutsThatMayNeedADecisionAreDescribed(t *testing.T) {
 	}
 }
 
+// The agent reports a failure in both cases. That is expected during a drain, which stops services on purpose.
 func TestAMachineWhoseDrainStopsItsServicesIsNotFailing(t *testing.T) {
 	for phase, want := range map[provisionrv1.Phase]string{
 		provisionrv1.Phase_PHASE_DRAINING: machineChanging, provisionrv1.Phase_PHASE_CONVERGING: machineFailing,
@@ -138,6 +148,7 @@ func TestAMachineWhoseDrainStopsItsServicesIsNotFailing(t *testing.T) {
 	}
 }
 
+// The next step for a draining machine depends on its pool: at size 0 the machine is deleted, and at size 1 it is replaced.
 func TestRolloutExpectsNoProofsFromADrainingMachine(t *testing.T) {
 	tx, m := state.New().Begin(), degradedMachine()
 	defer tx.Abort()
