@@ -127,7 +127,8 @@ func (w *testEnv) newTask(machine string, request *agentv1.Task) *task {
 	return t
 }
 
-// wantOneAtATime checks that every command ran in a turn, and no two at a time.
+// wantOneAtATime checks that no two commands overlapped, and that each ran during its machine's turn (the pool's permission to
+// interrupt that machine).
 func (w *testEnv) wantOneAtATime() {
 	w.t.Helper()
 	w.mu.Lock()
@@ -142,7 +143,7 @@ func (w *testEnv) wantOneAtATime() {
 	}
 }
 
-// Keep records the output that the leader would copy.
+// Keep is the fake of [Logs.Keep]. It records a finished command's output in savedLogs.
 func (w *testEnv) Keep(_ context.Context, _, id string, result *agentv1.TaskResult) {
 	w.locked(func() { w.savedLogs = append(w.savedLogs, id+" "+string(result.GetOutput())) })
 }

@@ -23,6 +23,10 @@ const (
 )
 
 // review is a plan of a run's remaining steps that needs approval.
+//
+// An approval covers only the plan that the approvers saw. For example, if they approved a step that scales web from 3 machines to 2,
+// and someone grows web to 10 before the step begins, the run requests a new approval. [executor.writeAsApproved] makes that
+// comparison.
 type review struct {
 	plan []*provisionrv1.StepPlan
 	// repeatApproval is the approval that must be repeated because the current step differs from its approved plan. It is nil for a first
@@ -187,8 +191,8 @@ func changedSince(s *state.Snapshot, run *provisionrv1.WorkflowRun, pool string,
 	return byRun, byOthers
 }
 
-// actedAt reports whether a run, or one that called it, was changing objects in a caller's name at a time. The run's own current step
-// does not count, because it has written nothing yet.
+// actedAt reports whether a change made by who at the given time can be attributed to run or one of its parents: who must be the user
+// who started the run, and the time must fall within a finished step that changes objects.
 func actedAt(s *state.Snapshot, run *provisionrv1.WorkflowRun, who *provisionrv1.Caller, at time.Time) bool {
 	if who.GetKind() != run.GetStarter().GetKind() || who.GetName() != run.GetStarter().GetName() {
 		return false

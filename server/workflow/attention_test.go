@@ -35,7 +35,7 @@ func untilMinute(n time.Duration) {
 
 // The failure of a scheduled run is reported until a run of the same trigger, or with the same parameters, succeeds.
 func TestSuccessEndsOnlyTheFailureOfTheSameJob(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		// Both schedules fail.
 		w.failCommands("web-1 backup a", "web-1 backup b")
 		w.installWithTriggers(`{schedule: "5 * * * *", parameters: {x: a}}, {schedule: "6,7 * * * *", parameters: {x: b}}`, backUpX)
@@ -48,7 +48,7 @@ func TestSuccessEndsOnlyTheFailureOfTheSameJob(t *testing.T) {
 		w.wantFailures(1, "flow-1")
 		// A successful manual run with the first schedule's parameters clears the other.
 		w.installWithTriggers("", notifyParamX)
-		w.must(w.start("flow", map[string]string{"x": "a"}))
+		w.must(w.startWorkflow("flow", map[string]string{"x": "a"}))
 		untilMinute(8)
 		w.wantFailures(0, "")
 		w.wantContains(w.events(state.Recovered)[0], "flow-4 succeeded")
@@ -56,17 +56,18 @@ func TestSuccessEndsOnlyTheFailureOfTheSameJob(t *testing.T) {
 }
 
 func TestFailedManualRunIsNotReportedOnTheWorkflow(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		w.failCommands("web-1 backup a")
 		w.installWithTriggers("", backUpX)
-		w.must(w.start("flow", map[string]string{"x": "a"}))
+		w.must(w.startWorkflow("flow", map[string]string{"x": "a"}))
 		w.waitForRun("failed", "")
 		w.wantFailures(0, "")
 	})
 }
 
+// There is no leader at 00:05, so the schedule is missed. That is reported as a failure without a run.
 func TestMissedScheduleIsReportedUntilAcknowledged(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
 		w.installWithTriggers(`{schedule: "5 0 * * *"}`, notifyParamX)
 		w.stopLeader()
 		untilMinute(7)
@@ -78,10 +79,11 @@ func TestMissedScheduleIsReportedUntilAcknowledged(t *testing.T) {
 	})
 }
 
+// The workflow is suspended from 00:02:30 to 00:07:30, and changed meanwhile to run every minute. Only 00:08 starts a run.
 func TestSuspendedTimesAreNeitherRunNorMissed(t *testing.T) {
 	for name, lasts := range map[string]time.Duration{"until resumed": 0, "for a time": 5 * time.Minute} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 0, func(w *testEnv) {
+			withWebPoolOfSize(t, 0, func(w *testEnv) {
 				untilMinute(2)
 				var until *timestamppb.Timestamp
 				if lasts > 0 {
@@ -91,12 +93,12 @@ func TestSuspendedTimesAreNeitherRunNorMissed(t *testing.T) {
 				w.must(w.controlWorkflow(admin("ann"), "suspend", until))
 				w.installWithTriggers(`{schedule: "* * * * *"}`, notifyParamX)
 				untilMinute(7)
-				w.wantTriggeredRuns()
+				w.wantTriggeredRuns() // No run has started.
 				if until == nil {
 					w.must(w.controlWorkflow(admin("ann"), "resume", nil))
 				}
 				untilMinute(8)
-				w.wantTriggeredRuns("")
+				w.wantTriggeredRuns("") // Exactly one run, with an empty parameter.
 				if s := w.Read().Workflow("flow").GetStatus(); s.GetSuspension() != nil || len(w.events(state.TriggerMissed)) > 0 {
 					t.Errorf("got the status %v and the misses %q, want neither a suspension nor a miss", s, w.events(state.TriggerMissed))
 				}
@@ -106,8 +108,8 @@ func TestSuspendedTimesAreNeitherRunNorMissed(t *testing.T) {
 }
 
 func TestSuspendingNeedsTheWorkflowsRole(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.install("flow", `role: admin, triggers: [{schedule: "0 3 * * *"}], steps: [{name: a, tell: hello}]`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.installWorkflow("flow", `role: admin, triggers: [{schedule: "0 3 * * *"}], steps: [{name: a, tell: hello}]`)
 		operator := &provisionrv1.Caller{Name: "ops", Kind: "user", Role: provisionrv1.Role_ROLE_OPERATOR}
 		w.wantError(w.controlWorkflow(operator, "suspend", nil), "requires the role admin")
 	})

@@ -21,7 +21,8 @@ import (
 // maxParallel bounds the machines that one operation queries at a time.
 const maxParallel = 64
 
-// target is the subject of a wait step: a pool or, if pool is empty, the machine with the given ID.
+// target is the subject of a workflow's wait step: a pool or, if pool is empty, the machine with the given ID. The operations
+// [awaitReady] and [awaitCheck] poll a target until it is ready or passes a health check.
 type target struct{ pool, machine string }
 
 // machineIDs returns the machines of the target now.
@@ -119,7 +120,8 @@ func (x *executor) await(ctx context.Context, check func() (problem string, fina
 	}
 }
 
-// awaitGenerations waits until each pool has settled with a generation. It fails as soon as one of them cannot.
+// awaitGenerations waits until each pool has finished rolling out the generation (version of its spec) that generations maps it to. It
+// fails as soon as one of these rollouts cannot finish.
 func (x *executor) awaitGenerations(ctx context.Context, generations map[string]uint64) outcome {
 	var goals []poolview.Goal
 	for _, pool := range slices.Sorted(maps.Keys(generations)) {
@@ -195,12 +197,12 @@ type awaitCheck struct {
 
 func (a awaitCheck) execute(ctx context.Context, x *executor) outcome {
 	checks := []*provisionrv1.Check{a.check}
-	questions := state.Questions(checks)
+	questions := state.ChecksForAgent(checks)
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Checks: questions}}}
 	return x.await(ctx, func() (string, bool) {
 		s := x.Store.Read()
 		answers := mapParallel(a.machineIDs(s), func(id string) *rollout.Answer {
-			answer, _ := x.ask(ctx, id, state.Patience(questions), ask) // A missing answer is judged below.
+			answer, _ := x.ask(ctx, id, state.MaxCheckDuration(questions), ask) // A missing answer is judged below.
 			return &rollout.Answer{Machine: s.Machine(id).GetSpec().GetSlot(), Asked: questions, Result: answer.GetExamination()}
 		})
 		if len(answers) == 0 {

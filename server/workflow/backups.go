@@ -16,8 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// backupSlack is added to the agent's own timeout for a backup. It allows for the delay with which a slot starts, and for the
-// backups.after script.
+// backupSlack is added to the backup's own timeout to get the timeout of the workflow step. It allows for the delay before a machine
+// starts its backup, and for the backups.after script.
 const backupSlack = 2 * time.Hour
 
 // syncBackupWorkflows keeps the generated backup workflows (save, restore and drill) in sync with the pools, and deletes the temporary pools of
@@ -84,7 +84,8 @@ func backupSyncCommands(s *state.Snapshot) (commands []*raftlogv1.Command) {
 // isBackupWorkflow reports whether the servers generated w for a pool's backups.
 func isBackupWorkflow(w *provisionrv1.Workflow) bool { return plan.BackupOwner(w) != "" }
 
-// backupWorkflowBuilder builds the backup workflows of one pool.
+// backupWorkflowBuilder generates the three workflows of a pool that has backups: save makes a backup, restore replaces a machine's
+// data with a backup, and drill tests a backup by restoring it onto a temporary machine. name is the pool's name.
 type backupWorkflowBuilder struct {
 	*provisionrv1.Backups
 	pool *provisionrv1.Pool
@@ -109,6 +110,7 @@ func (f backupWorkflowBuilder) backupStep(args ...string) []*provisionrv1.Machin
 	return []*provisionrv1.MachineStep{{Run: spec.BackupCommand(args...), Timeout: durationpb.New(f.Timeout.AsDuration() + backupSlack)}}
 }
 
+// triggers returns a trigger for schedule, or nil if there is no schedule or the pool is empty or in audit mode.
 func (f backupWorkflowBuilder) triggers(schedule string) []*provisionrv1.WorkflowTrigger {
 	if p := f.pool.GetSpec(); schedule != "" && p.GetSize() > 0 && p.GetMode() != "audit" {
 		return []*provisionrv1.WorkflowTrigger{{Schedule: schedule, Timezone: p.GetTimezone()}}

@@ -19,8 +19,9 @@ func (w *testEnv) setBackups(b *provisionrv1.Backups) {
 
 // Enabling backups creates the pool's backup workflows, and disabling them deletes those workflows. A user's copy is left alone.
 func TestWorkflowsOfBackupsFollowTheirPool(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
 		w.must(w.apply(admin("ann"), "kind: Workflow\nmetadata: {name: copy, annotations: {provisionr/backups: web}}\nspec: {steps: [{name: a, tell: b}]}"))
+		// This backup runs at 00:10 and stops a service. A TurnBegun event records each machine's interruption.
 		w.setBackups(&provisionrv1.Backups{Paths: []string{"/srv"}, Stop: []string{"app"}, Schedule: "10 0 * * *"})
 		time.Sleep(20 * time.Minute)
 		if r := w.Read().Run("backups-web-save-1"); r.GetState() != runstate.Succeeded || len(w.events("TurnBegun")) != 2 {
@@ -37,28 +38,29 @@ func TestWorkflowsOfBackupsFollowTheirPool(t *testing.T) {
 // A drill (a test restore on a temporary pool) survives a change of leader, deletes its pool, and does not fire other workflows'
 // triggers.
 func TestScheduledDrillOutlastsALeaderAndLeavesNothing(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
 		w.setBackups(&provisionrv1.Backups{Paths: []string{"/srv"}, Drill: &provisionrv1.Drill{Schedule: "5 0 * * *"}})
 		time.Sleep(3 * time.Minute)
 		w.installWithTriggers(`{event: MachineReady}`, notifyParamX)
 		w.Until("the drill has its pool", func(s *state.Snapshot) bool { return s.IsDrill("web-drill") })
-		w.failOver()
+		w.restartLeader()
 		time.Sleep(20 * time.Minute)
 		s := w.Read()
 		if poolview.Of(s, s.Pool("web")).Status().Backups.Restored == nil || s.Pool("web-drill") != nil {
 			t.Errorf("run = %v, pool = %v; want a recorded restore and no pool", s.Run("backups-web-drill-1"), s.Pool("web-drill"))
 		}
-		w.wantTriggeredRuns()
+		w.wantTriggeredRuns() // No run has started.
 	})
 }
 
+// A drill of web would name its temporary pool web-drill. If a user's pool has that name, the drill must fail and not touch it.
 func TestDrillLeavesAPoolOfItsNameAlone(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
 		w.Pool("web-drill", 0)
 		before := w.Read().Pool("web-drill").Spec
 		w.setBackups(&provisionrv1.Backups{Paths: []string{"/srv"}})
 		time.Sleep(5 * time.Minute)
-		w.startSteps(`{name: a, drill: web}`)
+		w.startWorkflowWithSteps(`{name: a, drill: web}`)
 		w.waitForRun(runstate.Failed, "needs the name of pool web-drill")
 		if time.Sleep(time.Minute); !proto.Equal(w.Read().Pool("web-drill").GetSpec(), before) {
 			t.Error("the drill changed the user's pool web-drill, want it untouched")

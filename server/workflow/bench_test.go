@@ -32,7 +32,8 @@ func fillHistory(t testing.TB, store *state.Store, runs, steps int) {
 	store.Publish()
 }
 
-// BenchmarkStart alternates between starting a run with an empty history and with 1,000 runs of 100 steps, and compares the medians.
+// BenchmarkStart checks that a long history does not slow down the start of a run. It alternates between a cluster without earlier runs
+// and one with 1,000 runs of 100 steps, and prints the ratio of the median times, followed by "short" if that misses the goal.
 func BenchmarkStart(b *testing.B) {
 	var envs [2]*testEnv
 	for i := range envs {
@@ -46,7 +47,7 @@ func BenchmarkStart(b *testing.B) {
 	for n := 1; b.Loop(); n++ {
 		for i, w := range envs {
 			began := time.Now()
-			err := w.start("flow", nil)
+			err := w.startWorkflow("flow", nil)
 			times[i] = append(times[i], time.Since(began))
 			tx := w.Store().Begin()
 			tx.Delete(w.Read().Run(fmt.Sprint("flow-", n))) // The history must keep its size.
@@ -68,8 +69,8 @@ func BenchmarkStart(b *testing.B) {
 
 // A command that prints 1 MiB must add at most 2 KiB to the Raft log.
 func TestCostOfOutput(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(w.stepThatPrints(strings.Repeat("x", 1<<20), ""))
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(w.stepThatPrints(strings.Repeat("x", 1<<20), ""))
 		w.waitForRun(runstate.Succeeded, "")
 		const goal = 2048
 		w.locked(func() {

@@ -34,6 +34,7 @@ type httpCall struct {
 
 func (c httpCall) execute(ctx context.Context, x *executor) outcome {
 	hasEffect := c.method != http.MethodGet
+	// An inherited operation was already due under the previous Raft leader. An unknown outcome pauses the run for an operator.
 	if hasEffect && x.inherited {
 		return outcome{unknown: true, problem: "the leader changed, and the previous one may have sent the request"}
 	}

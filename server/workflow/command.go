@@ -24,7 +24,8 @@ const (
 	resultGrace = 2 * time.Minute
 )
 
-// command runs a task on a machine. The agent deduplicates by task id, so the same request both starts the task and polls it.
+// command is the operation that runs one command of a workflow on one machine. It sends the command to the machine's agent as a task.
+// The agent deduplicates tasks by ID, so the same request both starts the task and polls for its result.
 type command struct {
 	machine string
 	task    *agentv1.Task

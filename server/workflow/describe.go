@@ -8,7 +8,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Describe returns one line for each step of a prepared run, with the machines of each wave.
+// Describe returns a one-line summary of each step of a run that [Prepare] has created, such as "restart: systemctl restart app, in 2
+// waves: web-1 | web-2, web-3". A wave is a batch of machines.
 func Describe(run *provisionrv1.WorkflowRun) []string {
 	p := &planner{run: run}
 	var lines []string

@@ -18,7 +18,8 @@ type Previewer interface {
 	Preview(ctx context.Context, who *provisionrv1.Caller, p Proposal) (*Preview, error)
 }
 
-// Proposal contains the objects that a workflow step would apply.
+// Proposal contains the objects that a workflow's apply or scale step would write. It is previewed when the run's plan is drafted, so
+// that approvers can see the step's changes before it runs.
 type Proposal struct {
 	// Objects are the step's own. Earlier are the objects that preceding steps will have applied, taken from [Preview.Applied].
 	Earlier, Objects []*provisionrv1.Object
@@ -100,7 +101,8 @@ func (s *stepDraft) draftScale(to scalePool, known bool) {
 	}
 }
 
-// draftChanges drafts the effect of applying objects after the earlier steps. The step gets a fingerprint only if that effect is certain.
+// draftChanges adds to the step's plan the changes that applying objects would cause after the earlier steps. If those changes are
+// certain, it also stores their hash as the step's fingerprint, which [executor.writeAsApproved] checks before the step runs.
 func (s *stepDraft) draftChanges(objects []*provisionrv1.Object, known bool) {
 	for _, o := range objects {
 		name := NameOf(o)

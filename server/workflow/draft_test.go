@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// approvalStep makes a run wait for one user's approval. The request contains the run's plan: a preview of its remaining steps.
 const approvalStep = `{name: ask, approve: {}}`
 
 // waitForApprovalRequest waits until the run requests approval at the named step, and returns the request.
@@ -44,9 +45,10 @@ func (w *testEnv) resize(size uint32) {
 
 // Safeguard: A run does what the plan showed to its approver.
 func TestWhatIsPlannedRuns(t *testing.T) {
-	withWebPool(t, 3, func(w *testEnv) {
-		w.startSteps(approvalStep, stepOnWeb(`waves: ["1"], steps: [{run: ["stop-{{ .Machine.Name }}"]}, {run: ["mark-{{ .Run }}"]}]`))
+	withWebPoolOfSize(t, 3, func(w *testEnv) {
+		w.startWorkflowWithSteps(approvalStep, stepOnWeb(`waves: ["1"], steps: [{run: ["stop-{{ .Machine.Name }}"]}, {run: ["mark-{{ .Run }}"]}]`))
 		step := w.waitForApprovalRequest("ask").GetPlan()[1]
+		// List the commands that the plan promises, as "MACHINE COMMAND". An action without machines applies to all of them.
 		var planned []string
 		for _, wave := range step.GetWaves() {
 			for _, a := range step.GetActions() {
@@ -62,19 +64,22 @@ func TestWhatIsPlannedRuns(t *testing.T) {
 }
 
 func TestPlanShowsScriptsUndoAndCalledWorkflows(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		w.addSecret()
-		w.install("inner", `parameters: [{name: v}], steps: [`+stepOnWeb(`steps: [{script: "deploy $PARAM_v", secrets: {KEY: token}}]`)+`]`)
-		w.startSteps(stepOnWeb(`steps: [{run: [stop]}], undo: [{run: [start-again]}]`), approvalStep, `{name: call, workflow: {name: inner, parameters: {v: "7"}}}`)
+		w.installWorkflow("inner", `parameters: [{name: v}], steps: [`+stepOnWeb(`steps: [{script: "deploy $PARAM_v", secrets: {KEY: token}}]`)+`]`)
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [stop]}], undo: [{run: [start-again]}]`), approvalStep,
+			`{name: call, workflow: {name: inner, parameters: {v: "7"}}}`)
 		for _, want := range []string{"deploy $PARAM_v", "PARAM_v=7", "KEY=[secret token]", "start-again"} {
 			w.wantContains(planText(w.waitForApprovalRequest("ask").GetPlan()), want)
 		}
 	})
 }
 
+// The step "work" has not run at the time of the approval, so its output appears as a placeholder. A template that branches on that
+// output is shown unrendered, because either branch may run.
 func TestUnknownOutputIsNeverShownAsKnown(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(approvalStep, stepOnWeb(`steps: [{run: [build]}]`), `{name: use, machines: {pool: web, steps: [
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(approvalStep, stepOnWeb(`steps: [{run: [build]}]`), `{name: use, machines: {pool: web, steps: [
 			{run: [install, '{{ output "work.image" }}']}, {script: "echo $OUTPUT_work"}, {run: ['{{ if eq (output "work") "x" }}rm{{ else }}ls{{ end }}']}]}}`)
 		for _, want := range []string{"install '<output of work.image>'", "OUTPUT_work=<output of work>", "}}rm{{ else }}ls{{"} {
 			w.wantContains(planText(w.waitForApprovalRequest("ask").GetPlan()), want)
@@ -84,9 +89,9 @@ func TestUnknownOutputIsNeverShownAsKnown(t *testing.T) {
 
 // Safeguard: A request for approval reveals no command's output to viewers.
 func TestOnlyThePlanHoldsOutput(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		// The template splits the word, so that it appears in the step's output but not in the workflow's definition.
-		w.startSteps(`{name: a, tell: '{{ "confi" }}dential'}`, `{name: ask, approve: {message: 'Use {{ output "a" }}?'}}`,
+		w.startWorkflowWithSteps(`{name: a, tell: '{{ "confi" }}dential'}`, `{name: ask, approve: {message: 'Use {{ output "a" }}?'}}`,
 			stepOnWeb(`steps: [{run: [use, '{{ output "a" }}']}]`))
 		gate := w.waitForApprovalRequest("ask")
 		w.wantContains(planText(gate.GetPlan()), "Use confidential?")
@@ -99,18 +104,19 @@ func TestOnlyThePlanHoldsOutput(t *testing.T) {
 	})
 }
 
+// The called workflow is edited after bob's approval, but before a leader acts on it. The run must ask again, showing the new script.
 func TestEditedWorkflowVoidsAnswers(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("inner", `steps: [`+stepOnWeb(`steps: [{script: old}]`)+`]`)
-		w.startSteps(approvalStep, `{name: call, workflow: {name: inner}}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("inner", `steps: [`+stepOnWeb(`steps: [{script: old}]`)+`]`)
+		w.startWorkflowWithSteps(approvalStep, `{name: call, workflow: {name: inner}}`)
 		w.waitForApprovalRequest("ask")
 		w.stopLeader()
 		w.must(w.approve("bob"))
-		w.install("inner", `steps: [`+stepOnWeb(`steps: [{script: new}]`)+`]`)
+		w.installWorkflow("inner", `steps: [`+stepOnWeb(`steps: [{script: new}]`)+`]`)
 		w.startLeader()
 		w.wantContains(planText(w.waitForApprovalRequest("ask").GetPlan()), "new")
 		w.wantContains(fmt.Sprint(w.events("WorkflowQuestionChanged")), "in step call")
-		w.wantCommands()
+		w.wantCommands() // No command has run.
 	})
 }
 
@@ -121,12 +127,12 @@ func TestStepAsksAgainIfItChangedAfterTheApproval(t *testing.T) {
 		changeAfterApproval func(*testEnv)
 	}{
 		"scale":    {`scale: {pool: web, size: "1"}`, func(w *testEnv) { w.resize(3) }},
-		"workflow": {`workflow: {name: inner}`, func(w *testEnv) { w.install("inner", `steps: [{name: a, tell: other}]`) }},
+		"workflow": {`workflow: {name: inner}`, func(w *testEnv) { w.installWorkflow("inner", `steps: [{name: a, tell: other}]`) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 2, func(w *testEnv) {
-				w.install("inner", `steps: [{name: a, tell: hello}]`)
-				w.startSteps(`{name: ask, approve: {notStarter: true}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, `+test.step+`}`)
+			withWebPoolOfSize(t, 2, func(w *testEnv) {
+				w.installWorkflow("inner", `steps: [{name: a, tell: hello}]`)
+				w.startWorkflowWithSteps(`{name: ask, approve: {notStarter: true}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, `+test.step+`}`)
 				w.waitForApprovalRequest("ask")
 				w.must(w.approve("bob"))
 				time.Sleep(10 * time.Second)
@@ -141,9 +147,9 @@ func TestStepAsksAgainIfItChangedAfterTheApproval(t *testing.T) {
 }
 
 func TestCalledWorkflowAsksAgainForMachinesThatWereNotShown(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
-		w.install("wipe", `steps: [{name: a, machines: {names: [web-2], labels: {tier: test}, steps: [{run: [wipe]}]}}]`)
-		w.startSteps(`{name: ask, approve: {}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, workflow: {name: wipe}}`)
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
+		w.installWorkflow("wipe", `steps: [{name: a, machines: {names: [web-2], labels: {tier: test}, steps: [{run: [wipe]}]}}]`)
+		w.startWorkflowWithSteps(`{name: ask, approve: {}}`, `{name: rest, wait: {for: 1m}}`, `{name: act, workflow: {name: wipe}}`)
 		w.waitForApprovalRequest("ask")
 		w.must(w.approve("bob"))
 		time.Sleep(10 * time.Second)
@@ -153,14 +159,16 @@ func TestCalledWorkflowAsksAgainForMachinesThatWereNotShown(t *testing.T) {
 		objects := []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: labelled}}}
 		w.must(w.DoAs(admin("eve"), &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: &raftlogv1.ApplyObjects{Objects: objects}}}))
 		w.waitForApprovalRequest("act")
-		w.wantCommands()
+		w.wantCommands() // No command has run.
 	})
 }
 
+// The pool's size comes from a step's output, so the approved plan could not show the exact changes. The approval remains valid unless
+// another user changes the pool.
 func TestStepWithUnknownValuesAsksAgainOnlyAfterOthersChanges(t *testing.T) {
 	for _, otherUserResizes := range []bool{false, true} {
-		withWebPool(t, 1, func(w *testEnv) {
-			w.startSteps(approvalStep, `{name: size, tell: "2"}`, `{name: grow, scale: {pool: web, size: '{{ output "size" }}'}}`,
+		withWebPoolOfSize(t, 1, func(w *testEnv) {
+			w.startWorkflowWithSteps(approvalStep, `{name: size, tell: "2"}`, `{name: grow, scale: {pool: web, size: '{{ output "size" }}'}}`,
 				`{name: rest, wait: {for: 1m}}`, `{name: shrink, scale: {pool: web, size: "1"}}`)
 			w.waitForApprovalRequest("ask")
 			w.must(w.approve("bob"))
@@ -175,10 +183,12 @@ func TestStepWithUnknownValuesAsksAgainOnlyAfterOthersChanges(t *testing.T) {
 	}
 }
 
+// The run resizes the pool three times. The approved plan included these changes, so one approval is enough.
 func TestOwnStepsDoNotAskAgain(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("inner", `steps: [{name: grow, scale: {pool: web, size: "3"}}, `+stepOnWeb(`steps: [{run: [x]}]`)+`]`)
-		w.startSteps(approvalStep, `{name: grow, scale: {pool: web, size: "2"}}`, `{name: call, workflow: {name: inner}}`, `{name: back, scale: {pool: web, size: "1"}}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("inner", `steps: [{name: grow, scale: {pool: web, size: "3"}}, `+stepOnWeb(`steps: [{run: [x]}]`)+`]`)
+		w.startWorkflowWithSteps(approvalStep, `{name: grow, scale: {pool: web, size: "2"}}`, `{name: call, workflow: {name: inner}}`,
+			`{name: back, scale: {pool: web, size: "1"}}`)
 		w.waitForApprovalRequest("ask")
 		w.must(w.approve("bob"))
 		w.waitForRun(runstate.Succeeded, "")
@@ -186,8 +196,8 @@ func TestOwnStepsDoNotAskAgain(t *testing.T) {
 }
 
 func TestAnswersFromBeforeTheUpgradeCount(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.startSteps(`{name: ask, approve: {minimum: 2}}`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: ask, approve: {minimum: 2}}`)
 		old := state.ShallowCopy(w.waitForApprovalRequest("ask"))
 		w.stopLeader()
 		// Rewrite the request as an older release stored it: without a plan.
@@ -203,14 +213,15 @@ func TestAnswersFromBeforeTheUpgradeCount(t *testing.T) {
 	})
 }
 
+// Twenty calls of a 60 KB script exceed the size limit of a plan. Approvers must see everything, so the run does not start.
 func TestPlanThatCannotBeShownWholeIsRefused(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("inner", `steps: [`+stepOnWeb(`steps: [{script: `+strings.Repeat("x", 60000)+`}]`)+`]`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("inner", `steps: [`+stepOnWeb(`steps: [{script: `+strings.Repeat("x", 60000)+`}]`)+`]`)
 		steps := []string{approvalStep}
 		for i := range 20 {
 			steps = append(steps, fmt.Sprintf(`{name: call-%d, workflow: {name: inner}}`, i))
 		}
-		w.install("flow", "steps: ["+strings.Join(steps, ", ")+"]")
-		w.wantError(w.start("flow", nil), "exceeds 1 MiB")
+		w.installWorkflow("flow", "steps: ["+strings.Join(steps, ", ")+"]")
+		w.wantError(w.startWorkflow("flow", nil), "exceeds 1 MiB")
 	})
 }

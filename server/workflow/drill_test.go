@@ -21,6 +21,8 @@ var notDrilled = map[string][]protoreflect.Name{
 	"the agent runs them only after the restore":            {"checks"},
 }
 
+// A drill tests a backup by restoring it onto a temporary copy of the pool. This test fails for a new field of PoolSpec until drillSpec
+// copies the field or notDrilled explains why it does not.
 func TestDrillSpecCopiesEachFieldOrHasAReason(t *testing.T) {
 	reasons := map[protoreflect.Name]string{}
 	for reason, names := range notDrilled {
@@ -63,6 +65,8 @@ func setSample(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	}
 }
 
+// A drill reuses its pool's package lock (the pinned package versions). It always has a firewall, and the lock must still be usable if
+// the pool has disabled its own.
 func TestLockOfAPoolWithoutFirewallFitsItsDrill(t *testing.T) {
 	pool := &provisionrv1.PoolSpec{Firewall: &provisionrv1.Firewall{Disabled: true}, Backups: &provisionrv1.Backups{}}
 	lock := &provisionrv1.PackageLock{Inputs: state.LockInputs(pool)}

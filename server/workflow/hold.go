@@ -13,7 +13,8 @@ import (
 )
 
 // usesHold reports whether the run puts the machine on hold while its commands execute. During a hold the agent repairs nothing, so it
-// does not restart a service that a command has stopped. See [state.Snapshot.RunHold].
+// does not restart a service that a command has stopped. Only steps with waves take holds: their machines are interrupted in turns, a
+// few at a time. See [state.Snapshot.RunHold].
 func (p *machinePlanner) usesHold() bool { return p.inTurns() && p.snapshot.CanHold(p.record) }
 
 // machineStopped is the reason recorded for a machine that was powered off during its steps.

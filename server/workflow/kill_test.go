@@ -33,7 +33,7 @@ func TestKills(t *testing.T) {
 	}
 	for seed := 0; seed < 40*faultKinds; seed += stride {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			withWebPool(t, 3, func(w *testEnv) {
+			withWebPoolOfSize(t, 3, func(w *testEnv) {
 				k := &faultInjector{testEnv: w, seed: seed, random: rand.New(rand.NewPCG(uint64(seed), 0))}
 				k.runToEnd()
 				k.checkCommands()
@@ -96,13 +96,14 @@ func (k *faultInjector) breakMachine(fault int, slot string) {
 
 func (k *faultInjector) runToEnd() {
 	k.aroundCommit = k.inject
-	k.failOver()
-	k.startSteps(`{name: work, onFailure: pause, machines: {pool: web, waves: ["1", "100%"], approve: {}, steps: [{run: [stop]}, {run: [start]}]}}`,
+	k.restartLeader()
+	k.startWorkflowWithSteps(
+		`{name: work, onFailure: pause, machines: {pool: web, waves: ["1", "100%"], approve: {}, steps: [{run: [stop]}, {run: [start]}]}}`,
 		`{name: done, tell: done}`)
 	approvals := 0
 	k.Until("the run ends", func(*state.Snapshot) bool {
 		if k.leaderDead.Swap(false) {
-			k.failOver()
+			k.restartLeader()
 		}
 		// Retry only when the pool is ready. Retries on a dead machine would cause more and more leader crashes, and no leader would
 		// live long enough to replace the machine.

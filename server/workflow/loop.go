@@ -67,7 +67,9 @@ type Config struct {
 	Logger    *slog.Logger
 }
 
-// Loop advances runs and fires triggers while this member leads.
+// Loop executes workflow runs and fires their triggers while this server is the Raft leader. Each pass calls [planRun] for every active
+// run, commits the resulting update, and starts a goroutine for each operation (such as a command or an HTTP request) that the run
+// needs. The operations' outcomes are inputs of the next pass.
 type Loop struct{ config Config }
 
 // New returns a Loop.

@@ -91,8 +91,8 @@ func isTerminated(m *provisionrv1.Machine) bool {
 	return m == nil || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE
 }
 
-// current returns the machine's current step. In waves, an implicit last step repeats the machine's proofs, because a command makes earlier
-// ones stale.
+// current returns the machine's current step. With waves, an implicit last step checks the machine against its manifest again (its
+// proofs), because the commands may have broken something.
 func (p *machinePlanner) current() *provisionrv1.MachineStep {
 	if int(p.m.GetStep()) >= len(p.steps) {
 		return &provisionrv1.MachineStep{Wait: &provisionrv1.Wait{}, Timeout: durationpb.New(settleTimeout)}
@@ -141,6 +141,7 @@ func (p *machinePlanner) queue() {
 	p.set(runstate.Waiting, reason)
 }
 
+// advanceIdle starts a machine that has not begun, or records why it must wait. Reasons complete the phrase "waiting ...".
 func (p *machinePlanner) advanceIdle() {
 	owningRun := p.works[p.m.GetId()].Run.GetMetadata().GetName()
 	refusal := refuseRemoval(p.snapshot, p.steps, p.record)

@@ -111,7 +111,8 @@ func withName(names []string, name string) []string {
 	return names
 }
 
-// scope returns the smallest scope that is certain to suffice, or nil if there is none.
+// scope returns the smallest scope that covers the needs. It returns nil if they are not fully known, are cluster-wide, or include no
+// pool.
 func (n *needs) scope() *provisionrv1.WorkflowScope {
 	if n.incomplete || n.clusterWidePart != "" || len(n.pools) == 0 {
 		return nil

@@ -27,7 +27,8 @@ func TestWhatAStepPassesOn(t *testing.T) {
 	const whole, keyed = `{name: use, tell: '{{ output "work" }}'}`, `{name: use, tell: '{{$v:=output "work.image"}}{{$v}}'}`
 	const script = `{name: use, machines: {pool: web, steps: [{script: "got $OUTPUT_work"}]}}`
 	noise := strings.Repeat("noise\n", 100_000)
-	// The first step prints stdout, and the step reader uses that output.
+	// The first step prints stdout, and the step reader uses either the whole output or the value of its last line "image=...". Only
+	// the last maxPassed bytes are passed on, and noise is longer than that.
 	for name, test := range map[string]struct{ stdout, reader, wantMessage, wantFailure string }{
 		"no standard error":       {stdout: "/srv/backup-17\n", reader: whole, wantMessage: "/srv/backup-17"},
 		"a key on standard error": {stdout: "done\n", reader: keyed, wantMessage: "of stderr"},
@@ -35,18 +36,21 @@ func TestWhatAStepPassesOn(t *testing.T) {
 		"a key after noise":       {stdout: noise + "image=v9\n", reader: keyed, wantMessage: "v9"},
 		"a key after other bytes": {stdout: "gr\xfcn\nimage=v8\n\x00\xff\nimage=v7\n", reader: keyed, wantMessage: "v7"},
 		"a key before noise":      {stdout: "image=v9\n" + noise, reader: keyed, wantFailure: "step work is too long"},
+		// The truncation turns "base_image=" into "image=", which must not be mistaken for the key.
 		"half a key":              {stdout: "base_image=" + strings.Repeat("x", maxPassed-7) + "\n", reader: keyed, wantFailure: "no line image="},
 		"a value that is no text": {stdout: "image=v1\nimage=\xfc\n", reader: keyed, wantFailure: "of step work is cut or is not text"},
 		"too long":                {stdout: noise, reader: whole, wantFailure: "the output of step work is too long"},
 		"not UTF-8":               {stdout: "gr\xfcn", reader: whole, wantFailure: "the output of step work is not valid UTF-8"},
 		"a NUL for a script":      {stdout: "a\x00b", reader: script, wantFailure: "the output of step work contains a NUL byte"},
-		"a secret for a script":   {stdout: "/srv/[secret pw]", reader: script, wantFailure: "step work contains a secret"},
-		"a secret for people":     {stdout: "/srv/[secret pw]", reader: whole, wantMessage: "/srv/[secret pw]"},
-		"another variable":        {stdout: "a\x00b", reader: strings.Replace(script, "_work", "_workers", 1)},
+		// A masked secret is acceptable in a message, but a script must not get the mask in place of the value.
+		"a secret for a script": {stdout: "/srv/[secret pw]", reader: script, wantFailure: "step work contains a secret"},
+		"a secret for people":   {stdout: "/srv/[secret pw]", reader: whole, wantMessage: "/srv/[secret pw]"},
+		// $OUTPUT_workers does not refer to the step "work", so the NUL byte is harmless.
+		"another variable": {stdout: "a\x00b", reader: strings.Replace(script, "_work", "_workers", 1)},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 1, func(w *testEnv) {
-				w.startSteps(w.stepThatPrints(test.stdout, "image=of stderr\n"), test.reader)
+			withWebPoolOfSize(t, 1, func(w *testEnv) {
+				w.startWorkflowWithSteps(w.stepThatPrints(test.stdout, "image=of stderr\n"), test.reader)
 				if test.wantFailure != "" {
 					w.wantContains(w.waitForRun(runstate.Failed, test.wantFailure).GetReason(), "step use failed")
 				} else if w.waitForRun(runstate.Succeeded, ""); w.notifications() != test.wantMessage {
@@ -58,15 +62,15 @@ func TestWhatAStepPassesOn(t *testing.T) {
 }
 
 func TestReadingASkippedStepWarns(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.startSteps(`{name: find, if: "no", tell: dir}`, `{name: use, tell: '/srv/{{ output "find" }}'}`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: find, if: "no", tell: dir}`, `{name: use, tell: '/srv/{{ output "find" }}'}`)
 		w.waitForRun(runstate.Succeeded, "warning in step use: it reads the output of step find, which is empty")
 	})
 }
 
 func TestOutputThatNoStepReadsStaysOutOfTheRecord(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(w.stepThatPrints("chatter", "chatter"), `{name: other, tell: x}`, `{name: use, tell: '{{ output "other" }}'}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(w.stepThatPrints("chatter", "chatter"), `{name: other, tell: x}`, `{name: use, tell: '{{ output "other" }}'}`)
 		run := w.waitForRun(runstate.Succeeded, "")
 		result := run.GetSteps()[0].GetMachines()[0].GetResults()[0]
 		if strings.Contains(run.String(), "chatter") || len(w.savedLogs) != 1 || w.savedLogs[0] != result.GetLog()+" chatterchatter" {
@@ -76,8 +80,8 @@ func TestOutputThatNoStepReadsStaysOutOfTheRecord(t *testing.T) {
 }
 
 func TestTheLogOfARunningCommandIsThatOfItsResult(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(stepOnWeb(`steps: [{run: [sleep, 9s]}]`))
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [sleep, 9s]}]`))
 		w.waitForCommand("web-1 sleep 9s")
 		log, text := RunningCommand(w.Read(), w.run(), state.CurrentStep(w.run()).GetMachines()[0])
 		result := state.CurrentStep(w.waitForRun(runstate.Succeeded, "")).GetMachines()[0].GetResults()[0]
@@ -87,23 +91,28 @@ func TestTheLogOfARunningCommandIsThatOfItsResult(t *testing.T) {
 	})
 }
 
+// Step a can read a key from the child workflow's output. Step b fails because the whole output contains a NUL byte.
 func TestAParentReadsTheOutputOfItsChild(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("child", "steps: ["+w.stepThatPrints("\x00\nimage=v2\n", "")+"]")
-		w.startSteps(`{name: build, workflow: {name: child}}`, `{name: a, tell: '{{ output "build.image" }}'}`, `{name: b, tell: '{{ output "build" }}'}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("child", "steps: ["+w.stepThatPrints("\x00\nimage=v2\n", "")+"]")
+		w.startWorkflowWithSteps(`{name: build, workflow: {name: child}}`, `{name: a, tell: '{{ output "build.image" }}'}`,
+			`{name: b, tell: '{{ output "build" }}'}`)
 		w.waitForRun(runstate.Failed, "the output of step build contains a NUL byte")
 		w.wantContains(w.notifications(), "v2")
 	})
 }
 
+// By default, the fake agents respond like an old release, which mixes standard error into the output.
 func TestAnOldAgentsOutputIsPassedOnWithAWarning(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(stepOnWeb(`steps: [{run: [echo, hello]}]`), `{name: use, tell: '{{ output "work" }}'}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [echo, hello]}]`), `{name: use, tell: '{{ output "work" }}'}`)
 		w.wantContains(strings.Join(w.waitForRun(runstate.Succeeded, "").GetSteps()[0].GetWarnings(), ""), "agents upgrade")
 		w.wantContains(w.notifications(), "hello")
 	})
 }
 
+// A step prints the secrets swordfish and marlin. Later commands get the real values, even under a new leader, but no run record,
+// notification or log may contain them. A step fails if it would have to store a secret or quote it in an error.
 func TestASecretIsPassedOnButNotRecorded(t *testing.T) {
 	run := func(word string) string {
 		return `{name: use, machines: {pool: web, steps: [{run: [use, '` + word + `']}]}}`
@@ -116,18 +125,18 @@ func TestASecretIsPassedOnButNotRecorded(t *testing.T) {
 		"a stored field": {reader: `{name: use, scale: {pool: web, size: '{{ output "work.url" }}'}}`, failure: "unencrypted"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 1, func(w *testEnv) {
-				w.install("child", "steps: ["+w.stepThatPrints("url=db://[secret pw]@db\n[secret env]\n", "")+"]")
+			withWebPoolOfSize(t, 1, func(w *testEnv) {
+				w.installWorkflow("child", "steps: ["+w.stepThatPrints("url=db://[secret pw]@db\n[secret env]\n", "")+"]")
 				w.locked(func() {
 					w.prints["make"].Unmasked = &agentv1.UnmaskedOutput{
 						Stdout: []byte("url=db://swordfish@db\nPW=marlin\n"),
 						Masks:  listMasks(map[string]string{"swordfish": "[secret pw]", "PW=marlin": "[secret env]"}),
 					}
 				})
-				w.startSteps(`{name: work, workflow: {name: child}}`, approvalStep, test.reader)
+				w.startWorkflowWithSteps(`{name: work, workflow: {name: child}}`, approvalStep, test.reader)
 				w.waitForApprovalRequest("ask")
-				w.failOver()
-				w.must(w.answer(admin("bob"), true, ""))
+				w.restartLeader()
+				w.must(w.answerApproval(admin("bob"), true, ""))
 				if test.failure != "" {
 					w.waitForRun(runstate.Failed, test.failure)
 				} else {
@@ -143,12 +152,13 @@ func TestASecretIsPassedOnButNotRecorded(t *testing.T) {
 	}
 }
 
+// Release 0.2.0 passed on the last maxOutput bytes of standard error and standard output together. writtenFor preserves that behaviour.
 func TestAnOldWorkflowGetsTheEndOfBothStreams(t *testing.T) {
 	long := strings.Repeat("x", 2*maxPassed)
 	for stdout, want := range map[string]string{"gr\xfcn\n": "nginx/1.22\ngr?n", long: long[:maxOutput]} {
-		withWebPool(t, 1, func(w *testEnv) {
-			w.install("flow", "writtenFor: 0.2.0, steps: ["+w.stepThatPrints(stdout, "nginx/1.22\n")+`, {name: use, tell: '{{ output "work" }}'}]`)
-			w.must(w.start("flow", nil))
+		withWebPoolOfSize(t, 1, func(w *testEnv) {
+			w.installWorkflow("flow", "writtenFor: 0.2.0, steps: ["+w.stepThatPrints(stdout, "nginx/1.22\n")+`, {name: use, tell: '{{ output "work" }}'}]`)
+			w.must(w.startWorkflow("flow", nil))
 			if w.waitForRun(runstate.Succeeded, ""); w.notifications() != want {
 				t.Errorf("notified %.40q, want %.40q", w.notifications(), want)
 			}

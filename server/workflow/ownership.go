@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Owns reports whether r covers every pool and secret that a workflow can use. That is required to change the workflow. w may be nil.
+// Owns reports whether the user rights r cover every pool and secret that a workflow can use, which is required to change the workflow.
+// For example, a user who owns only pool web owns a workflow that restarts web, but not one that also touches db. w may be nil.
 func Owns(s *state.Snapshot, r state.Rights, w *provisionrv1.Workflow) bool {
 	switch {
 	case r.OperatesCluster():

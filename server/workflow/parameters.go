@@ -134,7 +134,9 @@ func (c command) addParameters(run *provisionrv1.WorkflowRun) {
 	}
 }
 
-// findSecret returns a stored secret, or the value of a parameter that the run or one of its ancestors was given.
+// findSecret returns the named secret for use by a run. It can be a stored secret, or a secret parameter of the run or of one of its
+// parents. A run that is confined to a scope gets only the stored secrets that its rights allow, and no parameters of an unconfined
+// parent.
 func findSecret(s *state.Snapshot, run, name string) (*provisionrv1.Secret, error) {
 	starter := s.Run(run).GetStarter()
 	confined := starter.GetScope() != nil

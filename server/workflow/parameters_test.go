@@ -26,9 +26,9 @@ const takesPassword = "parameters: [{name: password, type: secret}], "
 
 // Safeguard: A secret parameter leaves the state when its run ends.
 func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("child", takesPassword+"steps: ["+stepOnWeb(`steps: [{run: [echo, $PARAM_password]}]`)+"]")
-		w.install("flow", takesPassword+`steps: [{name: call, workflow: {name: child, parameters: {password: "{{ .Params.password }}"}}}]`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("child", takesPassword+"steps: ["+stepOnWeb(`steps: [{run: [echo, $PARAM_password]}]`)+"]")
+		w.installWorkflow("flow", takesPassword+`steps: [{name: call, workflow: {name: child, parameters: {password: "{{ .Params.password }}"}}}]`)
 		name := w.startWithPassword()
 		run := w.waitForRun(runstate.Succeeded, "")
 		w.wantContains(w.savedLogs[0], "[secret "+name+"]")
@@ -40,8 +40,8 @@ func TestASecretParameterReachesChildrenAndEndsWithItsRun(t *testing.T) {
 
 // Safeguard: Neither an unrelated run nor a pool can read a run's secret parameter.
 func TestOtherRunsCannotReadASecretParameter(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("flow", takesPassword+"steps: [{name: wait, wait: {for: 1h}}]")
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("flow", takesPassword+"steps: [{name: wait, wait: {for: 1h}}]")
 		name := w.startWithPassword()
 		if _, err := findSecret(w.Read(), "flow-1", name); err != nil || w.Read().Secret(name) != nil {
 			t.Errorf("error for its own run = %v, secret visible to pools = %v; want both nil", err, w.Read().Secret(name))
@@ -51,12 +51,13 @@ func TestOtherRunsCannotReadASecretParameter(t *testing.T) {
 	})
 }
 
+// A boolean parameter must reach templates as a bool. As a non-empty string, "No" would be true and select --force.
 func TestABooleanParameterIsFalseInTemplates(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("flow", "parameters: [{name: force, type: boolean}], steps: ["+
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("flow", "parameters: [{name: force, type: boolean}], steps: ["+
 			stepOnWeb(`steps: [{run: [drop, "{{ if .Params.force }}--force{{ else }}--ask{{ end }}", "{{ .Params.force }}"]}]`)+"]")
-		w.wantError(w.start("flow", map[string]string{"force": "maybe"}), "neither true nor false")
-		w.must(w.start("flow", map[string]string{"force": "No"}))
+		w.wantError(w.startWorkflow("flow", map[string]string{"force": "maybe"}), "neither true nor false")
+		w.must(w.startWorkflow("flow", map[string]string{"force": "No"}))
 		w.waitForRun(runstate.Succeeded, "")
 		w.wantCommands("web-1 drop --ask false")
 	})
@@ -64,8 +65,8 @@ func TestABooleanParameterIsFalseInTemplates(t *testing.T) {
 
 // A false condition skips its step, and a true one runs it. Any other value, such as the typo "flase", runs the step with a warning.
 func TestConditions(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(`{name: a, if: "False", tell: a}`, `{name: b, if: "yes", tell: b}`, `{name: c, if: flase, tell: c}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: a, if: "False", tell: a}`, `{name: b, if: "yes", tell: b}`, `{name: c, if: flase, tell: c}`)
 		for i, s := range w.waitForRun(runstate.Succeeded, "").GetSteps() {
 			if skipped, warned := s.GetState() == runstate.Skipped, len(s.GetWarnings()) > 0; skipped != (i == 0) || warned != (i == 2) {
 				t.Errorf("step %s is %s with the warnings %q", s.GetName(), s.GetState(), s.GetWarnings())

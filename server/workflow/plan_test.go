@@ -10,9 +10,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// The agent crashes during the second command, so nobody knows whether it took effect. The run pauses despite its automatic retries,
+// and "resume" is refused because the user must decide what happens to that command. A retry repeats only the second command.
 func TestUnknownResultPausesTheRun(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(stepOnWeb(`steps: [{run: [first]}, {run: [second], retries: 5}]`))
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [first]}, {run: [second], retries: 5}]`))
 		w.waitForCommand("web-1 second")
 		w.killAgent("web-1")
 		w.waitForRun(runstate.Paused, "the result of step work is unknown")
@@ -24,9 +26,10 @@ func TestUnknownResultPausesTheRun(t *testing.T) {
 	})
 }
 
+// A pause lets web-1 finish its commands, so that its service is not left stopped, but web-2 does not begin.
 func TestPauseLetsAMachineFinish(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
-		w.startSteps(stepOnWeb(`waves: ["100%"], steps: [{run: [stop]}, {run: [start]}]`))
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
+		w.startWorkflowWithSteps(stepOnWeb(`waves: ["100%"], steps: [{run: [stop]}, {run: [start]}]`))
 		w.waitForCommand("web-1 stop")
 		w.must(w.controlRun("pause"))
 		w.wantError(w.controlRun("retry"), "nothing to retry") // It would start the running command again.
@@ -38,9 +41,9 @@ func TestPauseLetsAMachineFinish(t *testing.T) {
 }
 
 func TestPauseDefersTheUndo(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		w.failCommands("web-1 change", "web-1 undo")
-		w.startSteps(stepOnWeb(`steps: [{run: [change]}], undo: [{run: [undo]}]`))
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [change]}], undo: [{run: [undo]}]`))
 		w.waitForCommand("web-1 change")
 		w.must(w.controlRun("pause"))
 		time.Sleep(time.Minute)
@@ -50,6 +53,7 @@ func TestPauseDefersTheUndo(t *testing.T) {
 	})
 }
 
+// Each case keeps a run waiting for something else. Pausing and resuming are idempotent there, and cancelling ends the run.
 func TestPauseResumeAndCancelInEveryState(t *testing.T) {
 	for name, step := range map[string]string{
 		"command":  stepOnWeb(`steps: [{run: [sleep, 2h], timeout: 3h}]`),
@@ -60,9 +64,9 @@ func TestPauseResumeAndCancelInEveryState(t *testing.T) {
 		"wait":     `{name: a, wait: {for: 48h}}`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 2, func(w *testEnv) {
+			withWebPoolOfSize(t, 2, func(w *testEnv) {
 				w.failCommands("web-1 flaky")
-				w.startSteps(step)
+				w.startWorkflowWithSteps(step)
 				for _, action := range []string{"pause", "pause", "resume", "resume", "pause", "cancel"} {
 					time.Sleep(10 * time.Second)
 					w.must(w.controlRun(action))
@@ -74,8 +78,9 @@ func TestPauseResumeAndCancelInEveryState(t *testing.T) {
 }
 
 func TestRetryEvaluatesAFailedSelectionAgain(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps(`{name: pick, tell: web-2}`, `{name: a, onFailure: pause, machines: {names: ['{{ output "pick" }}'], steps: [{run: [x]}]}}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: pick, tell: web-2}`,
+			`{name: a, onFailure: pause, machines: {names: ['{{ output "pick" }}'], steps: [{run: [x]}]}}`)
 		w.waitForRun(runstate.Paused, `cannot find machine "web-2"`)
 		w.Pool("web", 2)
 		w.Until("web-2 is ready", w.Ready("web", 2))
@@ -86,19 +91,19 @@ func TestRetryEvaluatesAFailedSelectionAgain(t *testing.T) {
 }
 
 func TestOnFailureContinue(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.startSteps(`{name: a, onFailure: continue, workflow: {name: missing}}`, `{name: b, tell: reached}`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: a, onFailure: continue, workflow: {name: missing}}`, `{name: b, tell: reached}`)
 		w.waitForRun(runstate.Succeeded, "")
 		w.wantContains(w.notifications(), "reached")
 	})
 }
 
 func TestChildIsStartedOnceAndUndoneFirst(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("child", "steps: ["+stepOnWeb(`steps: [{run: [sleep, 1m]}], undo: [{run: [undo-child]}]`)+"]")
-		w.startSteps(stepOnWeb(`steps: [{run: [change]}], undo: [{run: [undo-parent]}]`), `{name: b, workflow: {name: child}}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("child", "steps: ["+stepOnWeb(`steps: [{run: [sleep, 1m]}], undo: [{run: [undo-child]}]`)+"]")
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [change]}], undo: [{run: [undo-parent]}]`), `{name: b, workflow: {name: child}}`)
 		w.waitForCommand("web-1 sleep 1m")
-		w.failOver()
+		w.restartLeader()
 		time.Sleep(5 * time.Second)
 		w.must(w.controlRun("cancel"))
 		w.waitForRun(runstate.Cancelled, "")
@@ -106,10 +111,11 @@ func TestChildIsStartedOnceAndUndoneFirst(t *testing.T) {
 	})
 }
 
+// A called workflow is exempt from the limit, because its parent could otherwise wait forever.
 func TestChildStartsAtTheLimitOfActiveRuns(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.install("child", `steps: [{name: a, tell: hello}]`)
-		w.startSteps(`{name: a, wait: {for: 1s}}`, `{name: b, workflow: {name: child}}`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.installWorkflow("child", `steps: [{name: a, tell: hello}]`)
+		w.startWorkflowWithSteps(`{name: a, wait: {for: 1s}}`, `{name: b, workflow: {name: child}}`)
 		w.fillRuns()
 		w.wantContains(state.CurrentStep(w.waitForRun(runstate.Succeeded, "")).GetOutput(), "hello")
 	})
@@ -117,45 +123,48 @@ func TestChildStartsAtTheLimitOfActiveRuns(t *testing.T) {
 
 // fillRuns starts runs of half a minute until no more may start.
 func (w *testEnv) fillRuns() {
-	w.install("filler", `steps: [{name: a, wait: {for: 30s}}]`)
+	w.installWorkflow("filler", `steps: [{name: a, wait: {for: 30s}}]`)
 	for !w.Read().RunLimitReached() {
-		w.must(w.start("filler", nil))
+		w.must(w.startWorkflow("filler", nil))
 	}
-	w.wantError(w.start("filler", nil), "200 are active")
+	w.wantError(w.startWorkflow("filler", nil), "200 are active")
 }
 
+// The workflow under test is named flow, so this step calls itself.
 func TestRecursionIsBounded(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.startSteps(`{name: a, workflow: {name: flow}}`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: a, workflow: {name: flow}}`)
 		w.waitForRun(runstate.Failed, "nest at most 5 deep")
 	})
 }
 
 // Safeguard: An operator's workflow gains no rights from an admin who starts it.
 func TestOperatorWorkflowGainsNothingFromAnAdminStarter(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.install("guarded", `role: admin, steps: [{name: a, approve: {}}]`)
-		w.startSteps(fmt.Sprintf(`{name: a, apply: %q}`, manifest("guarded", `steps: [{name: a, tell: open}]`)))
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.installWorkflow("guarded", `role: admin, steps: [{name: a, approve: {}}]`)
+		w.startWorkflowWithSteps(fmt.Sprintf(`{name: a, apply: %q}`, manifest("guarded", `steps: [{name: a, tell: open}]`)))
 		w.waitForRun(runstate.Failed, "cannot change workflow guarded: it requires the role admin")
 	})
 }
 
 func TestApplyFailsWhenItIsRolledBack(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
+		// The fake agents crash their service if the spec has two files, which makes the rollout fail.
 		const crashing = "kind: Pool\nmetadata: {name: web}\nspec: {size: 2, provider: sim, rollout: {onFailure: undo}, " +
 			`os: {distribution: debian, release: "12"}, files: [{path: /etc/x, content: x}, {path: /etc/z, content: z}]}`
-		w.startSteps(fmt.Sprintf(`{name: a, apply: %q}`, crashing))
+		w.startWorkflowWithSteps(fmt.Sprintf(`{name: a, apply: %q}`, crashing))
 		w.waitForRun(runstate.Failed, "generation 2 of pool web was rolled back to generation 1")
 	})
 }
 
+// flow-1 starts before the runs that fill the history, but ends after them, so it must not be the run that is dropped.
 func TestHistoryDropsTheRunThatEndedFirst(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.startSteps(`{name: a, wait: {for: 1m}}`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: a, wait: {for: 1m}}`)
 		time.Sleep(time.Second)
 		w.Edit(func(s *state.Store) { fillHistory(t, s, state.MaxEndedRuns, 1) })
 		w.waitForRun(runstate.Succeeded, "")
-		w.must(w.start("flow", nil))
+		w.must(w.startWorkflow("flow", nil))
 		time.Sleep(2 * time.Minute)
 		if n := len(slices.Collect(w.Read().Runs())); n != state.MaxEndedRuns || w.run() == nil {
 			t.Errorf("%d runs are kept and flow-1 is %v, want %d including flow-1", n, w.run(), state.MaxEndedRuns)

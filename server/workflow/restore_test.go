@@ -12,6 +12,10 @@ import (
 )
 
 // When the restore of a backup is cancelled or fails, the run's final message says what happened to the machine's data.
+//
+// A restore runs the agent's commands fetch (download the backup), stop (stop the services) and restore (replace the data). Its undo
+// commands are put-back, which reinstates the previous data and runs only after a cancellation, and discard, which deletes the
+// download.
 func TestRestoreSaysWhatBecameOfTheData(t *testing.T) {
 	const run = "backups-web-restore-1"
 	commandPrefix := "web-1 " + strings.Join(spec.BackupCommand(), " ") + " "
@@ -31,11 +35,11 @@ func TestRestoreSaysWhatBecameOfTheData(t *testing.T) {
 		"failed": {failing: "restore latest " + run, wantVerbs: "fetch stop restore discard", wantReason: "exit 3"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 2, func(w *testEnv) {
+			withWebPoolOfSize(t, 2, func(w *testEnv) {
 				w.setBackups(&provisionrv1.Backups{Paths: []string{"/srv"}})
 				w.Until("the workflow exists", func(s *state.Snapshot) bool { return s.Workflow("backups-web-restore") != nil })
 				w.failCommands(commandPrefix + c.failing)
-				w.must(w.start("backups-web-restore", map[string]string{"machine": "web-1", "snapshot": "latest"}))
+				w.must(w.startWorkflow("backups-web-restore", map[string]string{"machine": "web-1", "snapshot": "latest"}))
 				if c.cancelAt != "" {
 					w.waitForCommand(commandPrefix + c.cancelAt)
 					cancel := &raftlogv1.SteerRun{Run: run, Action: "cancel"}

@@ -15,7 +15,7 @@ import (
 func (w *testEnv) restoreWithCommandUnderWay() {
 	// Without a leader, advance the run by hand until its command is recorded as running.
 	w.stopLeader()
-	w.startSteps(stepOnWeb("steps: [{run: [wipe]}], undo: [{run: [unwipe]}]"))
+	w.startWorkflowWithSteps(stepOnWeb("steps: [{run: [wipe]}], undo: [{run: [unwipe]}]"))
 	for len(inState(state.CurrentStep(w.run()), runstate.Running)) == 0 {
 		change := planRun(view{snapshot: w.Read(), now: time.Now()}, w.run()).change
 		w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: change}}))
@@ -32,21 +32,21 @@ func (w *testEnv) restoreWithCommandUnderWay() {
 	w.must(w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_EndRecovery{EndRecovery: end}}))
 	time.Sleep(time.Minute)
 	w.waitForRun(runstate.Paused, "restored snapshot")
-	w.wantCommands()
+	w.wantCommands() // No command has run.
 }
 
 // Safeguard: A restored run executes nothing unless a person resumes it, not even its undo steps.
 func TestCancellingARestoredRunExecutesNothing(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		w.restoreWithCommandUnderWay()
 		w.must(w.controlRun("cancel"))
 		w.waitForRun(runstate.Cancelled, "nothing was undone")
-		w.wantCommands()
+		w.wantCommands() // No command has run.
 	})
 }
 
 func TestRestoredRunResumesWithNewDeadlines(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		w.restoreWithCommandUnderWay()
 		w.must(w.controlRun("resume"))
 		w.waitForRun(runstate.Succeeded, "")

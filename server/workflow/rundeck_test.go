@@ -127,6 +127,8 @@ func (f *fakeRundeck) abort(_ *http.Request, id int) any {
 	return map[string]any{"abort": map[string]any{"status": "pending"}}
 }
 
+// A workflow step starts a job in Rundeck, an external job runner. Despite each fault and two changes of leader, the job must start
+// exactly once, and its output must reach the next step.
 func TestRundeckJobStartsOnce(t *testing.T) {
 	for name, faults := range map[string]rundeckFaults{
 		"no fault":                            {},
@@ -137,12 +139,12 @@ func TestRundeckJobStartsOnce(t *testing.T) {
 		"the log is pending at first":         {logPending: 3},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 0, func(w *testEnv) {
+			withWebPoolOfSize(t, 0, func(w *testEnv) {
 				f := w.serveRundeck(faults)
-				w.startSteps(build, `{name: use, tell: '{{ output "build.image" }}'}`)
+				w.startWorkflowWithSteps(build, `{name: use, tell: '{{ output "build.image" }}'}`)
 				for range 2 {
 					time.Sleep(20 * time.Second)
-					w.failOver()
+					w.restartLeader()
 				}
 				w.wantContains(state.CurrentStep(w.run()).GetOutput(), "building")
 				w.waitForRun(runstate.Succeeded, "")
@@ -155,11 +157,12 @@ func TestRundeckJobStartsOnce(t *testing.T) {
 	}
 }
 
+// With a slow response, the run is cancelled before it knows the execution's ID, and has to look the execution up.
 func TestCancelAbortsTheRundeckJob(t *testing.T) {
 	for _, slow := range []time.Duration{0, 5 * time.Second} {
-		withWebPool(t, 0, func(w *testEnv) {
+		withWebPoolOfSize(t, 0, func(w *testEnv) {
 			f := w.serveRundeck(rundeckFaults{slow: slow})
-			w.startSteps(build)
+			w.startWorkflowWithSteps(build)
 			time.Sleep(time.Second)
 			w.must(w.controlRun("cancel"))
 			w.waitForRun(runstate.Cancelled, "")

@@ -24,29 +24,30 @@ func TestScopeHoldsForValuesThatOnlyTheRunKnows(t *testing.T) {
 		"called":  {"db", `workflow: {name: support-bundle, parameters: {pool: ` + fromOutput + `}}`, `pool "db" is outside`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 1, func(w *testEnv) {
+			withWebPoolOfSize(t, 1, func(w *testEnv) {
 				w.Pool("db", 1, oneAtATime)
 				w.untilReady("db-1")
 				w.addSecret()
 				apply := &raftlogv1.ApplyObjects{Objects: []*provisionrv1.Object{state.ObjectOf(builtIn("support-bundle"))}}
 				w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: apply}}))
-				w.install("flow", `scope: {pools: [web]}, steps: [{name: say, tell: `+test.value+`}, {name: act, `+test.step+`}]`)
-				w.must(w.start("flow", nil))
+				w.installWorkflow("flow", `scope: {pools: [web]}, steps: [{name: say, tell: `+test.value+`}, {name: act, `+test.step+`}]`)
+				w.must(w.startWorkflow("flow", nil))
 				w.waitForRun(runstate.Failed, test.want)
-				w.wantCommands()
+				w.wantCommands() // No command has run.
 			})
 		})
 	}
 }
 
+// Both pools have the role app, but the workflow's scope (the pools that it may use) contains only one of them.
 func TestScopeNarrowsASelectionByRole(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
 		for _, name := range []string{"mine", "theirs"} {
 			w.Pool(name, 1, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"app"} })
 			w.untilReady(name + "-1")
 		}
-		w.install("flow", `scope: {pools: [mine]}, steps: [{name: a, machines: {role: app, steps: [{run: [x]}]}}]`)
-		w.must(w.start("flow", nil))
+		w.installWorkflow("flow", `scope: {pools: [mine]}, steps: [{name: a, machines: {role: app, steps: [{run: [x]}]}}]`)
+		w.must(w.startWorkflow("flow", nil))
 		w.waitForRun(runstate.Succeeded, "")
 		w.wantCommands("mine-1 x")
 	})

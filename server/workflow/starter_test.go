@@ -18,7 +18,8 @@ func (w *testEnv) deleteUser(name string) {
 	w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_DeleteObject{DeleteObject: &raftlogv1.DeleteObject{Kind: "users", Name: name}}}))
 }
 
-// takeOver makes bob take over the run, which ann has started, with an action such as "resume".
+// takeOver makes bob take over the run with an action such as "resume". A run acts with the rights of its starter, who is ann in these
+// tests. If she loses those rights, the run pauses until another user takes it over.
 func (w *testEnv) takeOver(action string) {
 	w.t.Helper()
 	steer := &raftlogv1.SteerRun{Run: "flow-1", Action: action, TakeOver: true}
@@ -31,6 +32,7 @@ func TestRunStopsWithItsStartersRight(t *testing.T) {
 		"deleted":  func(w *testEnv) { w.deleteUser("ann") },
 		"disabled": func(w *testEnv) { w.setUser("ann", "role: admin, disabled: true") },
 		"demoted":  func(w *testEnv) { w.setUser("ann", "role: viewer") },
+		// A new user with the same name does not inherit the run.
 		"created again": func(w *testEnv) {
 			w.stopLeader()
 			w.deleteUser("ann")
@@ -39,14 +41,14 @@ func TestRunStopsWithItsStartersRight(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 1, func(w *testEnv) {
-				w.startSteps(`{name: rest, wait: {for: 5s}}`, stepOnWeb("steps: [{run: [change]}]"))
+			withWebPoolOfSize(t, 1, func(w *testEnv) {
+				w.startWorkflowWithSteps(`{name: rest, wait: {for: 5s}}`, stepOnWeb("steps: [{run: [change]}]"))
 				time.Sleep(time.Second)
 				revoke(w)
 				time.Sleep(10 * time.Second)
 				w.waitForRun(runstate.Paused, "ann has lost the right")
 				w.wantContains(w.notifications(), "provisionr workflow resume flow-1")
-				w.wantCommands()
+				w.wantCommands() // No command has run.
 				w.takeOver("resume")
 				w.waitForRun(runstate.Succeeded, "")
 				w.wantCommands("web-1 change")
@@ -61,8 +63,8 @@ func TestDeletingStarterKillsCommandAndAwaitsTakeOver(t *testing.T) {
 		"retry":  {runstate.Succeeded, "web-1 sleep 20s"},
 	} {
 		t.Run(action, func(t *testing.T) {
-			withWebPool(t, 1, func(w *testEnv) {
-				w.startSteps(stepOnWeb(`waves: ["1"], steps: [{run: [sleep, 20s], retries: 2}], undo: [{run: [undo]}]`))
+			withWebPoolOfSize(t, 1, func(w *testEnv) {
+				w.startWorkflowWithSteps(stepOnWeb(`waves: ["1"], steps: [{run: [sleep, 20s], retries: 2}], undo: [{run: [undo]}]`))
 				w.waitForCommand("web-1 sleep 20s")
 				w.deleteUser("ann")
 				time.Sleep(10 * time.Second)
@@ -80,10 +82,11 @@ func TestDeletingStarterKillsCommandAndAwaitsTakeOver(t *testing.T) {
 	}
 }
 
+// The command fails, and ann is deleted during the first undo command. After the takeover, that interrupted command is repeated.
 func TestUndoOfDeletedStarterContinuesAfterTakeOver(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
 		w.failCommands("web-1 change")
-		w.startSteps(stepOnWeb(`steps: [{run: [change]}], undo: [{run: [sleep, 9s]}, {run: [undo]}]`))
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [change]}], undo: [{run: [sleep, 9s]}, {run: [undo]}]`))
 		w.waitForCommand("web-1 sleep 9s")
 		w.deleteUser("ann")
 		time.Sleep(15 * time.Second)
@@ -95,13 +98,13 @@ func TestUndoOfDeletedStarterContinuesAfterTakeOver(t *testing.T) {
 }
 
 func TestChildRunIsTakenOverWithItsParent(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("inner", `steps: [{name: rest, wait: {for: 5s}}, `+stepOnWeb("steps: [{run: [change]}]")+"]")
-		w.startSteps(`{name: a, workflow: {name: inner}}`)
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("inner", `steps: [{name: rest, wait: {for: 5s}}, `+stepOnWeb("steps: [{run: [change]}]")+"]")
+		w.startWorkflowWithSteps(`{name: a, workflow: {name: inner}}`)
 		time.Sleep(time.Second)
 		w.deleteUser("ann")
 		time.Sleep(10 * time.Second)
-		w.wantCommands()
+		w.wantCommands() // No command has run.
 		w.takeOver("resume")
 		w.waitForRun(runstate.Succeeded, "")
 		w.wantCommands("web-1 change")
@@ -109,8 +112,8 @@ func TestChildRunIsTakenOverWithItsParent(t *testing.T) {
 }
 
 func TestDeletedApproverDoesNotCountTowardsQuorum(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
-		w.startSteps(`{name: ask, approve: {minimum: 2}}`)
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: ask, approve: {minimum: 2}}`)
 		w.waitForRun(runstate.Waiting, "")
 		w.must(w.approve("bob"))
 		w.deleteUser("bob")
@@ -126,14 +129,14 @@ func TestDeletedApproverDoesNotCountTowardsQuorum(t *testing.T) {
 func TestLeaversApprovalIsAskedForAgain(t *testing.T) {
 	for name, step := range map[string]string{"machines": stepOnWeb("steps: [{run: [change]}]"), "operation": `{name: a, tell: done}`} {
 		t.Run(name, func(t *testing.T) {
-			withWebPool(t, 1, func(w *testEnv) {
-				w.startSteps(`{name: ask, approve: {}}`, `{name: rest, wait: {for: 5s}}`, step, `{name: z, tell: end}`)
+			withWebPoolOfSize(t, 1, func(w *testEnv) {
+				w.startWorkflowWithSteps(`{name: ask, approve: {}}`, `{name: rest, wait: {for: 5s}}`, step, `{name: z, tell: end}`)
 				w.waitForRun(runstate.Waiting, "")
 				w.must(w.approve("bob"))
 				w.waitForRun(runstate.Running, "")
 				w.deleteUser("bob")
 				w.waitForRun(runstate.Waiting, "asked again")
-				w.wantCommands()
+				w.wantCommands() // No command has run.
 				w.must(w.approve("eve"))
 				w.waitForRun(runstate.Succeeded, "")
 			})
@@ -141,9 +144,10 @@ func TestLeaversApprovalIsAskedForAgain(t *testing.T) {
 	}
 }
 
+// bob approves after the first machine, and is deleted during the second. The third must wait for a new approval.
 func TestNextWaveNeedsNewApprovalIfApproverIsDeleted(t *testing.T) {
-	withWebPool(t, 3, func(w *testEnv) {
-		w.startSteps(stepOnWeb(`waves: ["1", "100%"], approve: {}, steps: [{run: [change]}]`))
+	withWebPoolOfSize(t, 3, func(w *testEnv) {
+		w.startWorkflowWithSteps(stepOnWeb(`waves: ["1", "100%"], approve: {}, steps: [{run: [change]}]`))
 		w.waitForRun(runstate.Waiting, "")
 		w.must(w.approve("bob"))
 		for len(w.commands()) < 2 {

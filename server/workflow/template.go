@@ -21,7 +21,8 @@ func clip(s string) string { return text.Clip(s, maxOutput) }
 
 // renderer renders the templates of a run. A template that fails renders as "", and err keeps the first failure.
 type renderer struct {
-	run     *provisionrv1.WorkflowRun
+	run *provisionrv1.WorkflowRun
+	// release is the Provisionr release whose template rules apply. Package meaning implements the rules of each release.
 	release meaning.Release
 	machine tmpl.RunMachine
 	budget  tmpl.Budget
@@ -33,7 +34,7 @@ type renderer struct {
 	revealed mask.Set
 }
 
-// renderer returns a renderer in which .Machine is m, which may be nil.
+// renderer returns a renderer for the current run. m is the value of .Machine in templates, and may be nil.
 func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
 	return &renderer{run: p.run, release: p.writtenFor(), budget: tmpl.Budget{Operations: maxOperations}, machine: tmpl.RunMachine{
 		Name: m.GetSpec().GetSlot(), FQDN: m.GetSpec().GetFqdn(), Address: m.GetStatus().GetAddress(), Pool: m.GetSpec().GetPool(),

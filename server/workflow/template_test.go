@@ -11,13 +11,14 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Step a outputs x"&. Step b must escape it as JSON, the default, and step c as form data. The fake server echoes each request.
 func TestCallEscapesItsBodyForItsType(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
 		w.serve(func(out http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			fmt.Fprintf(out, "%s %s", r.Header.Get("Content-Type"), body)
 		})
-		w.startSteps(`{name: a, tell: 'x"&'}`, `{name: b, call: {url: "https://hooks.example", body: '["{{ output "a" }}"]'}}`,
+		w.startWorkflowWithSteps(`{name: a, tell: 'x"&'}`, `{name: b, call: {url: "https://hooks.example", body: '["{{ output "a" }}"]'}}`,
 			`{name: c, call: {url: "https://hooks.example", body: 'v={{ output "a" }}',
 			  headers: {content-type: application/x-www-form-urlencoded}}}`)
 		steps := w.waitForRun(runstate.Succeeded, "").GetSteps()
@@ -26,11 +27,12 @@ func TestCallEscapesItsBodyForItsType(t *testing.T) {
 	})
 }
 
+// Only program a might mistake the parameter for an option: b gets it after "--", and the dash for c was written by the author.
 func TestValueThatLooksLikeAnOptionIsWarnedOf(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.install("flow", `parameters: [{name: v}], steps: [`+stepOnWeb(`steps: [{run: [a, "{{ .Params.v }}"]},
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.installWorkflow("flow", `parameters: [{name: v}], steps: [`+stepOnWeb(`steps: [{run: [a, "{{ .Params.v }}"]},
 			{run: [b, --, "{{ .Params.v }}"]}, {run: [c, "{{ if .Params.v }}-f{{ end }}"]}]`)+`]`)
-		w.must(w.start("flow", map[string]string{"v": "--version"}))
+		w.must(w.startWorkflow("flow", map[string]string{"v": "--version"}))
 		got := state.CurrentStep(w.waitForRun(runstate.Succeeded, "")).GetWarnings()
 		if len(got) != 1 || !strings.Contains(got[0], "so a may take it for an option") {
 			t.Errorf("got the warnings %q, want one about the program a", got)
@@ -42,12 +44,13 @@ func TestValueThatLooksLikeAnOptionIsWarnedOf(t *testing.T) {
 // A workflow written for release 0.2.0 inserts values into JSON without escaping them. A value that would inject a field is rejected
 // when the run starts, while a harmless list still works.
 func TestOldMeaningStopsARunBeforeAValueAddsFields(t *testing.T) {
-	withWebPool(t, 0, func(w *testEnv) {
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
 		w.serve(func(out http.ResponseWriter, r *http.Request) { _, _ = io.Copy(out, r.Body) })
-		w.install("flow", `writtenFor: 0.2.0, parameters: [{name: v}],
+		w.installWorkflow("flow", `writtenFor: 0.2.0, parameters: [{name: v}],
 			steps: [{name: a, call: {url: "https://hooks.example", body: '{"ids": [{{ .Params.v }}]}'}}]`)
-		w.wantContains(fmt.Sprint(w.start("flow", map[string]string{"v": `1], "more": [2`})), "| asIs")
-		w.must(w.start("flow", map[string]string{"v": "1,2,3"}))
+		// The error mentions the template function asIs, with which an author can allow such a value.
+		w.wantContains(fmt.Sprint(w.startWorkflow("flow", map[string]string{"v": `1], "more": [2`})), "| asIs")
+		w.must(w.startWorkflow("flow", map[string]string{"v": "1,2,3"}))
 		w.wantContains(w.waitForRun(runstate.Succeeded, "").GetSteps()[0].GetOutput(), "[1,2,3]")
 	})
 }

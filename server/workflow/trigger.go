@@ -119,8 +119,8 @@ func (t *leaderTerm) fire(ctx context.Context, s *state.Snapshot, w *provisionrv
 	return t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_SeeTriggers{SeeTriggers: cursor}})
 }
 
-// eventFirings finds the first log entry after the index after whose events trigger w. It returns one firing for each such event of
-// that entry, and the last index that it examined.
+// eventFirings scans the Raft log's events beyond the given index, and stops at the first log entry that triggers w. It returns one
+// firing for each triggering event of that entry, and the last index that it examined.
 func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (firings []firing, index uint64) {
 	index = after
 	triggers := w.GetSpec().GetTriggers()

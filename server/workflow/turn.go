@@ -23,6 +23,7 @@ func (p *machinePlanner) turnWait() string {
 // actionStatus returns the status text for a reboot or replacement: the reason why it is still waiting for a turn, or else activity.
 // These actions need a turn even in a step without waves.
 func (p *machinePlanner) actionStatus(activity string) string {
+	// A new boot ID means that the machine has already rebooted, so the action is past its wait.
 	if p.record.GetStatus().GetAgent().GetBootId() != p.m.GetBootId() {
 		return activity
 	}
@@ -38,7 +39,7 @@ func (w *wavePlanner) orderForWaves(machines []*provisionrv1.MachineRun) []*prov
 		status, poolRollout := record.GetStatus(), w.snapshot.Pool(record.GetSpec().GetPool()).GetRollout()
 		fails := poolRollout.GetFailed() == m.GetName() || status.GetTurn() != nil || status.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
 		switch {
-		case status.GetHold() != nil, rollout.HaltKeeps(w.snapshot, record, w.steps):
+		case status.GetHold() != nil, rollout.HaltBlocksWorkflow(w.snapshot, record, w.steps):
 			blocked = append(blocked, m)
 		case poolRollout.GetHalted() != "" && fails:
 			failing = append(failing, m)

@@ -58,9 +58,9 @@ func (w *testEnv) wantWaitReason(cause, command string) {
 
 // Giving web-1 a turn would also apply the halted change, so the run waits for web-1 but proceeds on web-2.
 func TestHaltKeepsARunOnlyFromMachinesThatItsTurnWouldChange(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
 		w.abortBeforeItsTurn(addFile)
-		w.startSteps(stepOnWeb(oneByOne))
+		w.startWorkflowWithSteps(stepOnWeb(oneByOne))
 		w.wantWaitReason("the rollout is halted", "rollout undo web")
 		w.wantCommands("web-2 a")
 		for _, m := range w.Machines("web") {
@@ -77,10 +77,10 @@ func TestHaltKeepsARunOnlyFromMachinesThatItsTurnWouldChange(t *testing.T) {
 
 // The halted change would replace web-1. The turn that the run gets must not be used for that replacement.
 func TestRunsTurnDoesNotPassToAHaltedReplacement(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
 		id := w.machineID("web-1")
 		w.abortBeforeItsTurn(func(s *provisionrv1.PoolSpec) { s.Os.Release = "13" })
-		w.startSteps(stepOnWeb(oneByOne))
+		w.startWorkflowWithSteps(stepOnWeb(oneByOne))
 		w.waitForRun(runstate.Succeeded, "")
 		w.wantCommands("web-1 a", "web-2 a")
 		if time.Sleep(5 * time.Minute); w.machineID("web-1") != id {
@@ -89,20 +89,24 @@ func TestRunsTurnDoesNotPassToAHaltedReplacement(t *testing.T) {
 	})
 }
 
+// A bad change has broken web-2, which uses up the pool's allowance of one unavailable machine. A run must therefore start with web-2.
 func TestRunBeginsWithTheMachineThatHaltedTheRollout(t *testing.T) {
-	withWebPool(t, 2, func(w *testEnv) {
+	withWebPoolOfSize(t, 2, func(w *testEnv) {
+		// The fake agents crash their service if the spec has exactly two files.
 		crashes := func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/x"}, {Path: "/etc/y"}} }
 		w.releaseChangeTo("web-2", crashes)
 		w.startLeader()
 		w.Until("web-2 halts the rollout", func(s *state.Snapshot) bool { return s.Pool("web").GetRollout().GetFailed() == "web-2" })
-		w.startSteps(stepOnWeb(oneByOne))
+		w.startWorkflowWithSteps(stepOnWeb(oneByOne))
 		w.waitForCommand("web-2 a")
+		// Revert the change, so that web-2 recovers.
 		w.Pool("web", 2, oneAtATime)
 		w.waitForRun(runstate.Succeeded, "")
 		w.wantCommands("web-2 a", "web-1 a")
 	})
 }
 
+// Each case prevents the run from interrupting web-1, and expects the status to name the cause and a command that removes it.
 func TestRunExplainsWhatBlocksItsTurn(t *testing.T) {
 	pause := func(pool string) func(*testEnv) {
 		return func(w *testEnv) { w.steerRollout(&raftlogv1.SteerRollout{Pool: pool, Paused: new("a freeze")}) }
@@ -111,35 +115,37 @@ func TestRunExplainsWhatBlocksItsTurn(t *testing.T) {
 		return func(w *testEnv) { w.Pool("web", 2, oneAtATime, change) }
 	}
 	for _, c := range []struct {
-		cause, command, fields string
-		block                  func(*testEnv)
+		cause, command, stepFields string
+		block                      func(*testEnv)
 	}{
 		{"rollout is paused", "rollout resume web", oneByOne, pause("web")},
 		{"all rollouts are paused", "rollout resume --all", "steps: [{action: reboot}]", pause("")},
-		{"web-2 is held", "machine release web-2", oneByOne, func(w *testEnv) { w.must(w.hold("web-2", time.Hour)) }},
+		{"web-2 is held", "machine release web-2", oneByOne, func(w *testEnv) { w.must(w.holdFor("web-2", time.Hour)) }},
 		{"maxUnavailable is 0", "edit pool web", oneByOne, apply(func(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32) })},
 		{"window opens", "edit pool web", oneByOne, apply(func(s *provisionrv1.PoolSpec) {
 			s.Rollout = &provisionrv1.RolloutPolicy{Windows: []*provisionrv1.Window{{From: "22:00", To: "23:00"}}}
 		})},
+		// The fake agents never pass the check named "0".
 		{"check 0", "edit pool web", oneByOne, apply(func(s *provisionrv1.PoolSpec) {
 			s.Checks = []*provisionrv1.Check{{Name: "0", Tcp: 80, On: "one"}}
 		})},
 	} {
 		t.Run(c.cause, func(t *testing.T) {
-			withWebPool(t, 2, func(w *testEnv) {
+			withWebPoolOfSize(t, 2, func(w *testEnv) {
 				c.block(w)
 				time.Sleep(time.Minute)
-				w.startSteps(stepOnWeb(c.fields))
+				w.startWorkflowWithSteps(stepOnWeb(c.stepFields))
 				w.wantWaitReason(c.cause, c.command)
-				w.wantCommands()
+				w.wantCommands() // No command has run.
 			})
 		})
 	}
 }
 
+// A run selects its machines when it starts. web-2 is added afterwards, so the run skips it and warns about that.
 func TestRunNamesTheSlotsThatItLeavesOut(t *testing.T) {
-	withWebPool(t, 1, func(w *testEnv) {
-		w.startSteps("{name: first, wait: {for: 1m}}", stepOnWeb("steps: [{run: [a]}]"))
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps("{name: first, wait: {for: 1m}}", stepOnWeb("steps: [{run: [a]}]"))
 		w.Pool("web", 2, oneAtATime)
 		w.waitForRun(runstate.Succeeded, "selected its machines: web-2")
 		w.wantCommands("web-1 a")

@@ -12,9 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// warn adds a warning to the current step, once. Everybody can read it, so it must not contain output.
+// warn adds a warning to the run's current step, unless the step already has it. Every user can read warnings, so they must not contain
+// the output of commands.
 func (p *planner) warn(warning string) {
-	step := cmp.Or(p.change.GetStep(), p.step) // Another machine may have caused it in this same plan.
+	step := cmp.Or(p.change.GetStep(), p.step) // Include the warnings that are not committed yet.
 	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !slices.Contains(step.GetWarnings(), warning) {
 		s := p.editStep()
 		s.Warnings = append(slices.Clip(s.Warnings), warning)

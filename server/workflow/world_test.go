@@ -45,14 +45,15 @@ type testEnv struct {
 	committed int
 }
 
-// withWebPool runs test in a new environment, once the pool web has size ready machines.
-func withWebPool(t *testing.T, size uint32, test func(w *testEnv)) {
+// withWebPoolOfSize runs test in a new environment, once the pool web has size ready machines.
+func withWebPoolOfSize(t *testing.T, size uint32, test func(w *testEnv)) {
 	t.Helper()
 	cloud, err := sim.New(sim.Config{ClusterID: reconciletest.ClusterID})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := &testEnv{t: t, cloud: cloud.Cloud(), aroundCommit: func(commit func() error) error { return commit() }}
+	// Crashes makes the fake service crash after one second if the pool's spec has two files.
 	reconciletest.Run(t, reconciletest.Config{
 		Providers: map[string]provider.Provider{"sim": cloud}, Tick: time.Second, Crashes: map[int]time.Duration{2: time.Second},
 		Instances: func() (all []reconciletest.Instance) {
@@ -123,7 +124,7 @@ func (w *testEnv) stopLeader() {
 	w.leader.Wait()
 }
 
-func (w *testEnv) failOver() {
+func (w *testEnv) restartLeader() {
 	w.stopLeader()
 	w.startLeader()
 }
@@ -151,12 +152,12 @@ func manifest(name, fields string) string {
 	return "kind: Workflow\nmetadata: {name: " + name + "}\nspec: {" + strings.Join(strings.Fields(fields), " ") + "}"
 }
 
-func (w *testEnv) install(name, fields string) {
+func (w *testEnv) installWorkflow(name, fields string) {
 	w.t.Helper()
 	w.must(w.apply(admin("ann"), manifest(name, fields)))
 }
 
-func (w *testEnv) start(name string, parameters map[string]string) error {
+func (w *testEnv) startWorkflow(name string, parameters map[string]string) error {
 	start, err := Prepare(w.Read(), name, parameters, admin("ann"))
 	if err != nil {
 		return err
@@ -164,11 +165,11 @@ func (w *testEnv) start(name string, parameters map[string]string) error {
 	return w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
 }
 
-// startSteps installs the workflow flow with these steps, and starts it as ann.
-func (w *testEnv) startSteps(steps ...string) {
+// startWorkflowWithSteps installs the workflow flow with these steps, and starts it as ann.
+func (w *testEnv) startWorkflowWithSteps(steps ...string) {
 	w.t.Helper()
-	w.install("flow", "steps: ["+strings.Join(steps, ", ")+"]")
-	w.must(w.start("flow", nil))
+	w.installWorkflow("flow", "steps: ["+strings.Join(steps, ", ")+"]")
+	w.must(w.startWorkflow("flow", nil))
 }
 
 // stepOnWeb returns a step named work on the machines of the pool web.
@@ -184,13 +185,13 @@ func (w *testEnv) controlRun(action string) error {
 	return w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{Run: "flow-1", Action: action}}})
 }
 
-func (w *testEnv) answer(who *provisionrv1.Caller, approved bool, comment string, shown ...string) error {
+func (w *testEnv) answerApproval(who *provisionrv1.Caller, approved bool, comment string, shown ...string) error {
 	return w.DoAs(who, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
 		Run: "flow-1", Shown: shown, Answer: &provisionrv1.ApprovalAnswer{Approved: approved, Comment: comment},
 	}}})
 }
 
-func (w *testEnv) approve(name string) error      { return w.answer(admin(name), true, "") }
+func (w *testEnv) approve(name string) error      { return w.answerApproval(admin(name), true, "") }
 func (w *testEnv) run() *provisionrv1.WorkflowRun { return w.Read().Run("flow-1") }
 func (w *testEnv) machineID(slot string) string   { return w.Read().Slot(slot).GetHolder() }
 

@@ -66,7 +66,7 @@ func (c command) newPiece(offset uint64) *provisionrv1.WorkflowOutput {
 	}
 }
 
-// batch is the output from one read of a command's log. next is the offset at which to continue.
+// batch is the output from one read of a command's log, as messages ("pieces") for the client. next is the offset at which to continue.
 type batch struct {
 	pieces []*provisionrv1.WorkflowOutput
 	next   uint64

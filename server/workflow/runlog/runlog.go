@@ -49,7 +49,7 @@ type Logs struct {
 	limiters map[string]*agentLimiter
 }
 
-// New returns Logs, which make copies only during [Logs.Run].
+// New returns a Logs. The caller must start [Logs.Run], which does the copying from machines.
 func New(c Config) *Logs {
 	return &Logs{config: c, queue: make(chan copyJob, maxQueued), limiters: map[string]*agentLimiter{}}
 }

@@ -86,6 +86,7 @@ func (s *fixture) setMachine(phase provisionrv1.Phase, level uint32) {
 	})
 }
 
+// print appends output to the command's log on the machine.
 func (s *fixture) print(chunks ...*agentv1.OutputChunk) {
 	f, err := os.OpenFile(filepath.Join(string(s.agent), task), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	s.must(err)
@@ -95,7 +96,7 @@ func (s *fixture) print(chunks ...*agentv1.OutputChunk) {
 	}
 }
 
-func out(text string) *agentv1.OutputChunk { return &agentv1.OutputChunk{Data: []byte(text)} }
+func stdoutChunk(text string) *agentv1.OutputChunk { return &agentv1.OutputChunk{Data: []byte(text)} }
 
 // end ends the command and the run as the leader does.
 func (s *fixture) end(result *agentv1.TaskResult) {
@@ -104,6 +105,7 @@ func (s *fixture) end(result *agentv1.TaskResult) {
 	s.record(&provisionrv1.CommandResult{Command: "make", Log: task, Printed: max(1, result.GetPrinted()), Ended: timestamppb.Now()})
 }
 
+// record stores the command's result and marks the run as ended, without copying the log.
 func (s *fixture) record(result *provisionrv1.CommandResult) {
 	s.run = proto.CloneOf(s.run)
 	step := s.run.Steps[0]
@@ -112,7 +114,7 @@ func (s *fixture) record(result *provisionrv1.CommandResult) {
 	s.put(s.run)
 }
 
-var logged = &agentv1.TaskResult{State: "ended", Logged: true, Printed: 100, Output: []byte("the end")}
+var resultWithLog = &agentv1.TaskResult{State: "ended", Logged: true, Printed: 100, Output: []byte("the end")}
 
 func (s *fixture) Ask(ctx context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	s.mu.Lock()
@@ -138,7 +140,8 @@ func (s *fixture) ReadCopy(_ context.Context, req *agentv1.ReadOutput) (*agentv1
 	return s.other.Read(req)
 }
 
-// transcript is a stream as text: $COMMAND, data with ! before standard error, [missing], and a full stop at the end.
+// transcript records a stream as text. For example, "$make a!b[why]." is the command make, "a" on standard output, "b" on standard
+// error, a notice about missing output, and the end of the command.
 type transcript struct {
 	mu     sync.Mutex
 	text   string
@@ -192,13 +195,13 @@ func TestManyFollowersGetOutputPromptlyWithFewAgentRequests(t *testing.T) {
 			go s.stream(&provisionrv1.GetWorkflowOutputRequest{Follow: true}, &followers[i])
 		}
 		time.Sleep(time.Minute)
-		s.print(out("a"), &agentv1.OutputChunk{Data: []byte("b"), Stderr: true})
+		s.print(stdoutChunk("a"), &agentv1.OutputChunk{Data: []byte("b"), Stderr: true})
 		time.Sleep(900 * time.Millisecond)
 		for i := range followers {
 			s.wantTranscript(&followers[i], "$make a!b")
 		}
-		s.print(out("c"))
-		s.end(logged)
+		s.print(stdoutChunk("c"))
+		s.end(resultWithLog)
 		time.Sleep(900 * time.Millisecond)
 		s.wantTranscript(&followers[0], "$make a!bc.")
 		s.mu.Lock()
@@ -212,13 +215,15 @@ func TestManyFollowersGetOutputPromptlyWithFewAgentRequests(t *testing.T) {
 // Safeguard: A command's output outlives its machine, and reading resumes in another server's copy.
 func TestOutputOutlivesItsMachineAndResumesInAnotherServersCopy(t *testing.T) {
 	withFixture(t, func(s *fixture) {
-		s.print(out("first"))
+		s.print(stdoutChunk("first"))
 		offset := s.wantStream(nil, "$make first").offset
 		large := strings.Repeat("x", tasklog.MaxChunk)
 		for range 20 {
-			s.print(out(large))
+			s.print(stdoutChunk(large))
 		}
-		s.end(logged)
+		s.end(resultWithLog)
+		// Delete the machine, and move the only copy to the other server. The stream resumes after "first", and ignores the unknown log
+		// ID.
 		s.setMachine(provisionrv1.Phase_PHASE_GONE, state.LevelOutput)
 		s.must(os.Rename(filepath.Join(string(s.config.Copies), task), filepath.Join(string(s.other), task)))
 		offsets := map[string]uint64{task: offset, "../other": 1}
@@ -226,9 +231,10 @@ func TestOutputOutlivesItsMachineAndResumesInAnotherServersCopy(t *testing.T) {
 	})
 }
 
+// The last 8 bytes begin within "three", so the stream drops that partial line.
 func TestATailBeginsWithALine(t *testing.T) {
 	withFixture(t, func(s *fixture) {
-		s.print(out("one\n"), out("two\nthree\nfour\n"))
+		s.print(stdoutChunk("one\n"), stdoutChunk("two\nthree\nfour\n"))
 		s.wantStream(&provisionrv1.GetWorkflowOutputRequest{Tail: 8}, "$make [earlier output is not shown]four\n")
 	})
 }
@@ -237,7 +243,7 @@ func TestFailedCopySavesTheTailAndDoesNotBlockTheRun(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.hangs = true
 		began := time.Now()
-		if s.end(logged); time.Since(began) > keepWithin {
+		if s.end(resultWithLog); time.Since(began) > keepWithin {
 			t.Errorf("the run waited for %s, want at most %s", time.Since(began), keepWithin)
 		}
 		time.Sleep(copyTimeout)
@@ -253,6 +259,7 @@ func TestLostOutputIsExplained(t *testing.T) {
 	})
 }
 
+// An agent at feature level 0 has no log to read while the command runs. Afterwards, the output in its result serves as the log.
 func TestAnOldAgentsTailBecomesTheLog(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.setMachine(provisionrv1.Phase_PHASE_READY, 0)
@@ -271,8 +278,8 @@ func TestOlderRunsKeepTheirOutput(t *testing.T) {
 
 func TestFillRestoresTheOutputOfResultsAndSteps(t *testing.T) {
 	withFixture(t, func(s *fixture) {
-		s.print(&agentv1.OutputChunk{Data: []byte("warning\n"), Stderr: true}, out("gr\xfcn\n"))
-		s.end(logged)
+		s.print(&agentv1.OutputChunk{Data: []byte("warning\n"), Stderr: true}, stdoutChunk("gr\xfcn\n"))
+		s.end(resultWithLog)
 		run := proto.CloneOf(s.run)
 		s.Fill(s.t.Context(), run)
 		if step := run.Steps[0]; step.Output != "gr\uFFFDn" || step.Machines[0].Results[0].Output != "warning\ngr?n\n" {
@@ -283,6 +290,8 @@ func TestFillRestoresTheOutputOfResultsAndSteps(t *testing.T) {
 
 // Safeguard: Copies of output take only a limited part of a server's disk.
 func TestPruning(t *testing.T) {
+	// A log's ID begins with its run. The first pruning deletes the expired log and the log of the deleted run. The second has room for
+	// only two files, and deletes the oldest.
 	copies := Copies(t.TempDir())
 	for id, age := range map[string]time.Duration{"kept.1": 0, "kept.2": time.Hour, "kept.3": 2 * time.Hour, "deleted.1": 0, "old.1": maxAge} {
 		_, err := copies.write(id, func(io.Writer) error { return nil })

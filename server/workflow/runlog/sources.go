@@ -54,6 +54,7 @@ func (l *Logs) limiterFor(machine string) (p *agentLimiter, release func()) {
 	}
 }
 
+// ask sends one read request to a machine's agent, unless the machine is gone or its agent is too old to store logs.
 func (l *Logs) ask(ctx context.Context, machine string, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
 	switch m := l.config.State.Read().Machine(machine); {
 	case m == nil || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE:
