@@ -125,7 +125,7 @@ func TestRunExplainsWhatBlocksItsTurn(t *testing.T) {
 		{"window opens", "edit pool web", oneByOne, apply(func(s *provisionrv1.PoolSpec) {
 			s.Rollout = &provisionrv1.RolloutPolicy{Windows: []*provisionrv1.Window{{From: "22:00", To: "23:00"}}}
 		})},
-		// The fake agents never pass the check named "0".
+		// The fake check "0" passes on both machines, but the pool requires it to pass on exactly one.
 		{"check 0", "edit pool web", oneByOne, apply(func(s *provisionrv1.PoolSpec) {
 			s.Checks = []*provisionrv1.Check{{Name: "0", Tcp: 80, On: "one"}}
 		})},
