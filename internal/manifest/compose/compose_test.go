@@ -19,6 +19,7 @@ func pool(name, fields string) spec.Source {
 	return spec.Source{Name: name + ".yaml", Data: []byte(text)}
 }
 
+// A pool with the fields own that extends a pool with the fields base must equal a pool that is written with the fields want.
 func TestInheritedEntries(t *testing.T) {
 	const a, b, c = `{name: a, run: x, test: x}`, `{name: b, run: x, test: x}`, `{name: c, run: x, test: x}`
 	for name, tc := range map[string]struct{ base, own, want string }{
@@ -56,6 +57,8 @@ func TestCycleIsNamedOnce(t *testing.T) {
 	}
 }
 
+// Every source is 1 MiB, so the pool with two sources is exactly at the limit for one pool. A third source exceeds that limit, and
+// three such pools exceed the limit for all pools.
 func TestLimitsOfSources(t *testing.T) {
 	read := func(_, source string) ([]compose.File, error) {
 		return []compose.File{{Name: source, Data: []byte(strings.Repeat("x", compose.MaxFileBytes))}}, nil

@@ -34,8 +34,9 @@ func (a Allow) Admits(w Topology, p Packet) bool {
 // Cloud returns the rules of the pool's cloud firewall group, in a fixed order and without duplicates. It also describes the traffic that
 // the group blocks although the host firewall would admit it. A cloud does not see traffic inside a VPN.
 func (f Firewall) Cloud(own Own, w Topology) (rules []Allow, blocked []string) {
-	g := groupBuilder{w: w, own: own, seen: map[Allow]bool{}}
-	// The group admits the canary port from the pool, so that peers can prove that the host firewall drops it.
+	g := groupBuilder{topology: w, own: own, seen: map[Allow]bool{}}
+	// Machines probe each other's canary port, which the host firewall always drops, to prove that it works. The group must let those
+	// probes reach the host firewall, so it admits the port from the pool.
 	between := []Rule{canaryRule([]Source{{Kind: Self}}, false), canaryRule(anyone, true)}
 	if own.Copy {
 		between = append(between, Rule{Name: "copy", Protocol: TCP, Ports: singlePort(port.Copy), From: []Source{{Kind: Self}}, Own: true})
@@ -54,14 +55,16 @@ func (f Firewall) Cloud(own Own, w Topology) (rules []Allow, blocked []string) {
 	return mergeAdjacent(g.rules), g.blocked
 }
 
-// groupBuilder builds a cloud firewall group. A group has only allow rules, so drop rules are subtracted from the allow rules that follow
-// them.
+// groupBuilder builds a cloud firewall group, such as an EC2 security group. A group has only allow rules, so drop rules are subtracted
+// from the allow rules that follow them. For example, "drop 10.0.0.0/25, allow 10.0.0.0/24" becomes "allow 10.0.0.128/25".
+//
+// The result is in rules. blocked describes, for the user, the traffic that the manifest allows but the group cannot admit.
 type groupBuilder struct {
-	w       Topology
-	own     Own
-	rules   []Allow
-	blocked []string
-	seen    map[Allow]bool
+	topology Topology
+	own      Own
+	rules    []Allow
+	blocked  []string
+	seen     map[Allow]bool
 }
 
 func (g *groupBuilder) add(a Allow) {
@@ -114,7 +117,7 @@ func (g *groupBuilder) allowAll(r Rule, drops []Rule) {
 
 // dryRun returns what allowExcept would add to an empty group for a rule without ports.
 func (g *groupBuilder) dryRun(r Rule, drops []Rule) []Allow {
-	empty := groupBuilder{w: g.w, own: g.own, seen: map[Allow]bool{}}
+	empty := groupBuilder{topology: g.topology, own: g.own, seen: map[Allow]bool{}}
 	empty.allowExcept(r, Ports{}, drops)
 	return empty.rules
 }
@@ -138,20 +141,20 @@ func (g *groupBuilder) resolve(s Source) (pools []string, ranges []netip.Prefix)
 	case Any:
 		return nil, everywhere
 	case Network:
-		return nil, g.w.Networks()
+		return nil, g.topology.Networks()
 	case Range:
 		return nil, []netip.Prefix{s.Range}
 	case VPN:
 		return nil, nil
 	case Machine:
-		return nil, hostPrefixes(g.w.slotAddresses(s))
+		return nil, hostPrefixes(g.topology.slotAddresses(s))
 	}
-	for _, p := range g.w.pools(s) {
+	for _, p := range g.topology.pools(s) {
 		if p.Beside {
 			pools = append(pools, p.Name)
 		}
 		for _, site := range p.Elsewhere {
-			ranges = append(ranges, g.w.ranges(site)...)
+			ranges = append(ranges, g.topology.ranges(site)...)
 		}
 	}
 	return pools, ranges
@@ -171,27 +174,27 @@ func (g *groupBuilder) allowExcept(r Rule, ports Ports, drops []Rule) {
 		g.allow(r, ports)
 		return
 	}
-	c := g.exclusionsOf(drops)
+	excluded := g.exclusionsOf(drops)
 	var overblocked []string
 	for _, s := range r.From {
 		pools, ranges := g.resolve(s)
 		for _, from := range ranges {
-			for _, rest := range subtractRanges(from, c.ranges) {
-				left := subtractRanges(rest, c.poolRanges)
-				if rest.IsSingleIP() && !slices.Contains(c.machines, rest.Addr()) {
+			for _, rest := range subtractRanges(from, excluded.ranges) {
+				left := subtractRanges(rest, excluded.poolRanges)
+				if rest.IsSingleIP() && !slices.Contains(excluded.machines, rest.Addr()) {
 					left = []netip.Prefix{rest}
 				}
 				for _, p := range left {
 					g.addRange(r, ports, p)
 				}
 				if len(left) != 1 || left[0] != rest {
-					overblocked = append(overblocked, g.readmit(r, ports, rest, c, s.Kind == Any)...)
+					overblocked = append(overblocked, g.readmit(r, ports, rest, excluded, s.Kind == Any)...)
 				}
 			}
 		}
 		for _, name := range pools {
-			if !c.pools[name] {
-				g.allowPool(r, ports, name, c)
+			if !excluded.pools[name] {
+				g.allowPool(r, ports, name, excluded)
 			}
 		}
 	}
@@ -202,7 +205,7 @@ func (g *groupBuilder) allowExcept(r Rule, ports Ports, drops []Rule) {
 			what += " " + ports.String()
 		}
 		g.blocked = append(g.blocked, fmt.Sprintf("%s from %s, except machines and servers of the cluster: rule %s drops some of it",
-			what, strings.Join(slices.Compact(overblocked), ", "), c.rule))
+			what, strings.Join(slices.Compact(overblocked), ", "), excluded.rule))
 	}
 }
 
@@ -221,11 +224,11 @@ func (g *groupBuilder) exclusionsOf(drops []Rule) exclusions {
 	c := exclusions{pools: map[string]bool{}}
 	for _, d := range drops {
 		for _, s := range d.From {
-			named := g.w.pools(s)
+			named := g.topology.pools(s)
 			for _, p := range named {
 				c.pools[p.Name], c.rule = true, d.Name
-				c.poolRanges = append(c.poolRanges, g.w.poolRanges(p)...)
-				c.machines = append(c.machines, g.w.addresses(p.Name)...)
+				c.poolRanges = append(c.poolRanges, g.topology.poolRanges(p)...)
+				c.machines = append(c.machines, g.topology.addresses(p.Name)...)
 			}
 			if len(named) == 0 {
 				_, ranges := g.resolve(s)
@@ -249,24 +252,24 @@ func (c exclusions) admitsWholePool(p Peer, addresses []netip.Addr) bool {
 
 // readmit allows the servers and the other pools' machines that were excluded only because they share a range with a dropped pool. It
 // returns the ranges that otherwise stay blocked. fromAny is true if the rule's source is "any".
-func (g *groupBuilder) readmit(r Rule, ports Ports, from netip.Prefix, c exclusions, fromAny bool) (overblocked []string) {
+func (g *groupBuilder) readmit(r Rule, ports Ports, from netip.Prefix, excluded exclusions, fromAny bool) (overblocked []string) {
 	within := func(a netip.Addr) bool {
-		return from.Contains(a) && slices.ContainsFunc(c.poolRanges, func(h netip.Prefix) bool { return h.Contains(a) })
+		return from.Contains(a) && slices.ContainsFunc(excluded.poolRanges, func(h netip.Prefix) bool { return h.Contains(a) })
 	}
-	for _, p := range g.w.Peers() {
-		if c.pools[p.Name] {
+	for _, p := range g.topology.Peers() {
+		if excluded.pools[p.Name] {
 			continue
 		}
 		var addresses []netip.Addr
 		if p.Beside {
-			addresses = g.w.addresses(p.Name)
+			addresses = g.topology.addresses(p.Name)
 		}
-		if p.Beside && fromAny && c.admitsWholePool(p, addresses) {
+		if p.Beside && fromAny && excluded.admitsWholePool(p, addresses) {
 			g.add(Allow{Protocol: r.Protocol, Ports: ports, Pool: p.Name})
 			addresses = nil
 		}
 		for _, site := range p.Elsewhere {
-			if slices.Contains(g.w.Networks(), site.Network) {
+			if slices.Contains(g.topology.Networks(), site.Network) {
 				addresses = slices.AppendSeq(addresses, site.Addresses)
 			}
 		}
@@ -281,7 +284,7 @@ func (g *groupBuilder) readmit(r Rule, ports Ports, from netip.Prefix, c exclusi
 			g.addRange(r, ports, s)
 		}
 	}
-	for _, h := range c.poolRanges {
+	for _, h := range excluded.poolRanges {
 		if h.Overlaps(from) {
 			overblocked = append(overblocked, h.String())
 		}
@@ -290,13 +293,13 @@ func (g *groupBuilder) readmit(r Rule, ports Ports, from netip.Prefix, c exclusi
 }
 
 // allowPool admits a pool in the same network: by its group if none of its machines is dropped, otherwise by address.
-func (g *groupBuilder) allowPool(r Rule, ports Ports, name string, c exclusions) {
-	addresses := g.w.addresses(name)
-	if p, ok := g.w.Peer(name); ok && c.admitsWholePool(p, addresses) {
+func (g *groupBuilder) allowPool(r Rule, ports Ports, name string, excluded exclusions) {
+	addresses := g.topology.addresses(name)
+	if p, ok := g.topology.Peer(name); ok && excluded.admitsWholePool(p, addresses) {
 		g.add(Allow{Protocol: r.Protocol, Ports: ports, Pool: name})
 		return
 	}
-	for _, from := range hostPrefixes(slices.DeleteFunc(addresses, c.dropsAddress)) {
+	for _, from := range hostPrefixes(slices.DeleteFunc(addresses, excluded.dropsAddress)) {
 		g.addRange(r, ports, from)
 	}
 }

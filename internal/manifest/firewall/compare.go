@@ -74,17 +74,19 @@ func (v portSets) with(other portSets) portSets {
 // admitted returns the allowed ports minus the dropped ones. That is correct because drop rules come first in a [Policy].
 func (v portSets) admitted() *big.Int { return minus(v.allow, v.drop) }
 
-// none is the empty set. A nil set is empty too. Sets are immutable, so they can be shared.
-var none = new(big.Int)
+// noPorts is the empty set. A nil set is empty too. Sets are immutable, so they can be shared.
+var noPorts = new(big.Int)
 
 func union(a, b *big.Int) *big.Int {
 	if a == nil || b == nil {
-		return cmp.Or(a, b, none) // The sources of a rule share its set.
+		return cmp.Or(a, b, noPorts) // The sources of a rule share its set.
 	}
 	return new(big.Int).Or(a, b)
 }
 
-func minus(a, b *big.Int) *big.Int { return new(big.Int).AndNot(cmp.Or(a, none), cmp.Or(b, none)) }
+func minus(a, b *big.Int) *big.Int {
+	return new(big.Int).AndNot(cmp.Or(a, noPorts), cmp.Or(b, noPorts))
+}
 
 func (c *comparison) compile(side Side) compiled {
 	out := compiled{side, map[Source]portSets{}}
@@ -105,7 +107,7 @@ func (c *comparison) compile(side Side) compiled {
 	return out
 }
 
-// portSet returns the set of a rule's ports. A rule without any has all.
+// portSet converts a rule's ports to a bit set. An empty list means all ports.
 func (c *comparison) portSet(ports []Ports) *big.Int {
 	if len(ports) == 0 {
 		ports = []Ports{AllPorts}
@@ -157,8 +159,8 @@ type region struct {
 	listed *big.Int
 }
 
-// gained returns the newly admitted traffic, first by address range and then by sender. It visits nested ranges from the outside in,
-// with a stack of the enclosing ones.
+// gained returns the newly admitted traffic, first by address range and then by sender (a pool, a machine or the VPN). It visits nested
+// ranges from the outside in, with a stack of the enclosing ranges.
 func (c *comparison) gained(senders []Source, ranges []netip.Prefix) (all []Traffic) {
 	list := func(s Source, ports *big.Int) {
 		if ports.Sign() != 0 {
@@ -252,7 +254,7 @@ func poolOf(s Source) Source {
 // gainedBy returns the ports that a sender gains at any of its possible addresses, except for ports already listed for those addresses.
 func (c *comparison) gainedBy(s Source, regions []region) *big.Int {
 	from, to := c.from.bySource[s].with(c.from.bySource[poolOf(s)]), c.to.bySource[s].with(c.to.bySource[poolOf(s)])
-	home, ports := c.senderRange(s), none
+	home, ports := c.senderRange(s), noPorts
 	for _, r := range regions {
 		withinHome := home.Bits() <= r.Bits() && home.Overlaps(r.Prefix)
 		if !home.IsValid() || withinHome {

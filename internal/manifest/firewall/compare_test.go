@@ -51,6 +51,8 @@ func TestGainedGivesUpOnTheLargestPolicies(t *testing.T) {
 	}
 }
 
+// Each case changes the rules from one set to another, and lists the newly admitted traffic as "[ports] source". The rules belong to
+// the pool web in the network 10.88.0.0/24. The pool near is in that network too, and the pool far is outside it.
 func TestGained(t *testing.T) {
 	for _, c := range []struct{ name, from, to, want string }{
 		{"a wider source", "80 10.0.0.0/8", "80 any", "[80] any"},

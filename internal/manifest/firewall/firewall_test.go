@@ -48,6 +48,7 @@ var testTopology = Topology{
 	},
 }
 
+// own has the parameters of the built-in rules: the VPN's port, and the addresses of two servers.
 var own = Own{VPN: port.WireGuard, Servers: []netip.Prefix{netip.MustParsePrefix("10.88.0.1/32"), netip.MustParsePrefix("192.0.2.1/32")}}
 
 // admits reports whether a cloud with the rules lets a packet through.
@@ -110,8 +111,11 @@ func describesPacket(line string, p Packet) bool {
 	})
 }
 
+// TestCloud checks how a manifest's rules for port 80 become the rules of a cloud firewall group. A group can only allow, so dropped
+// sources must be subtracted from the allowed sources. The pools and addresses are in testTopology.
 func TestCloud(t *testing.T) {
 	own := Own{}
+	// Every group admits ICMP, and the two ports on which Provisionr itself probes machines.
 	builtIn := []string{"tcp 7446-7447 pool web", "icmp 0.0.0.0/0", "icmp6 ::/0", "tcp 7446 10.88.0.0/24"}
 	rule := func(from ...string) *provisionrv1.FirewallRule {
 		return &provisionrv1.FirewallRule{Ports: []string{"80"}, From: from}
@@ -124,14 +128,18 @@ func TestCloud(t *testing.T) {
 		want        []string
 		wantBlocked string
 	}{
-		"role":            {[]*provisionrv1.FirewallRule{rule("role:data")}, []string{"tcp 80 pool db", "tcp 80 10.99.0.5/32"}, ""},
-		"machine":         {[]*provisionrv1.FirewallRule{rule("machine:db-1")}, []string{"tcp 80 10.88.0.20/32", "tcp 80 2001:db8:1::20/128"}, ""},
-		"vpn":             {[]*provisionrv1.FirewallRule{rule("vpn")}, nil, ""},
-		"dropped":         {[]*provisionrv1.FirewallRule{rule("any"), drop("any")}, nil, ""},
-		"pool dropped":    {[]*provisionrv1.FirewallRule{rule("self", "pool:db"), drop("pool:db")}, []string{"tcp 80 pool web"}, ""},
+		// Both db and far have the role. far is in another network, so it is admitted by address.
+		"role":    {[]*provisionrv1.FirewallRule{rule("role:data")}, []string{"tcp 80 pool db", "tcp 80 10.99.0.5/32"}, ""},
+		"machine": {[]*provisionrv1.FirewallRule{rule("machine:db-1")}, []string{"tcp 80 10.88.0.20/32", "tcp 80 2001:db8:1::20/128"}, ""},
+		// The cloud does not see the traffic inside a VPN.
+		"vpn":          {[]*provisionrv1.FirewallRule{rule("vpn")}, nil, ""},
+		"dropped":      {[]*provisionrv1.FirewallRule{rule("any"), drop("any")}, nil, ""},
+		"pool dropped": {[]*provisionrv1.FirewallRule{rule("self", "pool:db"), drop("pool:db")}, []string{"tcp 80 pool web"}, ""},
+		// The pool's group would include web-1, so web-2 is admitted by address.
 		"machine dropped": {[]*provisionrv1.FirewallRule{rule("self"), drop("machine:web-1")}, []string{"tcp 80 10.88.0.11/32"}, ""},
 		"range dropped":   {[]*provisionrv1.FirewallRule{rule("192.0.2.0/30"), drop("192.0.2.2")}, []string{"tcp 80 192.0.2.0/31", "tcp 80 192.0.2.3/32"}, ""},
 		"another host":    {[]*provisionrv1.FirewallRule{rule("10.88.0.77"), drop("pool:db")}, []string{"tcp 80 10.88.0.77/32"}, ""},
+		// db may get machines anywhere in 10.88.0.0/24, so only the known machines of other pools are admitted from that range.
 		"pool of a range": {[]*provisionrv1.FirewallRule{rule("10.88.0.0/23"), drop("pool:db")}, []string{"tcp 80 10.88.1.0/24", "tcp 80 10.88.0.10/32", "tcp 80 10.88.0.11/32"},
 			"tcp 80 from 10.88.0.0/24, except machines and servers of the cluster: rule no drops some of it"},
 	} {

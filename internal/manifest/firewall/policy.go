@@ -119,6 +119,7 @@ func (f Firewall) policy(own Own, before, between []Rule) Policy {
 			allow = append(allow, r)
 		}
 	}
+	// The greeting port is used to confirm that a machine is still reachable after a change.
 	greeting := Rule{Name: "confirm", Protocol: TCP, Ports: singlePort(port.Greeting), From: []Source{{Kind: Network}, {Kind: Self}}, Own: true}
 	for _, s := range own.Servers {
 		greeting.From = append(greeting.From, Source{Kind: Range, Range: s})

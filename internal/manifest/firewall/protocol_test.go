@@ -72,6 +72,7 @@ func TestCloudAdmitsNoDroppedProtocol(t *testing.T) {
 	})
 }
 
+// Widening a rule from VRRP to any protocol newly admits TCP, UDP and all unnamed protocols, but not VRRP, which was admitted before.
 func TestGainedNamesProtocols(t *testing.T) {
 	side := func(rules ...*provisionrv1.FirewallRule) Side {
 		f, _ := Parse(&provisionrv1.Firewall{Rules: rules})
@@ -98,7 +99,13 @@ func TestSSHPortFollowsTheMachine(t *testing.T) {
 		applied, proven uint64
 		fails           string
 		want            uint16
-	}{{0, 0, "", 22}, {1, 1, "", 2201}, {2, 1, "service/web", 2202}, {2, 1, "sshd/port", 2201}, {1, 0, "sshd/port", 22}} {
+	}{
+		{applied: 0, proven: 0, want: 22},
+		{applied: 1, proven: 1, want: 2201},
+		{applied: 2, proven: 1, fails: "service/web", want: 2202}, // The failure is unrelated to sshd.
+		{applied: 2, proven: 1, fails: "sshd/port", want: 2201},
+		{applied: 1, proven: 0, fails: "sshd/port", want: 22},
+	} {
 		agent := &provisionrv1.AgentStatus{PoolGeneration: c.applied, Failure: &provisionrv1.Failure{Subject: c.fails}}
 		m := &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{Agent: agent, ProvenGeneration: c.proven}}
 		if got := SSHPortOf(m, specAt); got != c.want {

@@ -26,12 +26,12 @@ type Topology struct {
 type Peer struct {
 	Name  string
 	Roles []string
-	// Beside is true if the pool is in the same provider and network as the cloud firewall group being built, so that rules can use the
-	// pool's own group as their source.
+	// Beside is true if the pool is in the same provider and network as the cloud firewall group (such as an EC2 security group) being
+	// built. Rules can then name the pool's own group as their source, instead of listing addresses.
 	Beside bool
 	// Network is the range of the pool's network, preferably that same network, or the zero Prefix if unknown.
 	Network netip.Prefix
-	// Elsewhere lists the parts of the pool that its group there does not cover, and that must be admitted by address.
+	// Elsewhere lists the pool's machines that cannot be matched by naming its group, and must be admitted by address.
 	Elsewhere []Site
 }
 

@@ -16,8 +16,8 @@ import (
 // maxOperations limits the template operations for checking one workflow.
 const maxOperations = 2_000_000
 
-// differences describes, for each field of a workflow step, how releases 0.2.0 and 0.3.0 interpret it differently.
-var differences = map[string]string{
+// differenceByField describes, for each field of a workflow step, how releases 0.2.0 and 0.3.0 interpret it differently.
+var differenceByField = map[string]string{
 	"if":        "0.2.0 skips the step only for nothing, false and 0, and 0.3.0 also for words such as no and False",
 	"call.url":  "0.2.0 escapes a value before functions such as printf, and 0.3.0 after them, unless `| asPath` follows",
 	"call.body": "0.2.0 pastes a value, and 0.3.0 keeps it one value, unless `| asList` or `| asIs` follows",
@@ -49,8 +49,12 @@ func constantOutput(output string) tmpl.Outputs {
 	return func(string) (string, error) { return output, nil }
 }
 
-// Check renders a workflow's steps in advance, and returns the first [Refusal]: a field that is ambiguous or unsafe under r's
-// semantics. It uses "1" for the output of every step.
+// Check verifies that a stored workflow can run as its author intended. Releases 0.2.0 (Old) and 0.3.0 (Current) render some
+// templates differently, and r is the release that the workflow was written for, which may be Unknown. For example, the JSON body
+// [{{ .Params.v }}] with the value "1,2" gives [1,2] in 0.2.0 and ["1,2"] in 0.3.0.
+//
+// Check renders every step in advance, with "1" as the output of each step. It returns the first [Refusal], the error for a field that
+// is ambiguous or unsafe under r's semantics.
 func (r Release) Check(spec *provisionrv1.WorkflowSpec, data tmpl.Run) error {
 	if r == Current {
 		return nil
@@ -91,7 +95,7 @@ func Differences(spec *provisionrv1.WorkflowSpec) (all []string) {
 			}
 		}
 		for _, field := range slices.Sorted(maps.Keys(found)) {
-			all = append(all, fmt.Sprintf("step %s, %s: %s", s.GetName(), field, differences[field]))
+			all = append(all, fmt.Sprintf("step %s, %s: %s", s.GetName(), field, differenceByField[field]))
 		}
 	}
 	for _, t := range spec.GetTriggers() {

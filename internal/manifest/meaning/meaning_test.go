@@ -29,6 +29,7 @@ func TestMeanings(t *testing.T) {
 	}
 	script := func(r Reader, s string) (string, error) {
 		command, err := r.Release.Script(s)
+		// Skip the five words of the launcher, which leaves the interpreter, or nothing if /bin/sh runs the script directly.
 		return strings.Join(command[min(5, len(command)):], " "), err
 	}
 	const refused = "refused"
@@ -37,6 +38,8 @@ func TestMeanings(t *testing.T) {
 		template, value, old, current string
 	}{
 		{body(""), `[{{ V }}]`, "1,2,3", `[1,2,3]`, `["1,2,3"]`},
+		// In the old release a value is pasted in as text, and is refused if that would add a field. In the current release it is
+		// escaped. The functions asList, asIs and asPath state the author's intention, so both releases agree on them.
 		{body(""), `[{{ asList V }}]`, `1, a"]`, `[1,"a\"]"]`, `[1,"a\"]"]`},
 		{body(""), `{"a":[{{ V }}]}`, `1],"b":[2`, refused, `{"a":["1],\"b\":[2"]}`},
 		{body(""), `{ {{ asIs V }} }`, `"b":2`, `{ "b":2 }`, `{ "b":2 }`},
@@ -79,6 +82,8 @@ func TestMeanings(t *testing.T) {
 	}
 }
 
+// In 0.2.0 the schedule fires on odd days or Mondays, so first on Saturday, January 3. In the current release it needs both, so it
+// fires on Monday, January 5. If the release is unknown, the earlier time is returned and marked as disputed.
 func TestSchedule(t *testing.T) {
 	for release, day := range map[Release]int{Old: 3, Current: 5, Unknown: 3} {
 		s, _ := release.Schedule(&provisionrv1.WorkflowTrigger{Schedule: "0 0 */2 * mon"})
@@ -107,6 +112,9 @@ func TestCheckAndWarnings(t *testing.T) {
 	}
 }
 
+// Of infers from the cluster's events whether a workflow's spec was last written before the upgrade that raised the feature level (Old)
+// or after it (Current). For example, in the history "icr" the cluster is initialized, the workflow is created, and then the level is
+// raised, so the workflow is Old.
 func TestEventsTellTheRelease(t *testing.T) {
 	// A history has one letter for each log entry: see reasons. In addition, l changes only the workflow's labels, and | expires all
 	// earlier events.

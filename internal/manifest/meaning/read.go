@@ -51,7 +51,8 @@ func (r Reader) Text(template string) (string, error) {
 	return choose(r.Release, old, current)
 }
 
-// Condition evaluates a step's condition. known is as for [text.Truth].
+// Condition evaluates a step's "if" template. known is false if the rendered text is not a recognized word for true or false (see
+// [text.Truth]), or if value differs from the current release's reading of it.
 func (r Reader) Condition(template string) (value, known bool, err error) {
 	out, err := r.Text(cmp.Or(template, "true"))
 	if err != nil {

@@ -38,6 +38,8 @@ func TestCalendar(t *testing.T) {
 	}
 }
 
+// In 2026, Berlin's clocks skip 02:00 to 03:00 on Sunday, March 29, and repeat that hour on October 25. Extra systemd events are needed
+// for a fixed time in the skipped hour, and for a wildcard schedule in the repeated hour.
 func TestClockChanges(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {

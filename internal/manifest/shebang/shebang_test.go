@@ -7,6 +7,8 @@ import (
 	"testing"
 )
 
+// Each script maps to the words of its interpreter's command, joined by |. Shells also get -e, so that a script stops at its first
+// error.
 func TestInterpreter(t *testing.T) {
 	for script, want := range map[string]string{
 		"true":                            "/bin/sh|-e",
@@ -37,6 +39,7 @@ func TestCommand(t *testing.T) {
 		script, output string
 		exit           int
 	}{
+		// The script is run as a file, not sourced or read from standard input, so cat cannot swallow the rest of it.
 		{"#!/bin/bash\nif [[ $0 == $BASH_SOURCE ]]; then echo refusing; exit 3; fi", "refusing", 3},
 		{"#!/usr/bin/env bash\ncat\necho $#\nfalse\necho unreached", "0", 1},
 		{"#!/bin/sh +e\nfalse\necho reached", "reached", 0},

@@ -12,7 +12,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Assumptions returns the names of all proofs, as `provisionr verify` shows them. Most are checked by the machine itself, and some, such as
+// Assumptions returns the names of all proofs, as `provisionr verify` shows them. An assumption is something that must be true of every
+// machine in a pool, such as its time zone, and a proof is the check of it. Most are checked by the machine itself, and some, such as
 // peer.dns, by its peers. A pool gets only the proofs that its spec needs.
 func Assumptions() (names []string) {
 	for n := agentv1.Proof_Name(1); int(n) < len(agentv1.Proof_Name_name); n++ {

@@ -26,7 +26,8 @@ func specWithAllAssumptions() *provisionrv1.PoolSpec {
 	}
 }
 
-// An optional proof is required only if the spec sets a field that it checks.
+// A proof is a check that must pass on a machine before it is ready. An optional proof is required only if the spec sets a field that
+// it checks, so empty sections and the rules of a disabled firewall require none.
 func TestRequiredProofs(t *testing.T) {
 	if got := RequiredProofs(&provisionrv1.PoolSpec{
 		Networking: &provisionrv1.Networking{}, OsPolicy: &provisionrv1.OsPolicy{Reboot: "coordinated"},
@@ -43,6 +44,7 @@ func TestRequiredProofs(t *testing.T) {
 	}
 }
 
+// Removals must say what happens on the machines to each setting that a new spec drops.
 func TestRemovals(t *testing.T) {
 	changed := specWithAllAssumptions()
 	changed.Timezone, changed.Networking.Routes[0].Via = "Asia/Tokyo", "10.0.0.1"

@@ -10,13 +10,16 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/fill"
 )
 
-// locatedPerOperation is the number of bytes that can be searched for a problem's line for the cost of one operation, which is parsing
-// one byte.
+// locatedPerOperation converts the work of locating an error into "operations", the unit of the budget that limits validation.
+// Searching this many bytes costs one operation, the same as parsing one byte.
 const locatedPerOperation = 16
 
-// checkManifest validates the manifest template of a workflow's apply step, as far as is possible without the values of a run. It renders
-// the template into an outline, which has placeholders for the values, and decodes that like a manifest. It then maps the problems back
-// to the template's lines, and drops those that a placeholder may have caused.
+// checkManifest validates the manifest template of a workflow's apply step, although the values of its parameters are not known yet. It
+// renders the template into an outline, which has placeholders for the values, and decodes that like a manifest. It then maps the
+// problems back to the template's lines, and drops those that a placeholder may have caused.
+//
+// For example, "sise: {{ .Params.n }}" is reported as an unknown field, but "size: {{ .Params.n }}" is accepted although the
+// placeholder is not a number.
 func (f *workflowChecker) checkManifest(path, text string) {
 	f.rejectSecretParameters(path, text)
 	report := func(line, column int, hint, message string) {
@@ -31,6 +34,7 @@ func (f *workflowChecker) checkManifest(path, text string) {
 		report(fault.Line, fault.Column, templateHint, fault.Message)
 	}
 	outline, err := fill.NewOutline(pieces)
+	// A template that uses asIs, asList or asPath (Marked) is not checked further, because its values may change the structure.
 	if err != nil || tmpl.Marked(text) || !f.charge(path, len(outline.Text)) {
 		return
 	}
@@ -49,6 +53,7 @@ func (f *workflowChecker) checkManifest(path, text string) {
 			return
 		}
 		line, certain := outline.Locate(text, p.Line, p.Column)
+		// Open means that a value begins a line, where it may supply whole fields.
 		definiteSyntaxError := i < syntaxProblems && !outline.Open
 		definiteSpecError := certain && strings.HasPrefix(p.Path, "spec")
 		// An exceeded limit stops all checks, so it must always be reported.

@@ -24,6 +24,8 @@ spec:
           os: {distribution: {{ .Params.v }}, release: "12"}
           `
 
+// The manifest inside a workflow's apply step is validated before the parameters are known. Fields that may be valid for some value are
+// accepted (want is ""). Definite mistakes are reported at their line in the workflow's file.
 func TestManifestOfAnApplyStep(t *testing.T) {
 	for fields, want := range map[string]string{
 		"size: {{ .Params.v }}": "",

@@ -13,6 +13,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkBackups validates spec.backups of the named pool, and records the problems in d.
 func checkBackups(d *document, name string, spec *provisionrv1.PoolSpec) {
 	b := spec.Backups
 	if b == nil {

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkFirewall validates a pool's inbound, SSH and egress rules, and records the problems in d.
 func checkFirewall(d *document, spec *provisionrv1.PoolSpec) {
 	f := spec.GetFirewall()
 	rules := f.GetRules()

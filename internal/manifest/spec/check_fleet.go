@@ -10,6 +10,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkJobs validates the commands that tell whether a machine is busy with a job, such as a CI build, or has finished it. A missing
+// command is not reported if spec.jobs has a misspelt field, which is probably the same mistake.
 func checkJobs(d *document, jobs *provisionrv1.Jobs) {
 	if jobs != nil && len(jobs.Busy) == 0 && !d.hasMisspeltField["spec.jobs"] {
 		d.addProblem("spec.jobs.busy", "give a command that exits with 0 during a job, for example [pgrep, -x, Runner.Worker]", "is required")
@@ -18,6 +20,7 @@ func checkJobs(d *document, jobs *provisionrv1.Jobs) {
 	checkCommand(d, "spec.jobs.done", jobs.GetDone())
 }
 
+// checkScaling validates a pool's autoscaling settings: its bounds, and that a schedule, a metric or spare machines determine its size.
 func checkScaling(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	s := spec.GetScaling()
 	if s == nil {

@@ -8,6 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
+// packageLock, which pins package versions, must be auto or an ID of 16 hexadecimal digits. It needs apt, and a mode that installs
+// packages. Each case maps to a part of the expected error, or "<nil>".
 func TestPackageLock(t *testing.T) {
 	const debian = "os: {distribution: debian, release: '12'}, packageLock: "
 	for settings, want := range map[string]string{

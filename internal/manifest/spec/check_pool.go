@@ -15,6 +15,7 @@ import (
 
 var looksLikeSlot = regexp.MustCompile(`^.+-[1-9][0-9]*$`)
 
+// checkPool validates the rules of a pool that proto annotations cannot express, and records the problems in d.
 func checkPool(d *document, p *provisionrv1.Pool) {
 	spec, name := p.GetSpec(), p.GetMetadata().GetName()
 	if last := fmt.Sprintf("%s-%d", name, max(spec.GetSize(), spec.GetScaling().GetMax(), 1)); len(last) > 63 {

@@ -17,6 +17,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkProvider validates a provider, and records the problems in d. The rules for each kind's fields come from proto options: see
+// [SettingOf] and [Traits]. The owner is the server on whose host the provider runs.
 func checkProvider(d *document, p *provisionrv1.Provider) {
 	if owner := Owner(p); owner != "" && wording.ToLabel(owner) != owner {
 		d.addProblem(fmt.Sprintf("spec.%s.owner", ProviderKind(p)),

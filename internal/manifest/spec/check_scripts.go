@@ -12,6 +12,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// checkCommands validates a pool's set-up scripts. Each needs exactly one guard that says whether its work is already done: a path that
+// it creates, or a test script.
 func checkCommands(d *document, spec *provisionrv1.PoolSpec) {
 	d.checkUnique("spec.commands", len(spec.Commands), func(i int) (string, string) { return "name", spec.Commands[i].Name })
 	inputs := WatchableOf(spec)

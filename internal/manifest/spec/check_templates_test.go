@@ -16,6 +16,8 @@ spec:
   os: {distribution: debian, release: "12"}
 `
 
+// Template syntax that will not be rendered gets a warning, of which the test compares the position, the text and the first 16
+// characters of the hint. Docker's own {{ }} gets none, and pool b does not repeat the warnings that it inherits.
 func TestTextThatIsNotRenderedIsWarnedOf(t *testing.T) {
 	const manifest = templatedPool + `  services:
     - name: hello

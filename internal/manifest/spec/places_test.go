@@ -40,6 +40,8 @@ func TestEmptyProvidersAreRefused(t *testing.T) {
 	}
 }
 
+// A pool's providers and networks must exist. Settings for an unknown provider that the pool does not use are accepted, unless the name
+// looks like a typo, so that one manifest can serve several clusters.
 func TestReferencesOfProviders(t *testing.T) {
 	known := spec.Options{Known: func(kind, name string) bool { return kind == "Zone" || name == "amazon" || name == "google" }}
 	known.ProviderNames = []string{"amazon", "google"}

@@ -35,6 +35,7 @@ func TestAsPeopleTypeIt(t *testing.T) {
 		{"  firewall: {rules: [{name: web, ports: [80], from: [any]}]}", "80", func(s *provisionrv1.PoolSpec) any {
 			return s.GetFirewall().GetRules()[0].GetPorts()[0]
 		}},
+		// Cases with two fields compare their sum.
 		{"  hardware: {memoryMib: 2G, diskGib: 100 GB}", uint32(2048 + 100), func(s *provisionrv1.PoolSpec) any {
 			return s.GetHardware().GetMemoryMib() + s.GetHardware().GetDiskGib()
 		}},

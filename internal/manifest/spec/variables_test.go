@@ -20,6 +20,8 @@ func parsedPool(t *testing.T, fields string) *provisionrv1.Object {
 	return objects[0]
 }
 
+// Lists and maps under variables are stored as JSON. Numbers keep their digits (1.10), a number that JSON cannot spell becomes a string
+// (0644), and the values survive being written as a manifest and parsed again.
 func TestStructuredVariablesKeepTypesAndDigits(t *testing.T) {
 	pool := parsedPool(t, `variables: {s: 1.10, l: [1.10, 0644, 7, "7", True, ~, a<b, "<<", 2026-01-02, "x\ny\n"], m: {b: {}, a: [], 80: no}}`)
 	want := map[string]string{

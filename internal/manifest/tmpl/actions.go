@@ -42,8 +42,8 @@ func (a action) escaped() string {
 	return text
 }
 
-// escapesForPool reports whether an action in a workflow prints a literal that is meant to become an action of a pool's template, as {{
-// "{{" }} and {{ "{{ .Machine.Name }}" }} do.
+// escapesForPool reports whether an action prints a literal that is meant to be executed in a second rendering. A workflow's template
+// can produce a pool, whose own templates are rendered later on its machines. Examples are {{ "{{" }} and {{ "{{ .Machine.Name }}" }}.
 func (a action) escapesForPool() bool {
 	return slices.ContainsFunc(actionsIn(a.escaped()), func(inner action) bool {
 		return !inner.closed || slices.ContainsFunc(inner.words, func(w word) bool { return poolPattern().MatchString(w.text) })

@@ -59,12 +59,12 @@ type rendering struct {
 	// longest is the size of the longest string so far.
 	longest int
 	out     bytes.Buffer
-	// secret looks up a secret's value. revealed is set once one was returned, after which errors must be redacted.
-	secret   func(name string) (string, error)
-	revealed bool
-	// members is Data.Members. listed is set once it was called.
-	members func(pool string) []Member
-	listed  bool
+	// secret looks up a secret's value. readSecret is set once a value was returned, after which errors must be redacted.
+	secret     func(name string) (string, error)
+	readSecret bool
+	// members is Data.Members. listedMembers is set once it was called.
+	members       func(pool string) []Member
+	listedMembers bool
 	// goQuotes, if set, reports whether the function quote should use Go's escapes (strconv.Quote) for a text.
 	goQuotes func(text string) bool
 	// delimiter is the left delimiter of actions, or empty for {{. prepare, if set, may modify the parsed template.

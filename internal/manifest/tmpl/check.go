@@ -27,8 +27,9 @@ func (s *Budget) checkOne(text string, data Data) error {
 		return err
 	}
 	// Sample values can cause false errors: a sample secret is not valid JSON, the sample zone is not a key in the user's map, and
-	// other pools have sample members.
-	usedSampleValues := b.revealed || b.listed || ReadsZone(text)
+	// other pools have sample members. Such an error is ignored only if the pool has list or map variables, or the template uses
+	// functions or fields that were added after release 0.2.0 (Newer).
+	usedSampleValues := b.readSecret || b.listedMembers || ReadsZone(text)
 	if usedSampleValues && (len(data.structured) > 0 || Newer(text)) {
 		return nil
 	}
@@ -46,6 +47,7 @@ func (s *Budget) CheckManifest(text string, dot Run, output Outputs) ([]Piece, e
 	return checkRun(s.ManifestPieces, text, dot, output)
 }
 
+// checkRun renders a workflow's template with placeholders, and ignores an error that the placeholders may have caused.
 func checkRun[T any](render func(string, Run, Outputs) (T, error), text string, dot Run, output Outputs) (T, error) {
 	var outputErr error
 	result, err := render(text, dot, func(step string) (string, error) {

@@ -50,11 +50,11 @@ func (s *Budget) ManifestPieces(text string, dot Run, output Outputs) ([]Piece, 
 type owner int
 
 const (
-	// anyone is the owner of constants and known functions, and nobody of unknown functions.
-	anyone owner = iota
-	nobody
+	// eitherLevel is the owner of constants and known functions, and unknownLevel of unknown functions.
+	eitherLevel owner = iota
+	unknownLevel
 	workflow
-	// pool stands for other programs too.
+	// pool is the owner of everything that is left unrendered, including the actions of other programs.
 	pool
 )
 
@@ -142,7 +142,7 @@ func (d *actionSplitter) ownerOfAction(a action) owner {
 	case keyword == "", len(a.words) == 1 && functions()[keyword]: // As in Jinja's {{ index }}.
 		return pool
 	}
-	highest := anyone
+	highest := eitherLevel
 	for i, w := range a.words {
 		switch {
 		case i >= a.assigns || !a.declares:
@@ -151,7 +151,7 @@ func (d *actionSplitter) ownerOfAction(a action) owner {
 			return pool
 		}
 	}
-	if highest == workflow || (highest == anyone && !d.inPool(0)) {
+	if highest == workflow || (highest == eitherLevel && !d.inPool(0)) {
 		return workflow
 	}
 	return pool
@@ -161,7 +161,7 @@ func (d *actionSplitter) ownerOfAction(a action) owner {
 func (d *actionSplitter) ownerOfBlock(keyword string) (_ owner, continues bool) {
 	leaves := keyword == "break" || keyword == "continue"
 	if !leaves && keyword != "else" && keyword != "end" {
-		return anyone, false
+		return eitherLevel, false
 	}
 	for _, b := range slices.Backward(d.blocks) {
 		if !leaves || b.keyword == "range" {
@@ -176,7 +176,7 @@ func (d *actionSplitter) ownerOfWord(w word) owner {
 	field, _, _ := strings.Cut(fields, ".")
 	switch {
 	case d.text[w.at-1] == ')', strings.ContainsAny(w.text[:1], "\"`'0123456789"), strings.HasPrefix(w.text, "/*"):
-		return anyone
+		return eitherLevel
 	case head == "" || head == "$":
 		return d.ownerOfField(field, head == "")
 	case head[0] == '$':
@@ -186,9 +186,9 @@ func (d *actionSplitter) ownerOfWord(w word) owner {
 	case w.text == secretFunc || w.text == membersFunc:
 		return pool
 	case functions()[w.text] || slices.Contains(strings.Fields("if else end range with break continue true false nil"), w.text):
-		return anyone
+		return eitherLevel
 	}
-	return nobody
+	return unknownLevel
 }
 
 func (d *actionSplitter) ownerOfField(field string, ofDot bool) owner {

@@ -119,6 +119,7 @@ func TestPlaceholdersFailOnlyBadTemplates(t *testing.T) {
 	}
 }
 
+// A structured variable must be a single JSON list or map of limited depth. "port" is refused because the sample already has that name.
 func TestBadStructuredVariablesAreRefused(t *testing.T) {
 	deep := strings.Repeat("[", 200) + strings.Repeat("]", 200)
 	for name, text := range map[string]string{"port": "[]", "open": "[", "two": "[] []", "number": "1", "deep": deep} {

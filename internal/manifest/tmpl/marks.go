@@ -5,9 +5,10 @@ import (
 	"strings"
 )
 
-// marks are the template functions that change how a workflow's value is escaped. Normally a value is escaped as one unit. asIs inserts
-// it unescaped, asList escapes each comma-separated item, and asPath each path segment.
-var marks = map[string]Kind{"asIs": pasted, "asList": listed, "asPath": slashed}
+// marks maps the template functions that control escaping to the kind of [Piece] that they produce. A workflow's parameter is normally
+// escaped as one unit when it is inserted into a URL, a request body or a manifest. asIs inserts it unescaped, asList escapes each
+// comma-separated item, and asPath each path segment. In a URL, "a/b c" becomes a%2Fb%20c, but with asPath a/b%20c.
+var marks = map[string]Kind{"asIs": kindAsIs, "asList": kindAsList, "asPath": kindAsPath}
 
 // Marked reports whether a template uses asIs, asList or asPath.
 func Marked(text string) bool {
@@ -18,11 +19,11 @@ func Marked(text string) bool {
 // parts expands the result of asIs, asList or asPath into literal text and values to escape. It returns any other piece unchanged.
 func (p Piece) parts() []Piece {
 	switch p.Kind {
-	case pasted:
+	case kindAsIs:
 		return []Piece{{Text: p.Text}}
-	case slashed:
+	case kindAsPath:
 		return separated(strings.Split(p.Text, "/"), "/")
-	case listed:
+	case kindAsList:
 		if strings.TrimSpace(p.Text) == "" {
 			return nil
 		}

@@ -17,7 +17,7 @@ func (b *rendering) listMembers(pool string) ([]Member, error) {
 		return nil, errors.New("only the templates of files can list members")
 	}
 	list := b.members(pool)
-	b.listed = true
+	b.listedMembers = true
 	if err := b.shared.take(len(list) * callCost); err != nil {
 		return nil, err
 	}

@@ -11,7 +11,8 @@ import (
 const firstFunctions = "and call eq ge gt html index js le len lt ne not or print printf println slice urlquery " +
 	"join lower members output quote secret upper"
 
-// Newer reports whether a template uses a function or a field that release 0.2.0 lacks. It is false for one that does not parse.
+// Newer reports whether a template uses a function or a field that release 0.2.0 lacks, so that servers and agents of that release
+// could not render it. It returns false for a template that does not parse.
 func Newer(text string) bool {
 	first := strings.Fields(firstFunctions)
 	return hasWord(text, func(word parse.Node) bool {

@@ -28,14 +28,15 @@ const (
 	JS
 	// Code is a value written as a constant, inside an action that is left for the pool.
 	Code
-	// pasted, listed and slashed are the results of asIs, asList and asPath. They are expanded into other kinds when they are printed.
-	pasted
-	listed
-	slashed
+	// The results of asIs, asList and asPath are expanded into other kinds when they are printed.
+	kindAsIs
+	kindAsList
+	kindAsPath
 )
 
 // Piece is a part of a rendered template: either the author's literal text or an inserted value. Keeping them apart lets package fill
-// escape each value for its context, such as JSON or a URL.
+// escape each value for its context, such as JSON or a URL. For example, "/jobs/{{ .Params.id }}" gives the Literal piece "/jobs/" and
+// a Plain piece with the parameter's value.
 type Piece struct {
 	Text string
 	Kind Kind

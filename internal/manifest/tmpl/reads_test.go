@@ -2,6 +2,8 @@ package tmpl
 
 import "testing"
 
+// ReadsMembers must be true for every template that might read .Pool.Members, including those that use all of .Pool or the root data,
+// and those that do not parse. Listing another pool with the function members does not count.
 func TestReadsMembers(t *testing.T) {
 	for want, texts := range map[bool][]string{
 		true: {

@@ -47,13 +47,13 @@ func (b *rendering) reveal(name string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", errSecret, err)
 	}
-	b.revealed = true
+	b.readSecret = true
 	return value, b.spend(len(value))
 }
 
 // redact strips the details from an error raised after a secret was read, since they may contain it in some form.
 func (b *rendering) redact(err *Error) *Error {
-	if !b.revealed || errors.Is(err.cause, errSecret) {
+	if !b.readSecret || errors.Is(err.cause, errSecret) {
 		return err
 	}
 	where, _, ok := strings.Cut(err.Message, ">: ")

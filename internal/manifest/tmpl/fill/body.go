@@ -126,7 +126,7 @@ func (x *xmlEscaper) escape(p tmpl.Piece) (string, error) {
 		return "]]>" + xmlEscaped(p.Text) + "<![CDATA[", nil
 	case bare && p.Kind == tmpl.Quoted:
 		return `"` + xmlEscaped(p.Data.(string)) + `"`, nil
-	case bare && !labels.MatchString(p.Text):
+	case bare && !hostNameCharacters.MatchString(p.Text):
 		return "", errors.New("a value inside an XML tag must be a name, or stand in quotes")
 	case p.Kind == tmpl.HTML:
 		return p.Text, nil

@@ -37,6 +37,7 @@ func TestURL(t *testing.T) {
 		{"https://{{ V }}", "[::1]:80", "https://[::1]:80"},
 		{"https://api-{{ V }}.example:{{ .Params.n }}/", "eu", "https://api-eu.example:3/"},
 		{"https://web{{ V }}/", "1", "https://web1/"},
+		// These values would leave the intended path, or change the host. Only the empty value directly after the host is harmless.
 		{"https://h/a/{{ V }}/b", "..", ""},
 		{"https://h/items/{{ V }}", "", ""},
 		{"https://h/{{ V }}?a={{ V }}", "", "https://h/?a="},

@@ -11,15 +11,18 @@ var (
 	blockPattern = regexp.MustCompile(`\{\{-?\s*(if|range|with)\b`)
 )
 
-// Locate maps a position in the outline (the rendered template, with placeholders for its values) to a line of the original template,
-// or to line 1 if none matches. Lines and columns count from 1. certain is false if an error at that position might disappear with the
-// real values.
+// Locate maps the position of a validation error in the outline (the rendered template, with placeholders for its values) to a line of
+// the original template, or to line 1 if none matches. Lines and columns count from 1.
+//
+// certain is false if the error might disappear with the real values. In "size: {{ .Params.n }}", an error at the key is certain, and
+// an error at the value is not.
 func (o *Outline) Locate(template string, line, column int) (source int, certain bool) {
 	lines, sources := strings.Split(o.Text, "\n"), strings.Split(template, "\n")
 	if line < 1 || line > len(lines) {
 		return 1, false
 	}
 	text := lines[line-1]
+	// Template actions can shift lines, so match the line by its text up to the first placeholder, which begins with o.Mark.
 	literalPrefix, _, hasValue := strings.Cut(text, o.Mark)
 	matches := func(s string) bool { return strings.HasPrefix(s, literalPrefix) }
 	source = line

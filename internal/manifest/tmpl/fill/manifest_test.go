@@ -103,7 +103,9 @@ func TestTypesAndIndentationAreKept(t *testing.T) {
 	}
 }
 
-// A workflow must leave the template actions of the pool and of other programs unchanged. An empty want means that nothing changes.
+// A workflow can apply a pool whose files are templates themselves, so one text mixes the {{ }} actions of several owners. The workflow
+// must render only its own (.Params, .Run, output), and leave the actions of the pool (.Machine, .Pool, .Vars) and of other programs
+// unchanged. An empty want means that nothing changes.
 func TestActionsOfOthersAreLeft(t *testing.T) {
 	for template, want := range map[string]string{
 		`{{ .Machine.Name }} {{- .Vars.a | default 1 -}} {{ secret "a" }} {{ members "db" | len }}`:              "",
@@ -127,6 +129,8 @@ func TestActionsOfOthersAreLeft(t *testing.T) {
 	checkYAML(t, `k: "{{ secret \"a\" }} {{ .Params.n }}"`, "", `{{ secret "a" }} 3`)
 }
 
+// A quoted "{{" is an escape. The workflow removes one level of escaping, unless that would leave an action in a pool's template that
+// the pool cannot render, such as Docker's {{.ID}}.
 func TestEscapesInAPoolsTemplate(t *testing.T) {
 	for field, want := range map[string]string{
 		`content: '{{ "{{.ID}}" }}'`:            `{{.ID}}`,

@@ -20,9 +20,9 @@ var renderable = map[string][]string{
 	"timers":   {"run", "environment"},
 }
 
-// escapeNestedTemplates prevents template injection into an object that a workflow applies. Some of a pool's fields are rendered again on its
-// machines, where a value such as {{ secret "x" }} would be executed. protect escapes the values in those fields. In a Workflow, it
-// rejects such values.
+// escapeNestedTemplates prevents template injection into an object that a workflow applies. Some of a pool's fields are rendered again
+// on its machines, where a parameter with a value such as {{ secret "x" }} would be executed. The values in those fields are therefore
+// escaped. If the object is itself a Workflow, such values are rejected. scalars has the YAML nodes into which values were inserted.
 func escapeNestedTemplates(root *yaml.Node, scalars filledScalars) (err error) {
 	if tree.Child(root, "kind").Value == "Workflow" {
 		for _, pieces := range scalars {
@@ -95,7 +95,7 @@ func asTemplate(pieces []tmpl.Piece) (string, error) {
 		case at.quote == '"':
 			quoted := strconv.Quote(text)
 			text = quoted[1 : len(quoted)-1]
-		case at.inAction && !labels.MatchString(text):
+		case at.inAction && !hostNameCharacters.MatchString(text):
 			return "", errors.New("a value inside an action of the pool must be one word, or stand in double quotes")
 		case !at.inAction:
 			// Treat a preceding brace as part of the value, because together they could form {{.

@@ -15,10 +15,10 @@ import (
 const placeholder = "\x00"
 
 var (
-	wholeHost = regexp.MustCompile(`^(?:[\pL\pN_.-]*|\[[0-9A-Fa-f:.]+\])(?::\d+)?$`)
-	labels    = regexp.MustCompile(`^[\pL\pN_.-]*$`)
-	address6  = regexp.MustCompile(`^[0-9A-Fa-f:.]*$`)
-	port      = regexp.MustCompile(`^\d*$`)
+	wholeHost          = regexp.MustCompile(`^(?:[\pL\pN_.-]*|\[[0-9A-Fa-f:.]+\])(?::\d+)?$`)
+	hostNameCharacters = regexp.MustCompile(`^[\pL\pN_.-]*$`)
+	address6           = regexp.MustCompile(`^[0-9A-Fa-f:.]*$`)
+	port               = regexp.MustCompile(`^\d*$`)
 
 	// ErrHost is returned if a value would direct the request to another host than the template intends.
 	ErrHost = errors.New("a value would change the host of the URL: a value in the host must be a name, an address or a port, " +
@@ -90,12 +90,12 @@ func fitsHost(before, value, after string) bool {
 	case strings.Contains(name, ":"):
 		return strings.HasSuffix(name, ":") && port.MatchString(value)
 	case name == "":
-		return (last && wholeHost.MatchString(value)) || labels.MatchString(value)
+		return (last && wholeHost.MatchString(value)) || hostNameCharacters.MatchString(value)
 	case last && !strings.HasSuffix(name, "."):
 		// web{{ . }} may become web1, but example.org{{ . }} must not become another domain.
-		return !strings.Contains(name+value, ".") && labels.MatchString(value)
+		return !strings.Contains(name+value, ".") && hostNameCharacters.MatchString(value)
 	}
-	return labels.MatchString(value)
+	return hostNameCharacters.MatchString(value)
 }
 
 func cutBefore(text, characters string) (before, rest string) {

@@ -17,8 +17,8 @@ const JinjaHint = "templates are Go's, not Jinja's: write {{ .Vars.NAME }}, {{ i
 	"see docs/reference/templates.md"
 
 var (
-	// ours matches an action with one of our own names. Other programs have templates too, as in docker ps --format '{{.ID}}'.
-	ours = regexp.MustCompile(`\{\{(?:[^{}\n]*[\s($-])?\.(?:Machine|Vars|Pool)\b[^{}\n]*\}*|\{\{-?\s*secret +"[^{}\n]*\}*`)
+	// provisionrAction matches an action with one of our own names. Other programs have templates too, as in docker ps --format '{{.ID}}'.
+	provisionrAction = regexp.MustCompile(`\{\{(?:[^{}\n]*[\s($-])?\.(?:Machine|Vars|Pool)\b[^{}\n]*\}*|\{\{-?\s*secret +"[^{}\n]*\}*`)
 	// jinja matches a statement of Jinja, which is plain text to Go.
 	jinja = regexp.MustCompile(`\{%[-+]?\s*(?:if|for|set|include|macro)\s[^{}\n]*\}?`)
 )
@@ -48,7 +48,7 @@ func Mistakes(spec *provisionrv1.PoolSpec) (all []Mistake) {
 		known[site.Path] = site
 	}
 	forEachStringWithBrace("spec", spec.ProtoReflect(), func(path, text string) {
-		pattern, hint := ours, "this field cannot be a template: put the text in a file's template, and use that file"
+		pattern, hint := provisionrAction, "this field cannot be a template: put the text in a file's template, and use that file"
 		switch site, ok := known[path]; {
 		case site.Rendered:
 			pattern, hint = jinja, JinjaHint
