@@ -64,9 +64,9 @@ func (s *Snapshot) Full() *errs.Error {
 		WithHint("wait until machines that are gone are forgotten, which takes an hour")
 }
 
-// Room checks that there is room for another machine in a pool: a free record and, in a managed network, a free address. Its error is
+// CheckRoomForMachine checks that there is room for another machine in a pool: a free record and, in a managed network, a free address. Its error is
 // of kind Exhausted or Invalid.
-func (s *Snapshot) Room(p *provisionrv1.Pool) *errs.Error {
+func (s *Snapshot) CheckRoomForMachine(p *provisionrv1.Pool) *errs.Error {
 	if err := s.Full(); err != nil {
 		return err
 	}

@@ -10,9 +10,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// A Carry marks many machines at once as proven for a new generation that has only resized their pool. It is an overlay, which avoids
-// rewriting every machine's row: [Snapshot.Diff] does not report those machines, but every read returns them with the values below.
-// Snapshots are saved with the overlay applied.
+// A Carry "carries over" the proofs of many machines to a new generation that has only resized their pool. Each machine records the
+// last generation (version of the pool's spec) that it was proven to match. If a pool of 10,000 machines grows by one, the generation
+// changes but the machines normally still match it, and rewriting all their rows would be slow.
+//
+// A Carry is therefore an overlay on the stored rows: every read returns the machines with the values below, but [Snapshot.Diff] does
+// not report them as changed. Snapshots are saved with the overlay applied.
 type Carry struct {
 	Generation uint64
 	At         *timestamppb.Timestamp

@@ -32,7 +32,8 @@ func slotWithMachine(name, holder string) *provisionrv1.Slot {
 	return &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Holder: holder}
 }
 
-// Store.Changes returns the DNS-relevant rows that were published between two snapshots.
+// Store.Changes returns the DNS-relevant rows that were published between two snapshots. It omits the pool "quiet", whose transaction
+// is not marked as changing DNS, and the user, because no DNS records are derived from users.
 func TestChanges(t *testing.T) {
 	s := New()
 	start := s.Read().Publication()
@@ -93,6 +94,7 @@ func TestChanges(t *testing.T) {
 func TestChangesAreBounded(t *testing.T) {
 	s := New()
 	size := func(publication int) int { return publication % 97 }
+	// A publication has 48 rows on average, so this overflows the log about three times.
 	const publications = 3 * MaxChanges / 48
 	for i := 1; i <= publications; i++ {
 		var rows []any
@@ -119,6 +121,7 @@ func TestChangesAreBounded(t *testing.T) {
 	if known < MaxChanges/2 || known > MaxChanges {
 		t.Errorf("%d rows are known, want between MaxChanges/2 and MaxChanges", known)
 	}
+	// A single publication that exceeds the limit discards the whole log.
 	before := s.Read().Publication()
 	tx := s.Begin()
 	for n := range MaxChanges + 1 {
@@ -154,6 +157,7 @@ func TestChangesAreBoundedByOctets(t *testing.T) {
 			t.Errorf("last %d publications: %d rows, ok = %v; want two rows each, ok = %v", before, len(rows), ok, known)
 		}
 	}
+	// Six changes in one publication exceed the limit, which discards the whole log.
 	for i := range 6 {
 		change(i)
 	}

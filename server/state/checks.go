@@ -13,7 +13,8 @@ import (
 
 const checkPrefix = "check."
 
-// IsCheck reports whether an assumption is one of a pool's checks.
+// IsCheck reports whether the name of an assumption (a fact that is verified on each machine) is that of a health check from the pool's
+// manifest, such as "check.http".
 func IsCheck(assumption string) bool { return strings.HasPrefix(assumption, checkPrefix) }
 
 // CheckAssumption returns the assumption name under which a check's result is stored.
@@ -34,8 +35,8 @@ const OnAll = "all"
 
 const checkTimeout = 10 * time.Second
 
-// Questions converts a pool's checks to the form sent to agents, with defaults filled in.
-func Questions(checks []*provisionrv1.Check) []*agentv1.Check {
+// ChecksForAgent converts a pool's checks to the form sent to agents, with defaults filled in.
+func ChecksForAgent(checks []*provisionrv1.Check) []*agentv1.Check {
 	var out []*agentv1.Check
 	for _, c := range checks {
 		q := &agentv1.Check{
@@ -50,8 +51,8 @@ func Questions(checks []*provisionrv1.Check) []*agentv1.Check {
 	return out
 }
 
-// Patience returns how long an agent may take to run the checks in parallel, retries included.
-func Patience(checks []*agentv1.Check) time.Duration {
+// MaxCheckDuration returns how long an agent may take to run the checks in parallel, retries included.
+func MaxCheckDuration(checks []*agentv1.Check) time.Duration {
 	longest := checkTimeout
 	for _, c := range checks {
 		longest = max(longest, time.Duration(c.GetRetries()+1)*(c.GetTimeout().AsDuration()+time.Second))

@@ -17,8 +17,11 @@ const MaxDiskHomes = 100_000
 // provider.
 func SkipsCopy(p *provisionrv1.Pool) bool { return p.GetSpec().GetRollout().GetMoveData() == "drain" }
 
-// FinalPass returns the ID of the final pass of copying kept disks from holder, the machine that has the data, to its replacement. The
-// ID is the time at which holder was put on standby. It is 0 while holder may still run its services.
+// FinalPass returns the ID of the final pass of a disk copy, or 0 if that pass has not begun.
+//
+// When a machine moves to another provider, its kept (persistent) disks are copied to its replacement: first while the old machine,
+// holder, still runs its services, and a final time after holder has been put on standby. The ID is the time at which the standby
+// began.
 func FinalPass(holder *provisionrv1.Machine) int64 {
 	if since := holder.GetStatus().GetStandby(); since != nil {
 		return since.AsTime().UnixNano()

@@ -42,6 +42,8 @@ func afterEachWrite(t *rapid.T, write func(*Tx) (model func()), check func(*Snap
 	}
 }
 
+// After any sequence of puts and deletes, the stored proofs (results of checks on machines) must equal a plain set keyed by {machine,
+// assumption, observer}, and the index by observer must agree with them.
 func TestProofsAreASetByMachineAssumptionAndObserver(t *testing.T) {
 	machines := []string{"m", "m-1", "m-2"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -86,6 +88,8 @@ func TestProofsAreASetByMachineAssumptionAndObserver(t *testing.T) {
 	})
 }
 
+// Machines and peers randomly take and release addresses in two VPNs. The allocator of VPN a must then hand out exactly the unused
+// addresses among the six usable addresses of its /29, in order.
 func TestVpnAllocatorReturnsExactlyTheUnusedAddresses(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		afterEachWrite(t, func(tx *Tx) func() {

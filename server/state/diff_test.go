@@ -20,6 +20,8 @@ func putUsers(t *testing.T, s *Store, names ...string) *Snapshot {
 	return s.Read()
 }
 
+// Diff lists the rows that differ between the snapshot second and another snapshot. It can do so only if both share a recent entry of
+// the write log; otherwise known is false.
 func TestDiff(t *testing.T) {
 	s := New()
 	first := putUsers(t, s, "a")
@@ -33,13 +35,14 @@ func TestDiff(t *testing.T) {
 		want  []string
 		known bool
 	}{
-		"itself":        {second, nil, true},
-		"an older one":  {first, []string{"b", "c"}, true},
-		"a newer one":   {putUsers(t, s, "d"), []string{"d"}, true},
-		"a fork":        {forked, []string{"b", "c", "f"}, true},
-		"another store": {putUsers(t, New(), "a", "b", "c", "b"), nil, false},
-		"an empty one":  {New().Read(), nil, false},
-		"too far away":  {putUsers(t, s, slices.Repeat([]string{"e"}, 2*writeSegmentLength)...), nil, false},
+		"itself":        {other: second, known: true},
+		"an older one":  {other: first, want: []string{"b", "c"}, known: true},
+		"a newer one":   {other: putUsers(t, s, "d"), want: []string{"d"}, known: true},
+		"a fork":        {other: forked, want: []string{"b", "c", "f"}, known: true},
+		"another store": {other: putUsers(t, New(), "a", "b", "c", "b"), known: false},
+		"an empty one":  {other: New().Read(), known: false},
+		// The log retains only two segments.
+		"too far away": {other: putUsers(t, s, slices.Repeat([]string{"e"}, 2*writeSegmentLength)...), known: false},
 	} {
 		rows, known := second.Diff(tt.other.Mark())
 		var got []string

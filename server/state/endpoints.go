@@ -28,9 +28,9 @@ func (s *Snapshot) Endpoints(network string) (api, agents []string) {
 	return api, agents
 }
 
-// Stranded returns an error if a remote machine could never join, because all API endpoints or all agent endpoints in its boot settings
+// CheckServersReachable returns an error if a remote machine could never join, because all API endpoints or all agent endpoints in its boot settings
 // (the seed) are local addresses. Any host name except localhost is assumed to be reachable.
-func Stranded(network string, seed *provisionrv1.Seed) *errs.Error {
+func CheckServersReachable(network string, seed *provisionrv1.Seed) *errs.Error {
 	for _, endpoints := range [][]string{seed.GetApiEndpoints(), seed.GetAgentEndpoints()} {
 		if slices.ContainsFunc(endpoints, remotelyReachable) {
 			continue

@@ -11,7 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// The states of a machine's job.
+// The states of the job, such as a CI build, that a machine of a pool with spec.jobs is running.
 const (
 	JobIdle    = "idle"
 	JobBusy    = "busy"

@@ -50,7 +50,7 @@ func (s *Snapshot) WithHold(m *provisionrv1.Machine) *provisionrv1.Machine {
 // InMaintenance reports whether a machine may be down on purpose: it is held, or a workflow run is working on it or waiting for it to
 // recover.
 func (s *Snapshot) InMaintenance(m *provisionrv1.Machine) bool {
-	for _, w := range s.worksInTurn(m) {
+	for _, w := range s.workInWaveSteps(m) {
 		if w.Running() || w.Machine.GetState() == runstate.Settling {
 			return true
 		}
@@ -60,7 +60,7 @@ func (s *Snapshot) InMaintenance(m *provisionrv1.Machine) bool {
 
 // RunHold returns the hold of the workflow run that has the machine's turn (its permission to interrupt services), or nil.
 func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
-	for _, w := range s.worksInTurn(m) {
+	for _, w := range s.workInWaveSteps(m) {
 		if until, ok := w.holdsUntil(m); ok {
 			return &provisionrv1.Hold{
 				By: findings.RunAsHolder(w.Run.GetMetadata().GetName()), Reason: "step " + w.Step.GetName(),
@@ -71,9 +71,10 @@ func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
 	return nil
 }
 
-// worksInTurn returns the machine's work, in any state, in the current step of each active run whose step takes turns. It returns nil
-// unless the machine has a turn and can be held.
-func (s *Snapshot) worksInTurn(m *provisionrv1.Machine) (works []Work) {
+// workInWaveSteps returns the machine's part in the current step of each active workflow run, whatever the state of that part. It considers
+// only steps that run in waves, because only those take the machine's turn (its permission to interrupt services). It returns nil
+// unless the machine has a turn and its agent supports holds.
+func (s *Snapshot) workInWaveSteps(m *provisionrv1.Machine) (works []Work) {
 	if m.GetStatus().GetTurn() == nil || !s.CanHold(m) {
 		return nil
 	}

@@ -33,8 +33,8 @@ func (s *Snapshot) SelectorOf(provider string, settings imageSettings) *provisio
 	return selector
 }
 
-// WishOf returns the requirements with which to request a provider's offer for a pool. It requests zero machines, so that an exhausted
-// quota does not prevent the offer.
+// WishOf returns the request with which to ask a provider what it can launch for a pool, such as instance types and images. The request
+// is for zero machines, so that an exhausted quota does not prevent an answer.
 func (s *Snapshot) WishOf(p *provisionrv1.Pool, network *provisionrv1.Network) *provisionrv1.Wish {
 	spec := p.GetSpec()
 	return &provisionrv1.Wish{
@@ -77,7 +77,7 @@ func (s *Snapshot) PinnedImage(p *provisionrv1.Pool, selector *provisionrv1.Imag
 	return ImageOf(selector, latest.GetLaunch().GetChoice())
 }
 
-// ImageOf returns the image of the first choice, or nil if there is none.
+// ImageOf returns the image of the first of a provider's launch options, or nil if there is none.
 func ImageOf(selector *provisionrv1.ImageSelector, choices ...*provisionrv1.Choice) *provisionrv1.PinnedImage {
 	if selector == nil || len(choices) == 0 || choices[0].GetImage() == "" {
 		return nil

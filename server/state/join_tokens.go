@@ -21,7 +21,8 @@ func NewJoinSalt() []byte {
 	return salt
 }
 
-// IsMachineToken reports whether a join token is a machine's and not a server's.
+// IsMachineToken reports whether a join token, the secret with which a new machine or server first authenticates to the cluster, is a
+// machine's. Only a machine's token belongs to a launch attempt.
 func IsMachineToken(t *raftlogv1.JoinToken) bool { return t.GetAttempt() > 0 }
 
 // MayHoldJoinTokens reports whether all the users may have join tokens, which requires being an enabled admin.
@@ -32,7 +33,7 @@ func (s *Snapshot) MayHoldJoinTokens(users ...string) bool {
 	})
 }
 
-// AdoptionToken returns the valid token that was given out for adopting a machine, or nil.
+// AdoptionToken returns the valid join token that a user was given to adopt a machine (to add an existing host to a pool), or nil.
 func (s *Snapshot) AdoptionToken(machineID string) *raftlogv1.JoinToken {
 	t, m := s.JoinToken(machineID), s.Machine(machineID)
 	if !s.joinsByAdoption(m) || t.GetRevoked() || t.GetAttempt() != m.GetStatus().GetAttempt() {

@@ -36,8 +36,9 @@ func (s *Snapshot) KeepsConfiguration(m *provisionrv1.Machine) bool {
 	return !s.Compared(m) || s.Ahead(m)
 }
 
-// Unaccounted reports whether an instance with this machine ID may have lost its record in a restore: no record says that it is in use,
-// and none that it was to be deleted.
+// Unaccounted reports whether a cloud instance with this machine ID may have lost its record in a restore, for example because it was
+// launched after the snapshot was taken. That is so if the state has no such machine, or has it as gone although nobody deleted it or
+// declared it lost.
 func (s *Snapshot) Unaccounted(id string) bool {
 	if s.RestoreID() == 0 || s.Bake(id) != nil {
 		return false
@@ -59,7 +60,7 @@ func (s *Snapshot) UnknownInstance(id string) *provisionrv1.UnknownInstance {
 	return nil
 }
 
-// KeepsInstance reports whether an instance without a record stays until a person deletes it.
+// KeepsInstance reports whether an unaccounted instance must not be terminated, because no operator has deleted it yet.
 func (s *Snapshot) KeepsInstance(id string) bool {
 	return s.Unaccounted(id) && !s.UnknownInstance(id).GetDeleted()
 }

@@ -9,8 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// SameAptSettings reports whether two specs put the same files below /etc/apt, such as credentials and preferences. Only then can a
-// machine that has one of them resolve the packages of the other.
+// SameAptSettings reports whether two pool specs put the same files below /etc/apt, such as credentials and preferences. To lock a new
+// spec's package versions, a machine has to resolve them with apt. A machine that is configured with an earlier spec can do that only
+// if these files are the same.
 func SameAptSettings(a, b *provisionrv1.PoolSpec) bool {
 	return slices.EqualFunc(aptSettings(a), aptSettings(b), proto.Equal)
 }

@@ -18,7 +18,7 @@ func (at Place) String() string {
 // Misplaced returns why a machine must move to another provider or network to match its pool, or "".
 func (s *Snapshot) Misplaced(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
 	at := PlaceOf(m)
-	if !Names(p, at.Provider) {
+	if !UsesProvider(p, at.Provider) {
 		return "the pool has another provider"
 	}
 	if Destination(p, m) != at.Provider {

@@ -11,17 +11,18 @@ func TestOlderNetworksStayIsolatedUntilRoutedToIsSet(t *testing.T) {
 	network := func(routes bool, routedTo ...string) *provisionrv1.Network {
 		return &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Provider: "vms", RoutedTo: routedTo}, HostRoutes: routes}
 	}
+	const isolated, routed = false, true
 	for _, c := range []struct {
 		name            string
-		level           uint32
-		present, wanted *provisionrv1.Network
+		level           uint32                // the cluster's feature level; routing needs LevelPaths
+		present, wanted *provisionrv1.Network // the stored network, if any, and the network being applied
 		want            bool
 	}{
-		{"new network", LevelPaths, nil, network(false), true},
-		{"new network below the feature level", LevelPaths - 1, nil, network(false), false},
-		{"isolated network", LevelPaths, network(false), network(false), false},
-		{"isolated network that gains routedTo", LevelPaths, network(false), network(false, "other"), true},
-		{"routed network that is applied again", LevelPaths, network(true), network(false), true},
+		{name: "new network", level: LevelPaths, wanted: network(isolated), want: routed},
+		{name: "new network below the feature level", level: LevelPaths - 1, wanted: network(isolated), want: isolated},
+		{name: "isolated network", level: LevelPaths, present: network(isolated), wanted: network(isolated), want: isolated},
+		{name: "isolated network gains routedTo", level: LevelPaths, present: network(isolated), wanted: network(isolated, "other"), want: routed},
+		{name: "routed network is applied again", level: LevelPaths, present: network(routed), wanted: network(isolated), want: routed},
 	} {
 		tx := New().Begin()
 		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: c.level})

@@ -9,7 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Members returns a pool's current target number of machines. It differs from the size during a stepwise resize.
+// Members returns how many machines a pool should have at this moment. That is spec.size, except during a stepwise resize, in which the
+// rollout approaches the new size in several steps.
 func Members(p *provisionrv1.Pool) uint32 {
 	if p.GetRollout() == nil {
 		return p.GetSpec().GetSize()
@@ -70,9 +71,11 @@ func firstNumbers(r *provisionrv1.Rollout, count uint32) iter.Seq[uint32] {
 	}
 }
 
-// Leave returns the new Rollout.Away and Rollout.Top for a pool that shrinks by removing the numbers in leaving. Numbers that are
-// already beyond the pool's size are removed first, and then those in leaving, from last to first. atOnce is set if the resize is not
-// stepwise.
+// Leave returns the new Rollout.Away and Rollout.Top for a pool that shrinks by removing the machine numbers in leaving. For example,
+// removing web-2 from a pool of four gives away = [2] and top = 4 (see isAmongFirst).
+//
+// In a stepwise resize, the numbers that are already beyond the pool's size are removed first, and then the numbers in leaving, from
+// last to first. atOnce is set if the resize is not stepwise.
 func Leave(p *provisionrv1.Pool, leaving []uint32, atOnce bool) (away []uint32, top uint32) {
 	r, size := p.GetRollout(), p.GetSpec().GetSize()
 	have := slices.Collect(firstNumbers(r, max(size, Members(p))))

@@ -22,9 +22,9 @@ func PublicAddress(p *provisionrv1.Placement, index uint32) string {
 	return ""
 }
 
-// InTurn orders a provider's launch options so that consecutive machines prefer different availability zones. It keeps the order of
+// RotateZones orders a provider's launch options so that consecutive machines prefer different availability zones. It keeps the order of
 // instance types, and rotates the zones within each type by the 1-based machine index. With zones a, b and c, machine 2 tries b, c, a.
-func InTurn(choices []*provisionrv1.Choice, index uint32) []*provisionrv1.Choice {
+func RotateZones(choices []*provisionrv1.Choice, index uint32) []*provisionrv1.Choice {
 	var zones []string
 	for _, c := range choices {
 		if !slices.Contains(zones, c.GetZone()) {

@@ -7,11 +7,14 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// PremiseOf returns the facts about an object on which an approved plan depends: the object's metadata, without its version, and for a
-// pool the numbers of the machines to be removed. before and after are the object before and after the planned command, and either may
-// be nil.
+// PremiseOf returns a premise: the facts about an object that must still be true when a previewed change (a plan) is committed. This
+// keeps a user from approving one change and getting another, because someone has edited the object in between.
 //
-// The state machine recomputes the premise and refuses the command if it differs, so a change to this function needs a feature level.
+// The facts are the object's metadata, without its version, and for a pool the numbers of the machines to be removed. before and after
+// are the object before and after the planned command, and either may be nil.
+//
+// The Raft state machine (package fsm) recomputes the premise and refuses the command if it differs. All servers must get the same
+// result, so a change to this function must be gated by a feature level.
 func PremiseOf(kind, name string, before, after *provisionrv1.Object) *raftlogv1.Premise {
 	p := &raftlogv1.Premise{Kind: kind, Name: name}
 	if m := spec.Metadata(before); m != nil {

@@ -10,9 +10,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Moved returns the changed provider field that determines where machines are, such as spec.aws.region, or "". After such a change the
-// machines would appear absent: they would be replaced while still running untracked.
-func Moved(before, after *provisionrv1.Provider) string {
+// ChangedLocationField returns the changed provider field that determines where machines are, such as spec.aws.region, or "".
+// After such a change the machines would appear absent: they would be replaced while still running untracked.
+func ChangedLocationField(before, after *provisionrv1.Provider) string {
 	kind := spec.ProviderKind(after)
 	if spec.ProviderKind(before) != kind {
 		return "the kind"
@@ -63,8 +63,9 @@ func FindsMachines[T any](s *Snapshot, provider string, listed map[string]T) boo
 	return 2*found > launched
 }
 
-// StatusAfter returns a provider's new status after the leader has listed the instances of the account reached. The account is recorded
-// as the provider's own only if it has machines, so credentials can be corrected freely until the first launch.
+// StatusAfter returns a provider's new status after the leader has listed its instances. reached is the cloud account that the leader's
+// credentials gave access to. That account is recorded as the provider's own only if it has machines, so that credentials can be
+// corrected freely until the first launch.
 func StatusAfter(p *provisionrv1.Provider, reached string, hasMachines bool) *provisionrv1.ProviderStatus {
 	switch recorded := p.GetStatus().GetAccount(); {
 	case hasMachines, reached == recorded:

@@ -12,7 +12,8 @@ import (
 
 const endpointPrefix = "endpoint."
 
-// IsEndpoint reports whether an assumption is about a published port.
+// IsEndpoint reports whether the name of an assumption (a fact that agents verify on each machine) is that of an endpoint, a port that
+// the pool publishes in spec.endpoints.
 func IsEndpoint(assumption string) bool { return strings.HasPrefix(assumption, endpointPrefix) }
 
 // EndpointAssumption returns the name under which agents report their check of a pool's endpoint, such as "endpoint.53.udp". The name

@@ -9,6 +9,8 @@ import (
 // Once the log of deleted objects has been trimmed, Removals must report that a range which includes trimmed entries is incomplete.
 func TestForgottenRemovalsAreReported(t *testing.T) {
 	s := New()
+	// Each of three log entries deletes MaxRemovals objects. The third overflows the log, which then retains only that entry's
+	// removals.
 	for index := range uint64(3) {
 		tx := s.Begin()
 		tx.removed = make([]Removal, MaxRemovals)

@@ -12,7 +12,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Revision returns a pool's specification at a generation, or nil if it is not retained.
+// Revision returns the stored revision of a pool, or nil if it is not retained. Every change of a pool gets the next generation number,
+// and a revision records the spec and the other inputs of one generation. A generation is "proven" on a machine once the machine has
+// been verified to match it.
 func (s *Snapshot) Revision(pool string, generation uint64) *provisionrv1.Revision {
 	return get[*provisionrv1.Revision](s, TableRevisions, appendUint(key(pool), generation))
 }
@@ -152,8 +154,8 @@ func Settings(r *provisionrv1.Revision, n *provisionrv1.Network) *provisionrv1.N
 	}
 }
 
-// SameForMachines reports whether two specs differ at most in fields that do not affect machines, such as the size.
-func SameForMachines(a, b *provisionrv1.PoolSpec) bool {
+// SpecsEqualForMachines reports whether two specs differ at most in fields that do not affect machines, such as the size.
+func SpecsEqualForMachines(a, b *provisionrv1.PoolSpec) bool {
 	return proto.Equal(machineFields(a), machineFields(b))
 }
 

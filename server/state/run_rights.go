@@ -71,7 +71,8 @@ func (s *Snapshot) currentRights(name string, at *timestamppb.Timestamp) Rights 
 	return RightsOf(user)
 }
 
-// StarterLostRight reports whether a run acts for a user who could not start it any more.
+// StarterLostRight reports whether the user who started a workflow run, or who last took it over, has since lost the permission to
+// start it.
 func (s *Snapshot) StarterLostRight(r *provisionrv1.WorkflowRun) bool {
 	starter, since := r.GetStarter(), r.GetStarted()
 	if r.GetTakenOver() != nil {

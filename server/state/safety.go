@@ -10,8 +10,10 @@ func MaxUnavailable(p *provisionrv1.Pool) int {
 	return max(1, int(p.GetSpec().GetSize())/4)
 }
 
-// MaxProvenTogether bounds the machines of one RecordProven command, and so the time for which it blocks other writes.
+// MaxProvenTogether limits how many machines one RecordProven command may mark as verified, because no other write can proceed while
+// the command is applied.
 const MaxProvenTogether = 2000
 
-// Served reports whether a machine has been ready, so that something may depend on it.
+// Served reports whether a machine has ever been ready, so that clients or data may depend on it. A machine's proven generation (the
+// version of the pool's spec that it was last verified to match) is 0 until then.
 func Served(m *provisionrv1.Machine) bool { return m.GetStatus().GetProvenGeneration() != 0 }

@@ -7,8 +7,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Names reports whether a pool's spec names a provider.
-func Names(p *provisionrv1.Pool, provider string) bool {
+// UsesProvider reports whether a pool's spec names a provider.
+func UsesProvider(p *provisionrv1.Pool, provider string) bool {
 	return slices.Contains(spec.Providers(p.GetSpec()), provider)
 }
 
@@ -21,7 +21,9 @@ func SpreadsOverProviders(p *provisionrv1.Pool) bool {
 	return len(p.GetSpec().GetProviders()) > 1 && !FallsBack(p)
 }
 
-// ProviderFor returns the provider that a slot prefers. Slots are counted from 1.
+// ProviderFor returns the preferred provider of the slot with a 1-based index (the 3 in web-3). In a pool that spreads over providers,
+// that is the provider recorded for the slot, and by default the providers alternate: with [a, b], slots 1 and 3 get a, and slot 2 gets
+// b. Other pools prefer their first provider.
 func ProviderFor(p *provisionrv1.Pool, index uint32) string {
 	all := p.GetSpec().GetProviders()
 	if !SpreadsOverProviders(p) || index == 0 {
@@ -36,7 +38,7 @@ func ProviderFor(p *provisionrv1.Pool, index uint32) string {
 // Destination returns the provider at which a machine should run. Under the fallback policy, a machine may stay at any of the pool's
 // providers.
 func Destination(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
-	if own := m.GetSpec().GetProvider(); FallsBack(p) && Names(p, own) {
+	if own := m.GetSpec().GetProvider(); FallsBack(p) && UsesProvider(p, own) {
 		return own
 	}
 	return ProviderFor(p, m.GetSpec().GetIndex())

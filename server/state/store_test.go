@@ -191,6 +191,7 @@ func TestHistoryIsBounded(t *testing.T) {
 	if s.Read().AppliedRequest("r4") != nil || s.Read().AppliedRequest("r5") == nil {
 		t.Error("want request r4 dropped and r5 retained")
 	}
+	// Two events share each log index, so only the last three events have an index above MaxEvents/2.
 	if after := collect(s.Read().Events(MaxEvents/2), func(e *provisionrv1.Event) string { return e.GetReason() }); len(after) != 3 {
 		t.Errorf("events after an index: %v, want 3", after)
 	}
@@ -244,6 +245,7 @@ func TestTornSnapshotsAreRefused(t *testing.T) {
 	}
 	whole := saved.Bytes()
 	for n := range len(whole) {
+		// To save time, try every length only near both ends.
 		if n > 400 && n < len(whole)-50 && n%37 != 0 {
 			continue
 		}

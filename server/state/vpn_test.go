@@ -79,6 +79,7 @@ func TestVpnsPeersAndSecretsSurviveSaveAndRestore(t *testing.T) {
 	}
 }
 
+// A pool uses the secrets that its files or templates name. Literal content is not rendered, so the secret "no" is not used.
 func TestSecretsOfAPool(t *testing.T) {
 	p := &provisionrv1.Pool{Metadata: metadataFor("p"), Spec: &provisionrv1.PoolSpec{Files: []*provisionrv1.File{
 		{Path: "/a", Secret: "z"}, {Path: "/b", Template: proto.String(`{{ if .X }}{{ secret "a" }}{{ end }}{{ secret "z" }}`)}, {Path: "/c", Content: proto.String(`{{ secret "no" }}`)},

@@ -16,7 +16,9 @@ const (
 	LeaveDisk = provisionrv1.Consent_KIND_LEAVE_DISK
 )
 
-// Allow records a consent: a stored approval that a generation may cause one kind of loss in one slot.
+// Allow adds a consent to consents. A consent is a stored approval that one generation (version) of a pool may cause one kind of loss
+// in a slot. For example, when a user confirms a plan that replaces db-2, a consent of kind Replace is stored for slot 2. permission
+// records who or what gave the approval.
 func Allow(consents *provisionrv1.Consents, kind Kind, permission provisionrv1.Permission, generation uint64, slot uint32) {
 	i := slices.IndexFunc(consents.Given, func(c *provisionrv1.Consent) bool {
 		return c.Kind == kind && c.Permission == permission && c.Generation == generation
@@ -34,8 +36,8 @@ func Allow(consents *provisionrv1.Consents, kind Kind, permission provisionrv1.P
 // a consent covers only machines that were created before its generation.
 func consentIn(r *provisionrv1.Revision, kind Kind, m *provisionrv1.Machine) provisionrv1.Permission {
 	// A machine that was readopted after a restore of the cluster may differ from its generation although nobody has approved a change.
-	takenBack := m.GetStatus().GetComparison() != nil && m.GetSpec().GetPoolGeneration() >= r.GetGeneration()
-	if r.GetConsents() == nil && (kind == Remove || !takenBack) {
+	readopted := m.GetStatus().GetComparison() != nil && m.GetSpec().GetPoolGeneration() >= r.GetGeneration()
+	if r.GetConsents() == nil && (kind == Remove || !readopted) {
 		return provisionrv1.Permission_PERMISSION_PLAN // The change predates consents, and must continue after an upgrade.
 	}
 	for _, c := range r.GetConsents().GetGiven() {

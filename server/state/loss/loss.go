@@ -9,7 +9,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// Loss is the deletion of one machine, kept disk or instance.
+// Loss describes the deletion of one machine, one kept disk (a persistent disk that outlives its machines) or one cloud instance. It is
+// used to tell users which data would be destroyed, and to check that the deletion is permitted: see [Loss.Permission].
 type Loss struct {
 	// Pool is empty for an instance that belongs to no pool. Name is the slot's name, or the ID of such an instance.
 	Pool, Name string

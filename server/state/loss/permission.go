@@ -12,11 +12,13 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// None is the lack of a permission.
+// None means that nothing permits a deletion.
 const None = provisionrv1.Permission_PERMISSION_UNSPECIFIED
 
-// Permission returns the reason for which a machine may be deleted, or [None]. A user's decision takes precedence over the pool's
-// settings, so that it is not reported as an automatic deletion.
+// Permission returns the reason for which a machine may be deleted, or [None]. The servers delete no machine without such a reason: for
+// example a user's command, an approved plan, or a setting of the pool such as automatic repair.
+//
+// A user's decision takes precedence over the pool's settings, so that it is not reported as an automatic deletion.
 func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permission {
 	pool, status := s.Pool(l.Pool), l.Machine.GetStatus()
 	switch poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil; {

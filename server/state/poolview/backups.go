@@ -99,7 +99,7 @@ func backupProof(s *state.Snapshot, m *provisionrv1.Machine, absent func(*provis
 	if slot == nil {
 		return nil
 	}
-	last, saver := slot.GetBackup(), s.Machine(slot.GetHolder())
+	last, backedUpMachine := slot.GetBackup(), s.Machine(slot.GetHolder())
 	proof := &provisionrv1.Proof{
 		Machine: id, Observer: id, Assumption: BackupOverdue, At: cmp.Or(last.GetTime(), m.GetStatus().GetSince()), Found: "none yet",
 		Expected: "a backup younger than " + spec.FormatDuration(spec.Backups(p.GetSpec()).MaxAge.AsDuration()),
@@ -109,9 +109,9 @@ func backupProof(s *state.Snapshot, m *provisionrv1.Machine, absent func(*provis
 		proof.Found = fmt.Sprintf("snapshot %s of %s, from %s", last.Snapshot, slot.GetMetadata().GetName(), state.Moment(last.Time.AsTime()))
 	}
 	switch {
-	case Overdue(saver):
+	case Overdue(backedUpMachine):
 		proof.State = provisionrv1.ProofState_PROOF_STATE_FAILED
-	case last.GetTime() == nil || !state.Served(saver) || observerAbsence(saver, absent) != nil:
+	case last.GetTime() == nil || !state.Served(backedUpMachine) || observerAbsence(backedUpMachine, absent) != nil:
 		// Name the servers as the observer, so that the unprovable result is not treated as a failure of this machine.
 		proof.State, proof.Observer = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE, "servers"
 	default:
@@ -162,6 +162,8 @@ func addDrills(status *provisionrv1.BackupStatus, s *state.Snapshot, p *provisio
 		if !isDrillOfLatest || r.Started.AsTime().Before(p.Metadata.Created.AsTime()) {
 			continue
 		}
+		// failed maps each slot to its latest failed drill, until a later drill of that slot succeeds. The key is "" for a drill whose
+		// first step printed no slot.
 		switch _, slot, _ := strings.Cut(r.Steps[0].Output, "slot="); {
 		case r.State == runstate.Failed && (slot == "" || s.Slot(slot) != nil):
 			failed[slot] = r.GetMetadata().GetName()

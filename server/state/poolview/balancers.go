@@ -20,8 +20,9 @@ const (
 	noGroup     = provisionrv1.Membership_STATE_NO_GROUP
 )
 
-// readBalancers sets Unbalanced and CannotDrain from the working machine's seats, which are its memberships in load balancers' target
-// groups. It ignores groups that do not exist or that the spec does not name.
+// readBalancers sets the slot's Unbalanced (why its machine gets no requests from a load balancer) and CannotDrain (why the machine
+// could not be taken out of one). It reads the machine's seats, which are its memberships in load balancers' target groups, and ignores
+// groups that do not exist or that the spec does not name.
 func (s *Slot) readBalancers(snapshot *state.Snapshot) {
 	for _, seat := range seatsOf(snapshot, s.Holder) {
 		switch {
@@ -73,7 +74,7 @@ func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 		name, description := record.GetGroup().GetName(), findings.Membership(record)
 		switch {
 		case record.GetState() == healthy && !overlapsUntil(s, m).IsZero():
-			return fmt.Sprintf("it stays in load balancer %s until its replacement is healthy, for %s at most", name, overlap)
+			return fmt.Sprintf("it stays in load balancer %s until its replacement is healthy, for %s at most", name, maxOverlap)
 		case record.GetState() == drainingOut && record.GetError() == "":
 			return fmt.Sprintf("it drains from load balancer %s, for %s at most", name, provider.DrainTimeout(record.GetGroup()))
 		case Withdrawn(m) && !Drained(record):
@@ -85,7 +86,8 @@ func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 	return ""
 }
 
-// balancerProof returns the proof of a machine's memberships. The leader observes them, so no agent reports it and it is not stored.
+// balancerProof returns a proof (the result of a check) that a serving machine is healthy in its load balancers. The leader observes
+// the memberships, so no agent reports this proof and it is not stored.
 func balancerProof(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Proof {
 	id, belongs := m.GetMetadata().GetName(), Serves(m) && !Withdrawn(m)
 	proof := &provisionrv1.Proof{

@@ -53,10 +53,19 @@ func (v *Pool) Conditions(now time.Time) []*provisionrv1.Condition {
 	return conditions
 }
 
-// conditions computes the four conditions, and is the only place that decides whether a pool is done. It also returns the failure that
-// blocks the pool, if any.
+// conditions computes a pool's four conditions from a survey, the comparison of its slots with the generation (version of the spec)
+// that the caller waits for. This is the only place that decides whether a pool is done.
 //
-// Each helper method below returns an obstacle or nil, and the first obstacle in each list explains that condition.
+//   - Available: enough machines are ready, at any generation.
+//
+//   - UpToDate: the generation is rolled out and verified ("proven").
+//
+//   - Settled: the pool is up to date, and no work remains, such as deleting old machines.
+//
+//   - Stalled: the pool is not settled, and is halted, blocked or keeps failing.
+//
+// Each helper method below returns an obstacle or nil, and the first obstacle in each list explains that condition. conditions also
+// returns the failure that blocks the pool, if any.
 func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisionrv1.SlotFailure) {
 	deleting, halt, refusal := s.deletion(), s.halt(), s.refusedLoss(now)
 	unavailable := cmp.Or(deleting, s.shortage(), s.failingCheck)

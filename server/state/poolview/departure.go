@@ -7,12 +7,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// unprovenDeparture returns an obstacle to the pool's Settled condition if the pool has just shrunk, and a remaining machine has not
-// yet proven its new desired state. That machine's peers and firewall change only when the surplus machines are gone, which is after it
-// has proven the generation.
+// unprovenDeparture returns the reason why a pool that has just shrunk is not yet Settled (finished with its change), or nil.
 //
-// The obstacle expires after [StallAfter], because servers of different versions may compute different hashes for a desired state, and
-// the hashes in a busy pool may never stop changing.
+// For example, when web-3 is removed, web-1 and web-2 are verified ("proven") for the new size while web-3 still exists. Only when
+// web-3 is gone do their lists of peers and their firewalls change, and a caller must also wait until that configuration is proven.
+//
+// The wait ends after [StallAfter], because servers of different versions may compute different hashes for a machine's configuration,
+// and the hashes in a busy pool may never stop changing.
 func (s *survey) unprovenDeparture(now time.Time) *obstacle {
 	if s.goal.DesiredHash == nil || s.goal.Condition != Settled || !s.shrankLately(now) {
 		return nil

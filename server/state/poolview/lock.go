@@ -14,8 +14,8 @@ func lockStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.PackageLo
 	return &provisionrv1.PackageLockStatus{Id: r.GetPackageLock(), Pending: r.GetPackageLock() == "", Failure: r.GetLockFailure()}
 }
 
-// awaitsLock reports whether the packages of the awaited generation have yet to be resolved. An empty pool does not wait for that,
-// because resolving requires a machine.
+// awaitsLock reports whether exact package versions have yet to be chosen for the generation (version of the pool's spec) that the
+// caller waits for. An empty pool does not wait for that, because the versions are resolved on a machine.
 func (s *survey) awaitsLock() bool {
 	snapshot := s.view.snapshot
 	return s.size > 0 && snapshot.LockPending(s.pool) && snapshot.LockPending(snapshot.PoolAt(s.pool, s.goal.Generation))

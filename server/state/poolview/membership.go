@@ -18,13 +18,13 @@ const (
 	// BalanceTimeout limits one round of provider calls for a pool's load balancer groups. The next round continues where it stopped.
 	// The timeout is long because Azure's health calls are slow.
 	BalanceTimeout = 2 * time.Minute
-	// answerWithin is the longest time until a withdrawn machine is recorded as draining or as failing to: the current round plus one
+	// drainStartsWithin is the longest time until a withdrawn machine is recorded as draining or as failing to: the current round plus one
 	// more.
-	answerWithin = 2 * BalanceTimeout
+	drainStartsWithin = 2 * BalanceTimeout
 	// leaveSlack is how long the calls that remove a machine from a group may fail before the group's drainTimeout starts anyway.
 	leaveSlack = 30 * time.Second
-	// overlap is how long a replaced machine may stay in its groups for its replacement to get healthy there.
-	overlap = 5 * time.Minute
+	// maxOverlap is how long a replaced machine may stay in its groups for its replacement to get healthy there.
+	maxOverlap = 5 * time.Minute
 )
 
 // Seat is a machine's actual or intended membership in one target group of a load balancer.
@@ -146,7 +146,7 @@ func overlapsUntil(s *state.Snapshot, m *provisionrv1.Machine) time.Time {
 	if status.GetPhase() != draining || status.GetNotice() != nil || status.GetStandby() != nil || successor(s, m) == nil {
 		return time.Time{}
 	}
-	return status.GetSince().AsTime().Add(overlap)
+	return status.GetSince().AsTime().Add(maxOverlap)
 }
 
 // Drained reports whether a machine with this record has no requests from the group.
@@ -167,7 +167,7 @@ func LeaveLimit(m *provisionrv1.Machine) time.Duration {
 	if len(m.GetStatus().GetLoadBalancers()) == 0 {
 		return 0
 	}
-	return answerWithin + DrainLimit(m)
+	return drainStartsWithin + DrainLimit(m)
 }
 
 // DrainedAt returns when a machine that was withdrawn at the time since finished leaving all its load balancers. For a group that it

@@ -8,8 +8,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Outcome returns what has become of a generation of a pool: it is pending, proven, halted, rolled back or superseded. If the next
-// generation changes nothing on machines, as a resize does, that generation's outcome applies.
+// Outcome returns what has become of a generation (a numbered version of a pool's spec): it is pending, proven (verified on all
+// machines), halted, rolled back or superseded.
+//
+// If the next generation changes nothing on machines, its outcome applies. For example, if generation 3 changes a file, generation 4
+// only resizes the pool and is then rolled back, generation 3 is reported as rolled back too.
 func Outcome(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) *provisionrv1.GenerationOutcome {
 	name, current := p.GetMetadata().GetName(), p.GetMetadata().GetGeneration()
 	out := &provisionrv1.GenerationOutcome{Generation: generation}

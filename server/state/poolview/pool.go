@@ -36,9 +36,9 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) *Pool {
 	return v
 }
 
-// Spares reports whether a pool's disruption budget certainly allows one more interruption or repair. It is a fast path that does not
+// BudgetSurelyAllows reports whether a pool's disruption budget certainly allows one more interruption or repair. It is a fast path that does not
 // read the slots. If it returns false, the caller must compute the full view with [Of] to find out.
-func Spares(s *state.Snapshot, p *provisionrv1.Pool) bool {
+func BudgetSurelyAllows(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	return !spec.Balanced(p.GetSpec()) && s.InDoubt(p.GetMetadata().GetName()) < state.MaxUnavailable(p)
 }
 

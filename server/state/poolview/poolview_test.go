@@ -74,6 +74,9 @@ func (s *fixture) setMachine(n int, st *status) {
 
 func (s *fixture) view() *poolview.Pool { return poolview.Of(s.Read(), s.pool) }
 
+// A slot is out of service, and uses up the pool's disruption budget, if the pool cannot rely on it. It may still be serving (in the
+// pool's DNS names), for example during its turn to restart services. A new slot is not out of service, because nothing depends on it,
+// unless the pool is a quorum.
 func TestSlotOutOfServiceAndServing(t *testing.T) {
 	quorum := &provisionrv1.RolloutPolicy{MembersAtOnce: 1}
 	for name, tt := range map[string]struct {
@@ -101,6 +104,7 @@ func TestSlotOutOfServiceAndServing(t *testing.T) {
 // TestBudgetExamples follows the examples in the comment of Budget.
 func TestBudgetExamples(t *testing.T) {
 	up, turn := func() *status { return &status{Phase: ready} }, &provisionrv1.Turn{}
+	// Eight machines allow two out of service. web-1 has its turn to restart and web-2 is degraded, so web-3 must wait for web-1.
 	s := newFixture(&provisionrv1.PoolSpec{}, &status{Phase: ready, Turn: turn}, &status{Phase: degraded}, up(), up(), up(), up(), up(), up())
 	if got := s.view().Budget; got.Max != 2 || got.Out != 2 || s.view().RefuseInterruption(s.Read().Machine("m-3")) == nil {
 		t.Errorf("beside a turn and a failure: got %+v, want web-3 refused", got)
@@ -110,6 +114,7 @@ func TestBudgetExamples(t *testing.T) {
 		t.Errorf("after the turn: %v", err)
 	}
 
+	// Five machines allow one. Two are already broken, so no working machine may be interrupted, but one at a time may be repaired.
 	s = newFixture(&provisionrv1.PoolSpec{}, &status{Phase: degraded}, &status{Phase: degraded}, up(), &status{Phase: booting}, &status{Phase: booting})
 	if got := s.view().Budget; got.Out != 2 || got.MayInterrupt() || !got.MayRepair() {
 		t.Errorf("with two crash loops: got %+v, want 2 out and only a repair allowed", got)
@@ -208,6 +213,8 @@ func TestHealth(t *testing.T) {
 	}
 }
 
+// A proof is the result of a check, made by an observing machine. m-1 is unreachable, so its proof about itself is marked as missing,
+// and its proof about m-2 is dropped in favour of m-3's.
 func TestProofsOfASilentObserverAreMissing(t *testing.T) {
 	reported := timestamppb.New(time.Unix(1000, 0))
 	s := newFixture(&provisionrv1.PoolSpec{},
@@ -265,6 +272,7 @@ func TestOutcome(t *testing.T) {
 	}
 	back := revision(5, "a", 4)
 	back.Undo, back.Proven = &provisionrv1.Undo{To: 1, Reason: "web-1 fails with it"}, true
+	// Generations 2 and 3 change a variable, 4 only resizes, 5 undoes them, and 6 changes the variable again.
 	s.put(revision(2, "b", 3), revision(3, "c", 3), revision(4, "c", 4), back, revision(6, "d", 4))
 	s.pool.Metadata.Generation = 6
 	for generation, want := range map[uint64]string{

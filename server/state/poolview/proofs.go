@@ -50,17 +50,17 @@ func Warning(proof *provisionrv1.Proof) bool {
 func Proofs(s *state.Snapshot, machineID string, absent func(observer *provisionrv1.Machine) string) []*provisionrv1.Proof {
 	all := slices.Collect(s.Proofs(machineID))
 	// Many proofs share few observers. An entry is nil if the observer can repeat its proofs.
-	gaps := map[string]*provisionrv1.MissingProof{}
+	absenceByObserver := map[string]*provisionrv1.MissingProof{}
 	anyMissing := false
 	for i, proof := range all {
-		gap, known := gaps[proof.GetObserver()]
+		absence, known := absenceByObserver[proof.GetObserver()]
 		if !known {
-			gap = observerAbsence(s.Machine(proof.GetObserver()), absent)
-			gaps[proof.GetObserver()] = gap
+			absence = observerAbsence(s.Machine(proof.GetObserver()), absent)
+			absenceByObserver[proof.GetObserver()] = absence
 		}
-		if gap != nil {
+		if absence != nil {
 			all[i], anyMissing = state.ShallowCopy(proof), true
-			all[i].Missing = &provisionrv1.MissingProof{Reason: gap.Reason, Observed: cmp.Or(gap.Observed, proof.GetAt()), Last: proof.GetState()}
+			all[i].Missing = &provisionrv1.MissingProof{Reason: absence.Reason, Observed: cmp.Or(absence.Observed, proof.GetAt()), Last: proof.GetState()}
 			all[i].State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
 		}
 	}

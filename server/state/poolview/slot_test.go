@@ -7,6 +7,9 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
+// A ready machine can get a change without a new generation of its pool. It stays up to date while it is applying the change, but not
+// if the change is stuck: because of an operator's hold, a failure, or waiting for its turn to restart a service. It keeps serving in
+// every case.
 func TestMachineWithAnUnappliedChangeIsNotUpToDate(t *testing.T) {
 	type agent = provisionrv1.AgentStatus
 	for name, tt := range map[string]struct {

@@ -29,7 +29,8 @@ func (s *survey) refusedLoss(now time.Time) *obstacle {
 	return nil
 }
 
-// blockingSlots returns the slots that keep the pool from being settled.
+// blockingSlots returns the slots that keep the pool from being settled (finished with its change). Slots whose machines are not ready
+// are "excused" while enough other machines have been verified for the change.
 func (s *survey) blockingSlots() []*slotRecord {
 	if s.enoughProven() {
 		return s.awaited
@@ -47,8 +48,11 @@ func (s *survey) firstFailure() *provisionrv1.SlotFailure {
 	return nil
 }
 
-// lastingFailure returns an obstacle for a failing machine that the pool waits for, but only if nothing has progressed for [StallAfter]
-// and no machine is still within a deadline. Otherwise it returns nil.
+// lastingFailure returns the reason why a pool is stalled by a failing machine, or nil. For example, if web-2 cannot start its service
+// after a change, this ends a caller's wait instead of letting it run into its timeout.
+//
+// A failure stalls the pool only if the pool waits for that machine, nothing has progressed for [StallAfter], and no machine is still
+// within a deadline.
 func (s *survey) lastingFailure(now time.Time) *obstacle {
 	fails := func(r *slotRecord) bool {
 		if r.idle || !r.Fails() {

@@ -99,7 +99,7 @@ func (v *Pool) lackOfRoom(c census) string {
 	if p := v.record; c.free > 0 && p.GetMetadata().GetDeleted() == nil {
 		settled := v.snapshot.PoolAt(p, state.Wanted(p, nil))
 		for _, name := range spec.Providers(settled.GetSpec()) {
-			if err := v.snapshot.Room(state.At(settled, name)); err != nil {
+			if err := v.snapshot.CheckRoomForMachine(state.At(settled, name)); err != nil {
 				return fmt.Sprintf("%d cannot be created: %s", c.free, state.Sentence(err))
 			}
 		}

@@ -25,7 +25,8 @@ type Statuses struct {
 
 // poolCache contains each slot's contribution to the status of one pool, indexed by slot number.
 type poolCache struct {
-	record  *provisionrv1.Pool
+	pool *provisionrv1.Pool
+	// carry is the pool's latest bulk update of proven generations after a resize. Snapshot.Diff does not report such updates.
 	carry   *state.Carry
 	entries []entry
 	// runsChanged is set if a run or a workflow was written since the last status.
@@ -43,8 +44,8 @@ type entry struct {
 	// stale is set if a row of the slot was written since the entry was computed. readsRuns is set if the entry depends on workflow
 	// runs, because a run can hold the machine or keep it draining.
 	stale, readsRuns bool
-	// rested is set if the slot was once up to date, idle and without messages, and none of its rows was written since.
-	rested bool
+	// wasIdle is set if the slot was once up to date, idle and without messages, and none of its rows was written since.
+	wasIdle bool
 }
 
 // messageKinds records which kinds of status message a slot has, and whether the slot sorts first in [Pool.WorstFirst]. A status
@@ -60,7 +61,8 @@ func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) *
 	return status
 }
 
-// view returns a pool's census, and a view with all sums and at least the slots that a status may quote.
+// view returns a pool's census (the counts and messages from which its status is built), and a view that has all totals and at least
+// the slots that the status may mention.
 func (st *Statuses) view(s *state.Snapshot, p *provisionrv1.Pool) (*Pool, census) {
 	if len(poolWideChecks(s, p)) > 0 {
 		v := Of(s, p) // The checks' results are proofs, whose writes Snapshot.Diff does not report.
@@ -70,15 +72,15 @@ func (st *Statuses) view(s *state.Snapshot, p *provisionrv1.Pool) (*Pool, census
 	defer st.mu.Unlock()
 	st.invalidateChanged(s)
 	name := p.GetMetadata().GetName()
-	l := st.pools[name]
-	if l == nil {
-		l = newPoolCache(s, name)
-		st.pools[name] = l
+	cache := st.pools[name]
+	if cache == nil {
+		cache = newPoolCache(s, name)
+		st.pools[name] = cache
 	}
-	if l.record != p || l.carry != s.LastCarry(name) {
-		l.setPool(s, p)
+	if cache.pool != p || cache.carry != s.LastCarry(name) {
+		cache.setPool(s, p)
 	}
-	return l.view(s)
+	return cache.view(s)
 }
 
 // invalidateChanged marks the entries that differ between the previous snapshot and s as stale. s may be the older snapshot.
@@ -125,31 +127,31 @@ func newPoolCache(s *state.Snapshot, pool string) *poolCache {
 
 // setPool updates the cache for a new version of its pool or a new [state.Carry], in one pass over the machines.
 func (l *poolCache) setPool(s *state.Snapshot, p *provisionrv1.Pool) {
-	name, onlyResized := p.GetMetadata().GetName(), state.OnlyResized(l.record, p)
-	l.record, l.carry = p, s.LastCarry(name)
+	name, onlyResized := p.GetMetadata().GetName(), state.OnlyResized(l.pool, p)
+	l.pool, l.carry = p, s.LastCarry(name)
 	remaining := slices.AppendSeq(make([]*provisionrv1.Machine, 0, len(l.entries)), s.MachinesOf(name))
 	for index := range uint32(len(l.entries)) {
 		e, n := &l.entries[index], 0
 		for n < len(remaining) && remaining[n].GetSpec().GetIndex() == index {
 			n++
 		}
-		e.rested = e.rested && onlyResized
-		if !e.rested || !e.restAgain(p, remaining[:n]) {
+		e.wasIdle = e.wasIdle && onlyResized
+		if !e.wasIdle || !e.refreshIdleAfterResize(p, remaining[:n]) {
 			l.recompute(s, e, slices.Clone(remaining[:n]))
 		}
 		remaining = remaining[n:]
 	}
 }
 
-// restAgain is the fast path for an idle slot after a resize. If the slot remains in the pool and has proven the new generation,
-// restAgain marks the entry as up to date and returns true.
-func (e *entry) restAgain(p *provisionrv1.Pool, machines []*provisionrv1.Machine) bool {
+// refreshIdleAfterResize is the fast path for an idle slot after a resize. If the slot remains in the pool and has proven the new
+// generation, it marks the entry as up to date and returns true.
+func (e *entry) refreshIdleAfterResize(p *provisionrv1.Pool, machines []*provisionrv1.Machine) bool {
 	for _, m := range machines {
 		status, index := m.GetStatus(), m.GetSpec().GetIndex()
 		proven := status.GetPhase() == ready && status.GetProvenGeneration() == p.GetMetadata().GetGeneration()
 		if proven && state.IsMember(p, index) && state.Stays(p, index) {
 			since := max(status.GetProvenAt().GetSeconds(), status.GetSince().GetSeconds())
-			*e = entry{row: e.row, counts: counts{machines: 1, resting: 1, restingSince: since}, available: 1, upToDate: 1, rested: true}
+			*e = entry{row: e.row, counts: counts{machines: 1, resting: 1, restingSince: since}, available: 1, upToDate: 1, wasIdle: true}
 			return true
 		}
 	}
@@ -175,24 +177,24 @@ func (l *poolCache) view(s *state.Snapshot) (*Pool, census) {
 		machines []*provisionrv1.Machine
 		records  []*slotRecord
 	)
-	v, quoted := &Pool{snapshot: s, record: l.record}, map[messageKinds]int{}
+	v, includedByKinds := &Pool{snapshot: s, record: l.pool}, map[messageKinds]int{}
 	for i := range l.entries {
 		e := &l.entries[i]
 		if e.stale || (e.readsRuns && l.runsChanged) {
-			l.recompute(s, e, slices.Collect(s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i))))
+			l.recompute(s, e, slices.Collect(s.MachinesAt(l.pool.GetMetadata().GetName(), uint32(i))))
 		}
 		sum.add(&e.counts)
 		if e.records != nil {
 			records = append(records, e.records...)
 		}
 		v.Available, v.UpToDate = v.Available+e.available, v.UpToDate+e.upToDate
-		if e.messages == (messageKinds{}) || quoted[e.messages] == maxFailures {
+		if e.messages == (messageKinds{}) || includedByKinds[e.messages] == maxFailures {
 			continue
 		}
-		quoted[e.messages]++
-		machines = slices.AppendSeq(machines, s.MachinesAt(l.record.GetMetadata().GetName(), uint32(i)))
+		includedByKinds[e.messages]++
+		machines = slices.AppendSeq(machines, s.MachinesAt(l.pool.GetMetadata().GetName(), uint32(i)))
 		if e.row != nil {
-			v.slots = append(v.slots, SlotOf(s, l.record, e.row))
+			v.slots = append(v.slots, SlotOf(s, l.pool, e.row))
 		}
 	}
 	l.runsChanged = false
@@ -205,7 +207,7 @@ func (l *poolCache) view(s *state.Snapshot) (*Pool, census) {
 func (l *poolCache) recompute(s *state.Snapshot, e *entry, machines []*provisionrv1.Machine) {
 	var c census
 	var holder *provisionrv1.Machine
-	*e = entry{row: e.row, rested: e.rested}
+	*e = entry{row: e.row, wasIdle: e.wasIdle}
 	for _, m := range machines {
 		if m.GetMetadata().GetName() == e.row.GetHolder() {
 			holder = m
@@ -219,13 +221,13 @@ func (l *poolCache) recompute(s *state.Snapshot, e *entry, machines []*provision
 	var slot Slot
 	if e.row != nil {
 		var sums Pool
-		slot = slotWith(s, l.record, e.row, holder)
-		c.countSlot(l.record, slot)
+		slot = slotWith(s, l.pool, e.row, holder)
+		c.countSlot(l.pool, slot)
 		sums.count(slot, 1)
 		e.available, e.upToDate = sums.Available, sums.UpToDate
 		e.messages.worst = slot.downAndNotServing()
 	}
-	c.addRecord(l.record, slot, machines)
+	c.addRecord(l.pool, slot, machines)
 	e.counts, e.records = c.counts, c.records
 	e.messages.delay = c.delay != ""
 	e.messages.down = c.down != ""
@@ -233,5 +235,5 @@ func (l *poolCache) recompute(s *state.Snapshot, e *entry, machines []*provision
 	e.messages.failure = len(c.failures) > 0
 	e.messages.warning = len(c.warnings) > 0
 	restsQuietly := e.resting == 1 && e.messages == messageKinds{}
-	e.rested = e.rested || restsQuietly
+	e.wasIdle = e.wasIdle || restsQuietly
 }

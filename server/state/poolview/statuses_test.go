@@ -42,7 +42,9 @@ func randomStatus(random *rand.Rand, oneIn int) *status {
 	return st
 }
 
-// randomWrite makes one random write.
+// randomWrite makes one random write to a pool of about 60 slots. In the order of the cases, it changes the pool, deletes a slot,
+// deletes a replacement machine, gives a slot a replacement (its Heir), writes that replacement, switches a drain workflow on or off,
+// or, most often, changes a machine's status.
 func (s *fixture) randomWrite(random *rand.Rand, oneIn int) {
 	n := 1 + random.IntN(60)
 	name, other := fmt.Sprint("web-", n), fmt.Sprint("other-", n)
@@ -90,6 +92,7 @@ func TestFollowedStatusEqualsAFreshOne(t *testing.T) {
 			for range random.IntN(5) {
 				s.randomWrite(random, oneIn)
 			}
+			// On every second step, also go back to the earlier snapshot.
 			for _, snapshot := range []*state.Snapshot{s.Read(), earlier}[:1+step%2] {
 				p := snapshot.Pool("web")
 				fresh := poolview.Of(snapshot, p)

@@ -22,7 +22,8 @@ type slotRecord struct {
 	machines []*provisionrv1.Machine
 }
 
-// addRecord adds a slot for a survey. If it has one machine, which is up to date and has nothing to do, it is only counted.
+// addRecord adds a slot to the census, the input of a [survey]. If the slot has a single machine, which is up to date and has nothing
+// to do, the slot is only counted as "resting".
 func (c *census) addRecord(p *provisionrv1.Pool, slot Slot, machines []*provisionrv1.Machine) {
 	stays, agent := slot.Member && state.Stays(p, slot.Index), slot.Holder.GetStatus().GetAgent()
 	alone := !slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool { return m != slot.Holder && m.GetStatus().GetPhase() != gone })
@@ -46,9 +47,12 @@ func hasRefusal(m *provisionrv1.Machine) bool {
 	return slices.ContainsFunc(m.GetStatus().GetWarnings(), loss.IsRefusal)
 }
 
-// A survey compares all slots of a pool with a goal: the generation that a caller waits for. It counts the machines that have reached
-// the goal and collects the obstacles, from which the pool's conditions are computed. A pool is "settled" when it is up to date and no
-// work remains.
+// A survey compares all slots of a pool with a goal: the generation (version of the pool's spec) that a caller waits for. It counts the
+// machines that have "proven" that generation, meaning that they were verified to match it, and collects the obstacles from which
+// [survey.conditions] computes the pool's conditions. A pool is "settled" when it is up to date and no work remains.
+//
+// For example, with minSize 1, if web-1 has proven the goal, web-2 is ready on an older generation and web-3 cannot be launched, then
+// proven is 1, web-2 is behind and awaited, and web-3 is excused.
 type survey struct {
 	view   *Pool
 	pool   *provisionrv1.Pool
@@ -196,6 +200,7 @@ func (s *survey) addVacancy(r *slotRecord) bool {
 		return true
 	case last != nil && s.isRoutineReplacement(last):
 		s.renewing += countIf(s.provedDuringWait(last) && !r.Fails() && !r.launchFailed(), 1)
+	// The slot cannot get a machine, which blocks the pool only if too few machines are ready.
 	case r.launchFailed(), r.Holder == nil && s.census.noRoom != "":
 	case autoscaledSinceGoal && (r.Holder == nil || r.Holder.GetSpec().GetPoolGeneration() > s.goal.Generation):
 		// The autoscaler added this slot after the goal's generation.

@@ -50,16 +50,17 @@ func (w *waitFixture) apply(change func(*provisionrv1.PoolSpec)) {
 	w.put(w.pool, &provisionrv1.Revision{Pool: "web", Generation: w.pool.Metadata.Generation, Spec: w.pool.Spec, At: ago(time.Hour)})
 }
 
-// TestVerdict checks the result of waiting for generation 2. Two machines have proven it. Each case sets the third machine's status,
-// and may change the fixture further.
+// TestVerdict checks the result of waiting until a pool has rolled out generation 2 (the second version of its spec). Two machines have
+// proven it, meaning that they were verified to match it. Each case sets the third machine's status, and may change the fixture
+// further. TIMED_OUT means that the wait would continue.
 func TestVerdict(t *testing.T) {
 	const draining, pending = provisionrv1.Phase_PHASE_DRAINING, provisionrv1.Phase_PHASE_PENDING
 	const reached, behind = "REACHED AS_EXPECTED", "TIMED_OUT MACHINES_BEHIND"
 	done, leaving := &status{Phase: ready, ProvenGeneration: 2}, &status{Phase: draining, ProvenGeneration: 2}
 	broken := &status{Phase: degraded, ProvenGeneration: 1}
-	refused := &status{Phase: ready, ProvenGeneration: 2, Warnings: []*provisionrv1.Failure{{Subject: "deletion"}}}
+	deletionRefused := &status{Phase: ready, ProvenGeneration: 2, Warnings: []*provisionrv1.Failure{{Subject: "deletion"}}}
 	shrink := func(w *waitFixture) { w.pool.Spec.Size, w.pool.Rollout.Members = 2, 2 }
-	renew := func(w *waitFixture) { w.pool.Spec.MachineTtl, w.pool.Spec.MinSize = durationpb.New(time.Hour), nil }
+	limitMachineAge := func(w *waitFixture) { w.pool.Spec.MachineTtl, w.pool.Spec.MinSize = durationpb.New(time.Hour), nil }
 	grow := func(w *waitFixture) {
 		w.pool.Spec.MinSize = nil
 		w.apply(func(s *provisionrv1.PoolSpec) { s.Size = 4 })
@@ -83,14 +84,17 @@ func TestVerdict(t *testing.T) {
 		{"one is behind", &status{Phase: ready, ProvenGeneration: 1}, nil, behind},
 		{"the leader has yet to record it", &status{Phase: ready, ProvenGeneration: 2, ProvenAt: ago(time.Second)}, nil, behind},
 		{"one is booting", &status{Phase: booting}, nil, behind},
+		// With a minSize of 1, the pool does not wait for a machine that is missing for reasons other than the change.
 		{"one cannot be launched", &status{Phase: pending, Failure: &provisionrv1.Failure{}}, nil, reached},
 		{"one went down with the change proven", &status{Phase: unreachable, ProvenGeneration: 2}, nil, reached},
 		{"the last one is being replaced", &status{Phase: draining, ProvenGeneration: 1}, nil, behind},
+		// A machine with a turn may restart its services at any moment.
 		{"a turn", &status{Phase: ready, ProvenGeneration: 2, Turn: &provisionrv1.Turn{}}, nil, "TIMED_OUT MACHINES_RESTARTING"},
 		{"a reboot", &status{Phase: ready, ProvenGeneration: 2, Reboot: &provisionrv1.Reboot{}}, nil, "TIMED_OUT MACHINES_RESTARTING"},
 		{"an agent is gone", done, func(w *waitFixture) { w.goal.Connected = func(id string) bool { return id != "m-3" } }, "TIMED_OUT AGENT_SILENT"},
 		{"a halt in the last wave", done, func(w *waitFixture) { w.pool.Rollout.Halted = "it fails" }, "HALTED HALTED"},
 		{"a pause", &status{Phase: ready, ProvenGeneration: 1}, func(w *waitFixture) { w.pool.Rollout.Paused = "ann" }, "TIMED_OUT PAUSED"},
+		// A failure ends the wait only if both the failure and the wait are at least a minute old, and no deadline is still running.
 		{"a lasting failure", broken, nil, "HALTED MACHINES_FAILING"},
 		{"a lasting failure and a new wait", broken, func(w *waitFixture) { w.goal.Started = noon }, "TIMED_OUT MACHINES_FAILING"},
 		{"a new failure", &status{Phase: degraded, ProvenGeneration: 1, Since: ago(time.Second)}, nil, behind},
@@ -103,8 +107,9 @@ func TestVerdict(t *testing.T) {
 		{"available despite a failure", broken, func(w *waitFixture) { w.goal.Condition = poolview.Available }, "REACHED MACHINES_FAILING"},
 		{"a shrink", leaving, shrink, "TIMED_OUT OLD_MACHINES_REMAIN"},
 		{"a finished shrink", &status{Phase: provisionrv1.Phase_PHASE_GONE}, shrink, reached},
-		{"a shrink of a protected pool", refused, protect, "HALTED LOSS_REFUSED"},
-		{"just after unprotect", refused, func(w *waitFixture) { protect(w); w.pool.Spec.Safety = nil }, "TIMED_OUT OLD_MACHINES_REMAIN"},
+		{"a shrink of a protected pool", deletionRefused, protect, "HALTED LOSS_REFUSED"},
+		{"just after unprotect", deletionRefused, func(w *waitFixture) { protect(w); w.pool.Spec.Safety = nil }, "TIMED_OUT OLD_MACHINES_REMAIN"},
+		// The wait ignores the autoscaler's resizes, which may never end, but follows a person's.
 		{"the autoscaler shrinks", leaving, func(w *waitFixture) { shrink(w); w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5} }, reached},
 		{"the autoscaler grows the pool", done, func(w *waitFixture) { w.pool.Spec.Scaling = &provisionrv1.Scaling{Max: 5}; grow(w) }, reached},
 		{"a person grows the pool", done, grow, behind},
@@ -117,8 +122,10 @@ func TestVerdict(t *testing.T) {
 				w.put(m)
 			}
 		}, reached},
-		{"an aged machine was proven during the wait", &status{Phase: draining, ProvenGeneration: 2, ProvenAt: ago(time.Minute)}, renew, reached},
-		{"an aged machine was proven before the wait", leaving, renew, "TIMED_OUT TOO_FEW_MACHINES"},
+		// A routine replacement does not block the wait if the old machine was proven while the caller waited.
+		{"an aged machine was proven during the wait", &status{Phase: draining, ProvenGeneration: 2, ProvenAt: ago(time.Minute)},
+			limitMachineAge, reached},
+		{"an aged machine was proven before the wait", leaving, limitMachineAge, "TIMED_OUT TOO_FEW_MACHINES"},
 		{"another change", done, func(w *waitFixture) { w.apply(func(s *provisionrv1.PoolSpec) { s.Variables = nil }) }, "SUPERSEDED AS_EXPECTED"},
 		{"a deletion", done, func(w *waitFixture) { w.pool.Metadata.Deleted = ago(0) }, "DELETED DELETING"},
 		{"another pool has the name", done, func(w *waitFixture) { w.goal.UID = "earlier" }, "DELETED UNSPECIFIED"},
@@ -145,6 +152,8 @@ func TestPoolWithAMachineBehindIsNotReady(t *testing.T) {
 	}
 }
 
+// An agent knows only that it waits for its turn to restart a service. If the cause is a maintenance window or another machine's hold,
+// the message must give the leader's more specific reason.
 func TestVerdictSaysWhyAMachineGetsNoTurn(t *testing.T) {
 	for kind, hold := range map[provisionrv1.WaitKind]*provisionrv1.Hold{
 		provisionrv1.WaitKind_WAIT_KIND_WINDOW: nil, provisionrv1.WaitKind_WAIT_KIND_MACHINE: {Until: ago(-time.Hour)},

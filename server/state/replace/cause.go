@@ -25,12 +25,13 @@ const (
 	Changed       // its pool has changed in a way that cannot be applied to an existing machine
 )
 
-// decideCause sets Cause and Why for the slot's existing machine, d.Old. If the machine matches its pool, it sets Growths instead.
+// decideCause decides whether the slot's existing machine, d.Old, must be replaced, and sets Cause and Why. If the machine matches its
+// pool, it sets Growths (the disks to enlarge in place) instead.
 func (d *decision) decideCause() {
 	// A machine that was readopted after a restore of the cluster was created for a generation that the restore lost, so it must be
 	// compared even if its generation number matches. RestoreID is the time of the restore.
-	mayBeTakenBack := d.s.RestoreID() != 0 && state.Served(d.Old) && d.Old.GetMetadata().GetCreated().AsTime().UnixNano() < d.s.RestoreID()
-	if mayBeTakenBack || d.Old.GetSpec().GetPoolGeneration() != d.Pool.GetMetadata().GetGeneration() {
+	mayBeReadopted := d.s.RestoreID() != 0 && state.Served(d.Old) && d.Old.GetMetadata().GetCreated().AsTime().UnixNano() < d.s.RestoreID()
+	if mayBeReadopted || d.Old.GetSpec().GetPoolGeneration() != d.Pool.GetMetadata().GetGeneration() {
 		d.compareWithPool()
 	}
 	end, hasLifetime := state.EndOfLife(d.newest, d.Old)
@@ -57,7 +58,9 @@ func (d *decision) due(t time.Time) bool {
 	return !t.After(d.Now)
 }
 
-// compareWithPool sets Differs, Misplaced and Recovers.
+// compareWithPool sets Differs (how the machine differs from its pool), Misplaced (it is at the wrong provider or network) and
+// Recovers. A misplaced machine "recovers" if it is starting at the provider that has the slot's data, so that the data can be copied
+// from it. It is not replaced until it has been ready.
 func (d *decision) compareWithPool() {
 	d.Differs = d.s.Misplaced(d.Pool, d.Old)
 	d.Misplaced = d.Differs != ""
@@ -71,8 +74,8 @@ func (d *decision) compareWithPool() {
 	d.Recovers = startsWithData && !d.keepsOtherDisks() && !d.blockedByOwnGeneration()
 }
 
-// blockedByOwnGeneration reports whether the machine has not been launched, and the generation that it was created for expects the
-// slot's data on other disks. A move must not lift that block.
+// blockedByOwnGeneration reports whether the machine cannot be launched, because the version of the pool's spec that it was created for
+// expects the slot's data on other disks. Such a machine must stay blocked even if the pool then moves to another provider.
 func (d *decision) blockedByOwnGeneration() bool {
 	if d.Old.GetStatus().GetLaunch() != nil || d.Old.GetSpec().GetPoolGeneration() == d.row.GetDisksWith().GetPoolGeneration() {
 		return false

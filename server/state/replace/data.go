@@ -18,8 +18,12 @@ const setsPerIncarnation = 1000
 
 // Data returns the location of the kept disks that contain a slot's current data, or nil if none are known.
 //
-// Kept disks outlive their machine and pass to the slot's next machine. A slot's kept disks form a numbered "set" at one provider, and
-// a move to another provider starts a new set.
+// A slot, such as db-1, is filled by successive machines, and its kept disks pass from each machine to the next. The kept disks form a
+// numbered "set" at one provider, and a move to another provider starts a new set. For example, db-1 begins with set 0 at east, and has
+// set 1 once its data has been copied to west.
+//
+// In the result, Released means that the slot has given up the whole set, Left that it has stopped using one disk, and Begun describes
+// a set that a move has started to fill.
 func Data(s *state.Snapshot, slot string) *raftlogv1.DiskHome {
 	if holder := s.Machine(s.Slot(slot).GetHolder()); state.Served(holder) {
 		return DataWith(s, holder)

@@ -124,7 +124,8 @@ func (d *decision) isHolder() bool {
 	return d.Old != nil && d.row.GetHolder() == d.Old.GetMetadata().GetName()
 }
 
-// handsOver reports whether the old machine can stay until a new one takes over. One that has never come up is simply deleted.
+// handsOver reports whether the old machine can stay until its replacement takes over. A machine that has never come up is simply
+// deleted.
 func (d *decision) handsOver() bool {
 	switch phase := d.Old.GetStatus().GetPhase(); {
 	case d.Old == nil:

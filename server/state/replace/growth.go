@@ -16,8 +16,9 @@ type Growth struct {
 	Disk, Gib uint32
 }
 
-// resized returns the kept disks (disks that outlive their machine) whose size in the pool differs from the size in the machine's spec,
-// and for which that is no reason to replace the machine: the size was lowered, or the provider can enlarge disks.
+// resized returns the kept disks (disks that outlive their machine) whose size has changed in the pool's spec without requiring a new
+// machine. That is the case if the size was raised and the provider can enlarge disks in place, or if it was lowered, because a
+// replacement would get the same disk.
 func (d *decision) resized() (all []Growth) {
 	m := d.Old
 	made := m.GetSpec().GetHardware().GetDisks()

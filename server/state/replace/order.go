@@ -26,6 +26,8 @@ const (
 	StopThenRename
 )
 
+// decideOrder decides whether the replacement (d.To) starts beside the old machine (d.Old) or after it, and sets Order and the related
+// fields of the [Decision].
 func (d *decision) decideOrder() {
 	oldSpec := d.Old.GetSpec()
 	elsewhere := oldSpec.GetProvider() != d.To.GetProvider() || oldSpec.GetNetwork() != d.To.GetNetwork()

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// nextSpec returns the spec of the machine that the pool wants in the slot.
+// nextSpec returns the spec of the next machine for a slot (a stable identity in a pool, such as db-1), including the provider and
+// network in which to launch it.
 func (d *decision) nextSpec() *provisionrv1.MachineSpec {
 	provider := d.nextProvider()
 	pool := state.At(d.Pool, provider)
@@ -31,7 +32,7 @@ func (d *decision) nextProvider() string {
 	if state.FallsBack(d.Pool) {
 		holder := d.s.Machine(d.row.GetHolder()).GetSpec()
 		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider(), d.providerOfUnreadyMachine()} {
-			if state.Names(d.Pool, provider) {
+			if state.UsesProvider(d.Pool, provider) {
 				return provider
 			}
 		}
@@ -63,10 +64,10 @@ func latest(machines iter.Seq[*provisionrv1.Machine], matches func(*provisionrv1
 // TiedTo returns the provider that has a slot's kept disks (the disks that outlive its machines), or "" if none of the pool's providers
 // has them.
 func TiedTo(s *state.Snapshot, pool *provisionrv1.Pool, slot string) string {
-	if at := s.Slot(slot).GetDisksWith().GetProvider(); state.Names(pool, at) {
+	if at := s.Slot(slot).GetDisksWith().GetProvider(); state.UsesProvider(pool, at) {
 		return at
 	}
-	if home := s.DiskHome(slot); !home.GetReleased() && state.Names(pool, home.GetProvider()) {
+	if home := s.DiskHome(slot); !home.GetReleased() && state.UsesProvider(pool, home.GetProvider()) {
 		return home.GetProvider()
 	}
 	return ""
@@ -121,14 +122,15 @@ func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index ui
 	return settledLeavesMoreData || settledBlocksUpgrade
 }
 
-// Interim predicts the machine that a slot may get before the rollout brings it the pool's newest generation, or returns nil. See
-// [Successor].
+// Interim predicts the machine that a slot may get before a rollout brings it the pool's newest generation, or returns nil. For
+// example, while generation 3 is paused, an empty slot is filled from generation 2. Generation 3 then applies to that machine and its
+// disks, which do not exist yet. See also [Successor].
 func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
 	slot := state.SlotNamed(pool.GetMetadata().GetName(), index)
 	holder := s.Machine(s.Slot(slot).GetHolder())
 	starts := holder.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(holder)
 	if starts && state.DisksOf(holder) == nil && s.DiskHome(slot) != nil {
-		return predictedMachine(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its services may have outdated the kept disks.
+		return predictedMachine(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its data may be newer than the kept disks.
 	}
 	rolloutMayWait := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
 	settlesImmediately := !rolloutMayWait && !s.HasMachines(pool.GetMetadata().GetName())
@@ -140,14 +142,14 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	}
 	next := Successor(s, pool, index)
 	if made := holder.GetSpec(); next == nil && keepsAny(made.GetHardware()) && holder.GetStatus().GetLaunch() == nil {
-		return predictedMachine(made, By(s, holder).Set, state.Wanted(pool, holder)) // It has no disks yet, but does not wait for the waves.
+		return predictedMachine(made, By(s, holder).Set, state.Wanted(pool, holder)) // It will get its disks regardless of the rollout.
 	}
 	return next
 }
 
-// SetBack predicts the machine that a slot gets if its current machine is lost during a rollout. That machine is created from the
-// settled generation, even if the slot already had a newer one. SetBack returns nil if no rollout is under way.
-func SetBack(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
+// ReplacementIfLost predicts the machine that a slot gets if its current machine is lost during a rollout. That machine is created from
+// the settled generation, even if the slot already had a newer one. It returns nil if no rollout is under way.
+func ReplacementIfLost(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
 	settled := state.Wanted(pool, nil)
 	if settled == pool.GetMetadata().GetGeneration() {
 		return nil

@@ -57,7 +57,9 @@ func decideAfterChange(t *testing.T, fields string, editDisks func(*raftlogv1.Di
 	return Decide(&tx.Snapshot, Slot{Pool: newPool, Index: 1, Old: m})
 }
 
-// TestExamples checks the table of examples in the package comment.
+// TestExamples checks the table of examples in the package comment. For each new spec it expects why the machine is replaced, in which
+// order, what happens to its kept disk, and how many disks are enlarged in place. With the cause None, the order and fate say what
+// would happen if the machine died.
 func TestExamples(t *testing.T) {
 	type result struct {
 		cause   Cause
@@ -80,6 +82,8 @@ func TestExamples(t *testing.T) {
 			t.Errorf("%s: got %+v and the block %v, want %+v", fields, got, r.Block, want)
 		}
 	}
+	// These changes are blocked: a provider reattaches disks only at the same position, and a copy to another provider needs a listed
+	// file system whose path stays the same.
 	for fields, want := range map[string]Obstacle{
 		east + dataOnDisk2: Renumbered,
 		west + oneKept + "filesystems: [{path: /srv/data, disk: 1}], ": Remounted,
@@ -91,6 +95,8 @@ func TestExamples(t *testing.T) {
 	}
 }
 
+// If a pool moves while a slot has disks but no machine, a temporary machine (Via) is launched at the old provider to copy the data
+// from. That is not done for the disks of a deleted pool of the same name.
 func TestDataWithoutAMachineIsFetchedOnlyForItsOwnPool(t *testing.T) {
 	if r := decideAfterChange(t, west+oneKept+dataOnDisk1, func(*raftlogv1.DiskHome) {}); r.Via.GetProvider() != "east" || r.Block != nil {
 		t.Errorf("got %+v, want a machine at east first", r)
@@ -101,6 +107,7 @@ func TestDataWithoutAMachineIsFetchedOnlyForItsOwnPool(t *testing.T) {
 	}
 }
 
+// A disk that the slot had stopped using is attached again when the pool lists it, and is reported as returning with outdated data.
 func TestDiskThatWasLeftBehindIsKnownToBeOutdated(t *testing.T) {
 	r := decideAfterChange(t, east+oneKept+dataOnDisk1, func(h *raftlogv1.DiskHome) { h.Disks[0].Left = true })
 	if got := r.With(Returns); len(got) != 1 || len(r.Disks) != 1 {
@@ -108,6 +115,8 @@ func TestDiskThatWasLeftBehindIsKnownToBeOutdated(t *testing.T) {
 	}
 }
 
+// A move creates a numbered set of disks at the new provider. After an interrupted move, that set is reused only if the same data is
+// copied to the same disks.
 func TestUnfinishedSetIsResumedOnlyForTheSameCopy(t *testing.T) {
 	begun := decideAfterChange(t, west+oneKept+dataOnDisk1, nil).Begun
 	for fields, resumes := range map[string]bool{
@@ -121,6 +130,7 @@ func TestUnfinishedSetIsResumedOnlyForTheSameCopy(t *testing.T) {
 	}
 }
 
+// The disk is recorded with an earlier mount point, so only its file system's label identifies it as /data.
 func TestSlotThatMissedANewPathIsFoundByItsLabel(t *testing.T) {
 	r := decideAfterChange(t, west+dataOnDisk2, func(h *raftlogv1.DiskHome) { h.Disks[0].Path = "/earlier" })
 	if got := r.With(Copied); len(got) != 1 || got[0].Onto != 2 || got[0].Path != "/data" {
@@ -128,6 +138,7 @@ func TestSlotThatMissedANewPathIsFoundByItsLabel(t *testing.T) {
 	}
 }
 
+// Once the slot's data has been given up (Released), a move has nothing to copy and nothing to wait for.
 func TestDataThatWasGivenUpIsNoLoss(t *testing.T) {
 	if r := decideAfterChange(t, west+oneKept+dataOnDisk1, func(h *raftlogv1.DiskHome) { h.Released = true }); len(r.Disks) > 0 || r.Block != nil {
 		t.Errorf("got %+v, want an empty start", r)

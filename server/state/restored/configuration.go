@@ -20,9 +20,11 @@ const (
 	PartHold     = "its maintenance hold"
 )
 
-// SkipsToNewest reports whether a machine whose configuration differs from the restored state in the given parts must get its pool's
-// newest generation without waiting for its wave. That is so if an operator has applied the newest generation since the restore. The
-// machine would otherwise first be reverted to the snapshot's older generation.
+// SkipsToNewest reports whether a machine must get the newest version (generation) of its pool's spec at once, instead of when the
+// rollout reaches it. differs lists the parts in which the machine's configuration differs from the restored state.
+//
+// For example, a machine runs a spec that is newer than the restored snapshot, and an operator applies that spec again. If the machine
+// waited for the rollout, it would first be reverted to the snapshot's older spec.
 func SkipsToNewest(s *state.Snapshot, m *provisionrv1.Machine, differs []string) bool {
 	pool := s.Pool(m.GetSpec().GetPool())
 	if pool == nil || state.Wanted(pool, m) == pool.GetMetadata().GetGeneration() {

@@ -17,9 +17,9 @@ func Newer(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	return r != nil && last != nil && r.GetRestore() != last.GetId() && !inSnapshot
 }
 
-// Returns reports whether the machine of a receipt should be taken back into its slot, because the restored state lacks it, or knows it
-// only from before it began to serve.
-func Returns(s *state.Snapshot, r *raftlogv1.Receipt) bool {
+// ShouldReadopt reports whether the machine of a receipt should be taken back into its slot (its position in a pool, such as db-1).
+// That is so if the restored state lacks the machine, or knows it only from before it began to serve.
+func ShouldReadopt(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	id := r.GetMachine().GetMetadata().GetName()
 	if r == nil || r.GetRestore() == s.RestoreID() {
 		return false
@@ -71,6 +71,8 @@ func Obstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
 	return cmp.Or(slotObstacle(s, r), addressObstacle(s, r))
 }
 
+// slotObstacle returns why another machine has a better claim to the slot, or "". A slot's holder is its current machine, and its heir
+// is the replacement that is being prepared.
 func slotObstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
 	own, name := r.GetMachine().GetMetadata(), r.GetMachine().GetSpec().GetSlot()
 	slot := s.Slot(name)
@@ -85,6 +87,8 @@ func slotObstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
 	return ""
 }
 
+// addressObstacle returns which other machine has one of the receipt's addresses, or "". It ignores the machine that the receipt's
+// machine has replaced.
 func addressObstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
 	m := r.GetMachine()
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
