@@ -50,7 +50,7 @@ func (s *manifestService) applyAndWait(ctx context.Context, req *provisionrv1.Ap
 func generationOf(s *state.Snapshot, applied *provisionrv1.Pool) uint64 {
 	name := applied.GetMetadata().GetName()
 	for _, r := range slices.Backward(slices.Collect(s.Revisions(name))) {
-		if state.SameForMachines(r.GetSpec(), applied.GetSpec()) {
+		if state.SpecsEqualForMachines(r.GetSpec(), applied.GetSpec()) {
 			return r.GetGeneration()
 		}
 	}

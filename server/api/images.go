@@ -76,7 +76,7 @@ func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.Adopt
 func selectorsFor(snapshot *state.Snapshot, pool *provisionrv1.Pool, req *provisionrv1.AdoptImageRequest) ([]*provisionrv1.ImageSelector, error) {
 	providers := spec.Providers(pool.GetSpec())
 	switch hint := "give --provider with one of " + strings.Join(providers, ", "); {
-	case state.Names(pool, req.Provider):
+	case state.UsesProvider(pool, req.Provider):
 		providers = []string{req.Provider}
 	case req.Provider != "":
 		return nil, errs.New(errs.Invalid, "pool %s does not use provider %q", req.Pool, req.Provider).WithHint("%s", hint)

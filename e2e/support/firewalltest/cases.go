@@ -26,9 +26,9 @@ var peers = []firewall.Peer{
 
 // World returns the pools and machines that the cases' rules can refer to. The tested pool has two machines. The pools "near" (one
 // machine) and "none" (empty) share its network, and "far" (one machine) is in another network.
-func World(pool string) firewall.World {
+func World(pool string) firewall.Topology {
 	all := append(slices.Clone(peers), firewall.Peer{Name: pool, Beside: true, Network: netip.MustParsePrefix(Network)})
-	return firewall.World{
+	return firewall.Topology{
 		Pool: pool, Network: netip.MustParsePrefix(Network),
 		Peers: func() []firewall.Peer { return all },
 		Peer: func(name string) (firewall.Peer, bool) {

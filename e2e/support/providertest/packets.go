@@ -72,7 +72,7 @@ func Packets(t *testing.T, pool string, ensure func([]provider.FirewallRule) []p
 }
 
 // cloudAdmits reports whether any of a cloud's rules admits a packet.
-func cloudAdmits(world firewall.World, rules []provider.FirewallRule, p firewall.Packet) bool {
+func cloudAdmits(world firewall.Topology, rules []provider.FirewallRule, p firewall.Packet) bool {
 	protocols := []string{"all", string(p.Protocol)}
 	if p.Protocol == firewall.ICMP && p.From.Is6() {
 		protocols = []string{"all", "icmp6", "ipv6-icmp", "58"}

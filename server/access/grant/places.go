@@ -34,7 +34,7 @@ func (c change) checkPlaces() error {
 }
 
 func usesProvider(p *provisionrv1.Pool, provider string) bool {
-	return p != nil && state.Names(p, provider)
+	return p != nil && state.UsesProvider(p, provider)
 }
 
 // checkNetwork refuses a change of network unless the grant lists the new one. A grant that lists no networks allows the default

@@ -39,7 +39,7 @@ tags:
 paths:
   /v1/apply:
     post:
-      description: Apply creates or updates the objects atomically. Repeated with the same key, it returns the original version but recomputes changes.
+      description: Apply creates or updates the objects atomically. If it is repeated with the same idempotency key, it returns the original version but recomputes changes.
       operationId: Apply
       parameters:
         - $ref: '#/components/parameters/Wait'
@@ -220,7 +220,7 @@ paths:
       x-role: admin
   /v1/cluster/join-tokens/{id}:
     delete:
-      description: DeleteJoinToken ends an unused token from CreateJoinToken or AdoptMachine.
+      description: DeleteJoinToken revokes an unused token from CreateJoinToken or AdoptMachine.
       operationId: DeleteJoinToken
       parameters:
         - description: The ID from ListJoinTokens.
@@ -973,7 +973,7 @@ paths:
       x-role: operator
   /v1/machines/{name}/usage:
     get:
-      description: GetMachineUsage asks a machine's agent what is in use now, and for the state of its services. Nothing of it is stored.
+      description: GetMachineUsage queries a machine's agent for its current resource usage and the state of its services. The result is not stored.
       operationId: GetMachineUsage
       parameters:
         - example: web-1
@@ -1100,7 +1100,7 @@ paths:
       x-role: admin
   /v1/machines/{name}:enforce:
     post:
-      description: EnforceMachine lets a machine that was adopted with audit correct its differences.
+      description: EnforceMachine ends the audit mode of an adopted machine, so that its agent corrects differences from the desired state.
       operationId: EnforceMachine
       parameters:
         - example: web-1
@@ -1829,7 +1829,7 @@ paths:
       x-role: operator
   /v1/pools/{pool}/proofs:
     get:
-      description: ListProofs returns the last reported result for each machine and assumption. Those of a disconnected agent are marked as missing.
+      description: ListProofs returns the last reported result for each machine and assumption. Results from a disconnected agent are marked as missing.
       operationId: ListProofs
       parameters:
         - example: web
@@ -1865,7 +1865,7 @@ paths:
       x-role: viewer
   /v1/pools/{pool}/wait:
     get:
-      description: Wait returns when a pool has reached a condition with a generation, when it cannot reach it, or when the timeout has passed. Each of these is a successful call, so check the result.
+      description: Wait blocks until a generation of a pool reaches a condition, can no longer reach it, or the timeout expires. The call succeeds in all three cases, so check the result.
       operationId: Wait
       parameters:
         - example: web
@@ -1879,7 +1879,7 @@ paths:
           name: uid
           schema:
             type: string
-        - description: 'The generation to wait for, as Apply returns it. Later generations that only resize the pool continue it. Default: the current one.'
+        - description: 'The generation to wait for, as Apply returns it. Later generations that only resize the pool count as the same generation. Default: the current one.'
           in: query
           name: generation
           schema:
@@ -1892,14 +1892,14 @@ paths:
             anyOf:
               - $ref: '#/components/schemas/ConditionType'
               - type: integer
-        - description: 'How long to wait. Maximum: 3600s. Default: 0s, which returns the present verdict at once.'
+        - description: 'How long to wait. Maximum: 3600s. Default: 0s, which returns the current result at once.'
           in: query
           name: timeout
           schema:
             examples:
               - 30s
             type: string
-        - description: 'To continue a wait that timed out, send the uid, generation and started of its response. Failing machines end a wait only once it has lasted for a minute. Default: now.'
+        - description: 'To continue a wait that timed out, send the uid, generation and started of its response. Failing machines end a wait only once the wait has lasted for a minute. Default: now.'
           in: query
           name: started
           schema:
@@ -2106,7 +2106,7 @@ paths:
       x-role: viewer
   /v1/providers/{name}:check:
     get:
-      description: CheckProvider asks a provider's account, without changing it, for the permissions, quotas and routes that machines need.
+      description: CheckProvider checks that a provider's account has the permissions, quotas and routes that machines need. It does not change the account.
       operationId: CheckProvider
       parameters:
         - example: local
@@ -2422,7 +2422,7 @@ paths:
       x-role: operator
   /v1/rollouts/{pool}:adoptImage:
     post:
-      description: AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and none is replaced.
+      description: AdoptImage pins the image that a pool's selector resolves to now. New machines get it, and existing machines are not replaced.
       operationId: AdoptImage
       parameters:
         - example: web
@@ -2455,7 +2455,7 @@ paths:
       x-role: operator
   /v1/rollouts/{pool}:pause:
     post:
-      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent machines are neither started nor replaced.
+      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and unreachable machines are neither started nor replaced.
       operationId: PauseRollout
       parameters:
         - description: If empty, all pools are paused.
@@ -2559,7 +2559,7 @@ paths:
       x-role: operator
   /v1/rollouts:pause:
     post:
-      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and silent machines are neither started nor replaced.
+      description: PauseRollout stops healthy machines from being interrupted until ResumeRollout. Turns in progress finish. Stopped and unreachable machines are neither started nor replaced.
       operationId: PauseRollouts
       parameters:
         - $ref: '#/components/parameters/IdempotencyKey'
@@ -2808,7 +2808,7 @@ paths:
       x-role: admin
   /v1/server/test-notice:
     post:
-      description: Sends a test notice to each notification target of the server that answers, once, and reports what each said.
+      description: SendTestNotice sends one test notification to each notification target of the server that answers, and reports each result.
       operationId: SendTestNotice
       requestBody:
         content:
@@ -3097,7 +3097,7 @@ paths:
           name: package
           schema:
             type: string
-        - description: Compares those packages with a version, in the order of each machine's distribution. If it has no epoch, theirs are ignored.
+        - description: Compares the selected packages with this version, using the version ordering of each machine's distribution. If this version has no epoch, the packages' epochs are ignored.
           in: query
           name: olderThan
           schema:
@@ -3236,7 +3236,7 @@ paths:
       x-role: admin
   /v1/users/{user}/leftovers:
     get:
-      description: ListLeftovers returns what a user has made or learned that stays in force without the user, and how to end each. It also answers for a user who was deleted.
+      description: ListLeftovers lists the items that a user created or read and that remain valid without the user, and how to revoke each. It also works for a deleted user.
       operationId: ListLeftovers
       parameters:
         - description: The user's name. Earlier users of the same name are included.
@@ -4481,7 +4481,7 @@ components:
             - string
             - "null"
         allowLockout:
-          description: Enforce the pool even if that locks people out. Otherwise such a machine only reports differences until EnforceMachine.
+          description: Enforce the pool's spec even if that locks people out of the machine. Otherwise such a machine only reports differences until EnforceMachine is called.
           type:
             - boolean
             - "null"
@@ -4498,7 +4498,7 @@ components:
     AdoptMachineResponse:
       properties:
         audit:
-          description: Confirms the request's audit, which servers before 0.4.0 ignore.
+          description: True if the server honored the request's audit field. Servers before 0.4.0 ignore that field.
           type: boolean
         command:
           description: A command line to run as root on the machine. It contains the machine's one-time join token.
@@ -4710,7 +4710,7 @@ components:
         origins:
           additionalProperties:
             $ref: '#/components/schemas/OriginInput'
-          description: Where the pools among the objects come from, by name. It is stored as their origin from feature level 6, and ignored before. An empty entry removes the origin. A pool without an entry keeps it.
+          description: Where the manifest of each pool comes from, keyed by pool name. It is stored as the pool's origin from feature level 6, and ignored below that level. An empty entry removes the origin. A pool without an entry keeps its origin.
           maxProperties: 1000
           type:
             - object
@@ -4899,7 +4899,7 @@ components:
           description: 'The provider''s state: starting, running, stopped or gone; empty if there is no instance. For a kept disk, its number, its size, and whether it is current, superseded (by a verified copy), not copied, or of an unfinished move. For a firewall group, the rule.'
           type: string
         verdict:
-          description: One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch during launch or deletion), kept (a kept disk) or altered (a rule that a pool's firewall group has or lacks, unlike its manifest). A baked image is cached (in use, or being made) or garbage (about to be deleted).
+          description: One of matched, orphan (an instance without a record), missing (a record without an instance), expected (a temporary mismatch during launch or deletion), kept (a kept disk) or altered (a rule in which a pool's firewall group differs from the manifest). A baked image is cached (in use, or being made) or garbage (about to be deleted).
           type: string
       required:
         - machine
@@ -5005,10 +5005,10 @@ components:
         - servicesCertificate
       type: object
     AutomaticDeletion:
-      description: AutomaticDeletion sums up the machines that one standing setting has deleted from one pool.
+      description: AutomaticDeletion summarizes the machines that were deleted from one pool because of one setting, such as scaling or ttl.
       properties:
         count:
-          description: How many machines were deleted from first to last.
+          description: How many machines were deleted between the times in first and last.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -5020,7 +5020,7 @@ components:
           format: date-time
           type: string
         machines:
-          description: The names of the latest machines, at most ten, with the last one at the end.
+          description: The names of up to ten most recently deleted machines, oldest first.
           items:
             type: string
           type: array
@@ -5163,7 +5163,7 @@ components:
         - region
       type: object
     BackupReport:
-      description: BackupReport is what is known of a slot's backups.
+      description: BackupReport is the state of a slot's backups.
       properties:
         error:
           description: Why the latest attempt failed. Empty if it did not.
@@ -5174,10 +5174,10 @@ components:
             type: string
           type: array
         repository:
-          description: A hash that changes with the repository, and when that is lost.
+          description: A hash that identifies the repository. It changes when the repository is changed or lost.
           type: string
         since:
-          description: Since when the slot is to be backed up. Set only in a Slot.
+          description: When backups were enabled for the slot. Set only in a Slot.
           format: date-time
           type: string
         snapshot:
@@ -5198,7 +5198,7 @@ components:
       type: object
     BackupReportInput:
       additionalProperties: false
-      description: BackupReport is what is known of a slot's backups.
+      description: BackupReport is the state of a slot's backups.
       properties:
         error:
           description: Why the latest attempt failed. Empty if it did not.
@@ -5213,12 +5213,12 @@ components:
             - array
             - "null"
         repository:
-          description: A hash that changes with the repository, and when that is lost.
+          description: A hash that identifies the repository. It changes when the repository is changed or lost.
           type:
             - string
             - "null"
         since:
-          description: Since when the slot is to be backed up. Set only in a Slot.
+          description: When backups were enabled for the slot. Set only in a Slot.
           format: date-time
           type:
             - string
@@ -5243,10 +5243,10 @@ components:
       description: BackupStatus sums up a pool's backups.
       properties:
         failedDrill:
-          description: The run of a drill that has failed, until one of the same slot succeeds.
+          description: The workflow run of a failed drill. It is cleared when a drill of the same slot succeeds.
           type: string
         notShown:
-          description: What that drill did not show, such as that a check passes which needs other machines.
+          description: What the last successful drill could not verify, for example a check that needs other machines.
           items:
             type: string
           type: array
@@ -5256,7 +5256,7 @@ components:
             type: string
           type: array
         oldest:
-          description: The time of the oldest of the other slots' last backups.
+          description: The time of the latest backup of the slot that was backed up least recently. Slots without a backup are ignored.
           format: date-time
           type: string
         onOwnDisk:
@@ -5267,12 +5267,12 @@ components:
           format: date-time
           type: string
         shown:
-          description: What that drill showed, such as that a service stayed up. Empty if its agent was too old to say.
+          description: What the last successful drill verified, for example that a service stayed up. Empty if the agent was too old to report it.
           items:
             type: string
           type: array
         slots:
-          description: The number of slots that are to be backed up, and of those that have no backup yet.
+          description: The number of slots that should be backed up.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -5281,6 +5281,7 @@ components:
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         without:
+          description: The number of slots that should be backed up but have no backup yet.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -5299,12 +5300,12 @@ components:
       description: BackupStatus sums up a pool's backups.
       properties:
         failedDrill:
-          description: The run of a drill that has failed, until one of the same slot succeeds.
+          description: The workflow run of a failed drill. It is cleared when a drill of the same slot succeeds.
           type:
             - string
             - "null"
         notShown:
-          description: What that drill did not show, such as that a check passes which needs other machines.
+          description: What the last successful drill could not verify, for example a check that needs other machines.
           items:
             type: string
           type:
@@ -5318,7 +5319,7 @@ components:
             - array
             - "null"
         oldest:
-          description: The time of the oldest of the other slots' last backups.
+          description: The time of the latest backup of the slot that was backed up least recently. Slots without a backup are ignored.
           format: date-time
           type:
             - string
@@ -5335,14 +5336,14 @@ components:
             - string
             - "null"
         shown:
-          description: What that drill showed, such as that a service stayed up. Empty if its agent was too old to say.
+          description: What the last successful drill verified, for example that a service stayed up. Empty if the agent was too old to report it.
           items:
             type: string
           type:
             - array
             - "null"
         slots:
-          description: The number of slots that are to be backed up, and of those that have no backup yet.
+          description: The number of slots that should be backed up.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -5355,6 +5356,7 @@ components:
             - string
             - "null"
         without:
+          description: The number of slots that should be backed up but have no backup yet.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -5363,22 +5365,22 @@ components:
             - "null"
       type: object
     Backups:
-      description: 'Backups says what restic saves of a pool''s data, where and when. Its scripts run with bash -e -o pipefail, or with the interpreter of their #! line.'
+      description: 'Backups configures which of a pool''s data is backed up with restic, where to, and when. Backups belong to a slot: a stable machine name such as db-1. The scripts run with bash -e -o pipefail, or with the interpreter of their #! line.'
       properties:
         after:
-          description: A script that follows each backup, whatever has failed. It must be safe to repeat.
+          description: A script that runs after each backup, even if an earlier step failed. It must be idempotent.
           type: string
         appendOnly:
-          description: The pool may only add to the repository, so it forgets and prunes nothing.
+          description: Set this if the repository is append-only. The pool then never deletes snapshots or prunes data.
           type: boolean
         before:
-          description: A script that precedes each backup. If it fails, none is made.
+          description: A script that runs before each backup. If it fails, no backup is made.
           type: string
         drill:
           $ref: '#/components/schemas/Drill'
-          description: How restores are tried.
+          description: Settings for drills, which test a backup by restoring it onto a temporary machine.
         dump:
-          description: A script whose standard output is saved. Requires load. It must succeed and print something. In restic, it is the file /dump, and a snapshot's host is its slot.
+          description: A script whose standard output is backed up. It must succeed, and its output must not be empty. Requires load. In restic, the output is stored as the file /dump, and the snapshot's host name is the slot's name.
           type: string
         environment:
           additionalProperties:
@@ -5392,36 +5394,36 @@ components:
           type: array
         keep:
           $ref: '#/components/schemas/Retention'
-          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6. Pruning is daily. Deleting a pool deletes no snapshots.'
+          description: 'How many snapshots to keep for each slot. The repository is pruned daily. Deleting a pool does not delete its snapshots. Default: last 10, daily 7, weekly 4 and monthly 6.'
         load:
-          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run. Files that it makes must belong to the service. Without paths, the present data is dumped first if possible.
+          description: A script that restores a dump from standard input. If paths is set, the script populates those paths while the services are stopped. Otherwise the services keep running, and the current data is dumped first if possible. Files that the script creates must be owned by the service's account.
           type: string
         maxAge:
-          description: 'The age of a slot''s last backup at which the proof backup fails. Default: 30h.'
+          description: 'The maximum age of a slot''s latest backup. Beyond it, the proof named backup fails. Default: 30h.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         oncePer:
           description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
           type: string
         paths:
-          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest. The other paths are still saved. Owners are restored by name.
+          description: The directories or files that contain the data. They are backed up unless dump is set, and a restore replaces them. A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest. The other paths are still saved. Owners are restored by name.
           items:
             type: string
           type: array
         repository:
-          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: the pool''s own repository below the cluster''s default, if the cluster had one when the pool got its backups and secret is not set. Otherwise it is /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
+          description: 'The restic repository, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. The value is a template. Default: a repository for this pool below the cluster''s default repository, if that was configured when the pool''s backups were enabled and secret is not set. Otherwise the default is /var/backups/provisionr. Only a local provider stores this directory outside the machine, and only if the container was booted by 0.4.0 or later and the data directory supports ID-mapped mounts.'
           type: string
         schedule:
-          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour or half the interval. Without stop, a timer runs them, which needs no server and ignores workflow suspend: see provisionr logs MACHINE timer-provisionr-backup.'
+          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour or half the interval. Without stop, a timer on each machine runs the backups. The timer works without a server and is not affected by `provisionr workflow suspend`. To read its log, run `provisionr logs MACHINE timer-provisionr-backup`.'
           type: string
         secret:
-          description: 'The name of the secret with the repository''s password. Required with repository. Default: a password derived for the pool in the cluster''s default repository, and the password provisionr elsewhere.'
+          description: 'The name of the secret with the repository''s password. Required with repository. Default: in the cluster''s default repository, a password derived for the pool; elsewhere, the literal password `provisionr`.'
           type: string
         startFrom:
-          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore. It starts empty only if neither repository nor cluster knows a snapshot. With once_per pool, all start from the first slot''s.'
+          description: 'Restore new machines automatically. The value is self or the name of another pool in the repository. A new machine that has no data in paths restores its slot''s latest snapshot before its services start. If there is none, it uses the slot with the same number in the other pool. The machine starts empty only if neither the repository nor the cluster has a record of a snapshot. With oncePer: pool, all machines restore the first slot''s snapshot. Default: restores are started manually.'
           type: string
         stop:
-          description: Services of the pool to stop during a backup. Each machine then waits for its turn.
+          description: Services of the pool to stop during a backup. Each machine then waits for its turn, so that the pool's safety limits apply.
           items:
             type: string
           type: array
@@ -5451,21 +5453,21 @@ components:
       type: object
     BackupsInput:
       additionalProperties: false
-      description: 'Backups says what restic saves of a pool''s data, where and when. Its scripts run with bash -e -o pipefail, or with the interpreter of their #! line.'
+      description: 'Backups configures which of a pool''s data is backed up with restic, where to, and when. Backups belong to a slot: a stable machine name such as db-1. The scripts run with bash -e -o pipefail, or with the interpreter of their #! line.'
       properties:
         after:
-          description: A script that follows each backup, whatever has failed. It must be safe to repeat.
+          description: A script that runs after each backup, even if an earlier step failed. It must be idempotent.
           maxLength: 65536
           type:
             - string
             - "null"
         appendOnly:
-          description: The pool may only add to the repository, so it forgets and prunes nothing.
+          description: Set this if the repository is append-only. The pool then never deletes snapshots or prunes data.
           type:
             - boolean
             - "null"
         before:
-          description: A script that precedes each backup. If it fails, none is made.
+          description: A script that runs before each backup. If it fails, no backup is made.
           maxLength: 65536
           type:
             - string
@@ -5474,9 +5476,9 @@ components:
           anyOf:
             - $ref: '#/components/schemas/DrillInput'
             - type: "null"
-          description: How restores are tried.
+          description: Settings for drills, which test a backup by restoring it onto a temporary machine.
         dump:
-          description: A script whose standard output is saved. Requires load. It must succeed and print something. In restic, it is the file /dump, and a snapshot's host is its slot.
+          description: A script whose standard output is backed up. It must succeed, and its output must not be empty. Requires load. In restic, the output is stored as the file /dump, and the snapshot's host name is the slot's name.
           maxLength: 65536
           type:
             - string
@@ -5504,15 +5506,15 @@ components:
           anyOf:
             - $ref: '#/components/schemas/RetentionInput'
             - type: "null"
-          description: 'The snapshots to keep of each slot. Default: last 10, daily 7, weekly 4 and monthly 6. Pruning is daily. Deleting a pool deletes no snapshots.'
+          description: 'How many snapshots to keep for each slot. The repository is pruned daily. Deleting a pool does not delete its snapshots. Default: last 10, daily 7, weekly 4 and monthly 6.'
         load:
-          description: A script that reads a dump from standard input. With paths, it fills them while the services are stopped. Without, they run. Files that it makes must belong to the service. Without paths, the present data is dumped first if possible.
+          description: A script that restores a dump from standard input. If paths is set, the script populates those paths while the services are stopped. Otherwise the services keep running, and the current data is dumped first if possible. Files that the script creates must be owned by the service's account.
           maxLength: 65536
           type:
             - string
             - "null"
         maxAge:
-          description: 'The age of a slot''s last backup at which the proof backup fails. Default: 30h.'
+          description: 'The maximum age of a slot''s latest backup. Beyond it, the proof named backup fails. Default: 30h.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -5527,7 +5529,7 @@ components:
             - type: "null"
           description: 'Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.'
         paths:
-          description: The directories or files that hold the data. A restore replaces them. Without dump, they are what is saved. A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest. The other paths are still saved. Owners are restored by name.
+          description: The directories or files that contain the data. They are backed up unless dump is set, and a restore replaces them. A backup fails if a path is unmounted, has unreadable files, or has only files that are excluded or come from the manifest. The other paths are still saved. Owners are restored by name.
           items:
             maxLength: 1024
             type: string
@@ -5537,31 +5539,31 @@ components:
             - "null"
           uniqueItems: true
         repository:
-          description: 'The repository as restic names it, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. A template. Default: the pool''s own repository below the cluster''s default, if the cluster had one when the pool got its backups and secret is not set. Otherwise it is /var/backups/provisionr, which only a local provider keeps outside the machine. That needs a container booted by 0.4.0 or later, and ID-mapped mounts in the data directory.'
+          description: 'The restic repository, such as s3:HOST/BUCKET/PREFIX, sftp:USER@HOST:DIRECTORY, rest:URL or a directory. The value is a template. Default: a repository for this pool below the cluster''s default repository, if that was configured when the pool''s backups were enabled and secret is not set. Otherwise the default is /var/backups/provisionr. Only a local provider stores this directory outside the machine, and only if the container was booted by 0.4.0 or later and the data directory supports ID-mapped mounts.'
           maxLength: 2048
           type:
             - string
             - "null"
         schedule:
-          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour or half the interval. Without stop, a timer runs them, which needs no server and ignores workflow suspend: see provisionr logs MACHINE timer-provisionr-backup.'
+          description: 'When backups begin, in the pool''s time zone, as in crontab(5). Default: 0 3 * * *. Slots start three seconds apart, within an hour or half the interval. Without stop, a timer on each machine runs the backups. The timer works without a server and is not affected by `provisionr workflow suspend`. To read its log, run `provisionr logs MACHINE timer-provisionr-backup`.'
           maxLength: 255
           type:
             - string
             - "null"
         secret:
-          description: 'The name of the secret with the repository''s password. Required with repository. Default: a password derived for the pool in the cluster''s default repository, and the password provisionr elsewhere.'
+          description: 'The name of the secret with the repository''s password. Required with repository. Default: in the cluster''s default repository, a password derived for the pool; elsewhere, the literal password `provisionr`.'
           maxLength: 63
           type:
             - string
             - "null"
         startFrom:
-          description: 'Either self, or the name of another pool in the repository. A new machine without data in paths restores its slot''s latest snapshot before its services start, or else that of the same number in the other pool. Default: only a person starts a restore. It starts empty only if neither repository nor cluster knows a snapshot. With once_per pool, all start from the first slot''s.'
+          description: 'Restore new machines automatically. The value is self or the name of another pool in the repository. A new machine that has no data in paths restores its slot''s latest snapshot before its services start. If there is none, it uses the slot with the same number in the other pool. The machine starts empty only if neither the repository nor the cluster has a record of a snapshot. With oncePer: pool, all machines restore the first slot''s snapshot. Default: restores are started manually.'
           maxLength: 63
           type:
             - string
             - "null"
         stop:
-          description: Services of the pool to stop during a backup. Each machine then waits for its turn.
+          description: Services of the pool to stop during a backup. Each machine then waits for its turn, so that the pool's safety limits apply.
           items:
             type: string
           maxItems: 16
@@ -5753,10 +5755,10 @@ components:
             $ref: '#/components/schemas/FieldChange'
           type: array
         fingerprint:
-          description: 'For a planned deletion: identifies its effects, for the request that deletes the object.'
+          description: 'For a planned deletion: a fingerprint of its effects, to pass in the delete request.'
           type: string
         generation:
-          description: 'For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.'
+          description: 'For a pool that was applied: the generation that has this spec. GetRollout reports its outcome.'
           pattern: ^-?[0-9]+$
           type: string
         interrupts:
@@ -5767,7 +5769,7 @@ components:
         kind:
           type: string
         losses:
-          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of these next to the question.
+          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of these next to the confirmation prompt.
           items:
             type: string
           type: array
@@ -5790,7 +5792,7 @@ components:
           type: array
         overview:
           $ref: '#/components/schemas/Overview'
-          description: What a person needs besides the other fields to judge the change quickly. Older servers do not send it.
+          description: A summary for reviewing the change quickly. Older servers do not send it.
         provider:
           description: 'What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.'
           items:
@@ -5848,7 +5850,7 @@ components:
             - array
             - "null"
         fingerprint:
-          description: 'For a planned deletion: identifies its effects, for the request that deletes the object.'
+          description: 'For a planned deletion: a fingerprint of its effects, to pass in the delete request.'
           type:
             - string
             - "null"
@@ -5858,7 +5860,7 @@ components:
               type: string
             - type: integer
             - type: "null"
-          description: 'For a pool that was applied: the generation that has this spec. GetRollout tells what becomes of it.'
+          description: 'For a pool that was applied: the generation that has this spec. GetRollout reports its outcome.'
         interrupts:
           description: The service interruptions that the machines predict, one per line, with the number of machines affected in total and at a time; or why no prediction is available.
           items:
@@ -5871,7 +5873,7 @@ components:
             - string
             - "null"
         losses:
-          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of these next to the question.
+          description: What the change removes (such as machines, disks, accounts and DNS names) or exposes, one item per line. Clients show all of these next to the confirmation prompt.
           items:
             type: string
           type:
@@ -5906,7 +5908,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/OverviewInput'
             - type: "null"
-          description: What a person needs besides the other fields to judge the change quickly. Older servers do not send it.
+          description: A summary for reviewing the change quickly. Older servers do not send it.
         provider:
           description: 'What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.'
           items:
@@ -6058,7 +6060,7 @@ components:
           type: boolean
         wish:
           $ref: '#/components/schemas/Wish'
-          description: The machines that were checked for.
+          description: The machine requirements that the account was checked against.
       required:
         - findings
         - keepsDisks
@@ -6255,7 +6257,7 @@ components:
           type: string
         defaultRepository:
           $ref: '#/components/schemas/DefaultRepository'
-          description: Where pools that get backups from now on keep them, unless they name a repository. Shown to those with a role on the whole cluster.
+          description: The backup repository for pools that enable backups from now on without naming a repository. Visible to users with a role on the whole cluster.
         defaultZone:
           description: The zone for pools that do not specify one.
           type: string
@@ -6289,7 +6291,7 @@ components:
           type: string
         recovery:
           $ref: '#/components/schemas/Recovery'
-          description: Set from the restore of a snapshot until the cluster resumes. Meanwhile it serves names and agents, and changes nothing by itself.
+          description: Set from the restore of a snapshot until the cluster resumes. Meanwhile the cluster serves DNS and agents, but makes no automatic changes.
         serialBase:
           description: Added to the log index to form the SOA serial (RFC 1982). A restore increases it, so serials never go backwards.
           format: int64
@@ -6358,7 +6360,7 @@ components:
           description: The size on the machine. If data is shorter, it is the end of the file.
       type: object
     Command:
-      description: Command is a shell script that brings about something that no other field can say, such as a database. It runs when its guard does not hold, or when its inputs have changed. The guard, creates or test, is also its proof.
+      description: Command is a shell script for setup that no other field covers, such as creating a database. Its guard, the creates or test field, checks whether the work is done, and also serves as its proof. The script runs when the guard fails or its inputs have changed.
       properties:
         after:
           description: 'Services that must run first. Default: the command runs before all services start.'
@@ -6371,7 +6373,7 @@ components:
             type: string
           type: array
         creates:
-          description: 'A guard: the file or directory that the script fills. An empty directory counts as missing.'
+          description: 'A guard: the file or directory that the script creates or populates. An empty directory counts as missing.'
           type: string
         directory:
           description: 'The working directory. Default: /.'
@@ -6394,7 +6396,7 @@ components:
           description: 'The script. It runs with sh -e, or with the interpreter of its #! line.'
           type: string
         runOn:
-          description: 'Run again, although the guard holds, when the script or one of these paths changes, which match as in restartOn. Default: run only while the guard does not hold.'
+          description: 'Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service''s restartOn. Default: run only while the guard fails.'
           items:
             type: string
           type: array
@@ -6424,7 +6426,7 @@ components:
       type: object
     CommandInput:
       additionalProperties: false
-      description: Command is a shell script that brings about something that no other field can say, such as a database. It runs when its guard does not hold, or when its inputs have changed. The guard, creates or test, is also its proof.
+      description: Command is a shell script for setup that no other field covers, such as creating a database. Its guard, the creates or test field, checks whether the work is done, and also serves as its proof. The script runs when the guard fails or its inputs have changed.
       properties:
         after:
           description: 'Services that must run first. Default: the command runs before all services start.'
@@ -6445,7 +6447,7 @@ components:
             - "null"
           uniqueItems: true
         creates:
-          description: 'A guard: the file or directory that the script fills. An empty directory counts as missing.'
+          description: 'A guard: the file or directory that the script creates or populates. An empty directory counts as missing.'
           maxLength: 1024
           type:
             - string
@@ -6490,7 +6492,7 @@ components:
           maxLength: 65536
           type: string
         runOn:
-          description: 'Run again, although the guard holds, when the script or one of these paths changes, which match as in restartOn. Default: run only while the guard does not hold.'
+          description: 'Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service''s restartOn. Default: run only while the guard fails.'
           items:
             pattern: ^/.+$
             type: string
@@ -6549,7 +6551,7 @@ components:
           type: string
         sealedOutput:
           contentEncoding: base64
-          description: That end with its secrets, encrypted, if it has any. The API never returns it.
+          description: The unmasked end of standard output, encrypted. Set only if it contains secrets. The API never returns it.
           type: string
         started:
           format: date-time
@@ -6559,7 +6561,7 @@ components:
           description: The end of standard output, if a later step reads it.
           type: string
         stdoutCut:
-          description: How many bytes of standard output precede that end.
+          description: How many bytes of standard output were dropped before stdout.
           pattern: ^-?[0-9]+$
           type: string
       required:
@@ -6621,7 +6623,7 @@ components:
           description: How many bytes the command printed.
         sealedOutput:
           contentEncoding: base64
-          description: That end with its secrets, encrypted, if it has any. The API never returns it.
+          description: The unmasked end of standard output, encrypted. Set only if it contains secrets. The API never returns it.
           type:
             - string
             - "null"
@@ -6642,18 +6644,18 @@ components:
               type: string
             - type: integer
             - type: "null"
-          description: How many bytes of standard output precede that end.
+          description: How many bytes of standard output were dropped before stdout.
       type: object
     Comparison:
-      description: Comparison says whether a machine has a newer configuration than a restored state has for it.
+      description: Comparison reports whether a machine's configuration is newer than the cluster state that was restored from a snapshot.
       properties:
         differs:
-          description: What differs, for example "its spec" or "the secret db-password". While anything does, the machine keeps what it has.
+          description: What differs, for example "its spec" or "the secret db-password". While there are differences, the machine keeps its current configuration.
           items:
             type: string
           type: array
         overruled:
-          description: True if a person has resumed the cluster in spite of differences, so that the machine gets what the servers have.
+          description: True if a person has resumed the cluster in spite of differences, so that the machine gets the restored configuration.
           type: boolean
         restore:
           description: The ID of the restore.
@@ -6666,17 +6668,17 @@ components:
       type: object
     ComparisonInput:
       additionalProperties: false
-      description: Comparison says whether a machine has a newer configuration than a restored state has for it.
+      description: Comparison reports whether a machine's configuration is newer than the cluster state that was restored from a snapshot.
       properties:
         differs:
-          description: What differs, for example "its spec" or "the secret db-password". While anything does, the machine keeps what it has.
+          description: What differs, for example "its spec" or "the secret db-password". While there are differences, the machine keeps its current configuration.
           items:
             type: string
           type:
             - array
             - "null"
         overruled:
-          description: True if a person has resumed the cluster in spite of differences, so that the machine gets what the servers have.
+          description: True if a person has resumed the cluster in spite of differences, so that the machine gets the restored configuration.
           type:
             - boolean
             - "null"
@@ -6692,10 +6694,10 @@ components:
       description: Condition answers one question about a pool. Programs should decide by its status and reason; its message may be reworded.
       properties:
         command:
-          description: A command that lets the pool continue or shows more, if there is one.
+          description: A command that lets the pool continue or shows details, if there is one.
           type: string
         message:
-          description: One sentence for people.
+          description: A human-readable explanation in one sentence.
           type: string
         observedGeneration:
           description: The generation of the pool that the answer is about.
@@ -6704,7 +6706,7 @@ components:
         reason:
           $ref: '#/components/schemas/ConditionReason'
         status:
-          description: Whether the condition holds.
+          description: Whether the condition is true.
           type: boolean
         type:
           $ref: '#/components/schemas/ConditionType'
@@ -6721,12 +6723,12 @@ components:
       description: Condition answers one question about a pool. Programs should decide by its status and reason; its message may be reworded.
       properties:
         command:
-          description: A command that lets the pool continue or shows more, if there is one.
+          description: A command that lets the pool continue or shows details, if there is one.
           type:
             - string
             - "null"
         message:
-          description: One sentence for people.
+          description: A human-readable explanation in one sentence.
           type:
             - string
             - "null"
@@ -6743,7 +6745,7 @@ components:
             - type: integer
             - type: "null"
         status:
-          description: Whether the condition holds.
+          description: Whether the condition is true.
           type:
             - boolean
             - "null"
@@ -6782,7 +6784,7 @@ components:
         - CONDITION_TYPE_STALLED
       type: string
     Consent:
-      description: Consent allows one kind of loss in some slots of a pool.
+      description: Consent allows one kind of loss in some slots of a pool. A slot is a stable machine name, such as db-1.
       properties:
         generation:
           description: The generation for which the consent was given. It does not allow replacing a machine that was made for this or a later one.
@@ -6808,7 +6810,7 @@ components:
       type: object
     ConsentInput:
       additionalProperties: false
-      description: Consent allows one kind of loss in some slots of a pool.
+      description: Consent allows one kind of loss in some slots of a pool. A slot is a stable machine name, such as db-1.
       properties:
         generation:
           anyOf:
@@ -6839,7 +6841,7 @@ components:
             - "null"
       type: object
     Consents:
-      description: Consents are the losses that may follow from a generation of a pool.
+      description: Consents lists the losses of machines and data that were approved for one generation of a pool.
       properties:
         given:
           items:
@@ -6850,7 +6852,7 @@ components:
       type: object
     ConsentsInput:
       additionalProperties: false
-      description: Consents are the losses that may follow from a generation of a pool.
+      description: Consents lists the losses of machines and data that were approved for one generation of a pool.
       properties:
         given:
           items:
@@ -6868,7 +6870,7 @@ components:
         - CONSISTENCY_LINEARIZABLE
       type: string
     CopyProgress:
-      description: CopyProgress is how far one pass over a slot's kept disks has got.
+      description: CopyProgress is the progress of one pass of copying a slot's kept disks to another provider.
       properties:
         bytes:
           description: The space in use on the new file systems, and on the old ones.
@@ -6881,7 +6883,7 @@ components:
           description: Why the pass fails. The agent keeps trying.
           type: string
         final:
-          description: 0 for the pass that is made while the services run. For the final pass, the old machine's standby in nanoseconds since 1970.
+          description: 0 for the pass that is made while the services run. For the final pass, the time at which the old machine went into standby, in nanoseconds since 1970.
           pattern: ^-?[0-9]+$
           type: string
         totalBytes:
@@ -6900,7 +6902,7 @@ components:
       type: object
     CopyProgressInput:
       additionalProperties: false
-      description: CopyProgress is how far one pass over a slot's kept disks has got.
+      description: CopyProgress is the progress of one pass of copying a slot's kept disks to another provider.
       properties:
         bytes:
           anyOf:
@@ -6925,7 +6927,7 @@ components:
               type: string
             - type: integer
             - type: "null"
-          description: 0 for the pass that is made while the services run. For the final pass, the old machine's standby in nanoseconds since 1970.
+          description: 0 for the pass that is made while the services run. For the final pass, the time at which the old machine went into standby, in nanoseconds since 1970.
         totalBytes:
           anyOf:
             - pattern: ^-?[0-9]+$
@@ -7097,7 +7099,7 @@ components:
           description: 'The path to the number in the URL''s JSON response, for example data.result.0.value.1. A list counts as its length. Default: the whole response.'
           type: string
         includesRunning:
-          description: Set if the number counts running jobs as well as waiting ones. Otherwise busy machines are added to those it asks for.
+          description: Set if the number counts running jobs as well as waiting ones. Otherwise the number of busy machines is added to the machines needed for the waiting jobs.
           type: boolean
         perMachine:
           description: 'How many jobs one machine handles at a time. Default: 1.'
@@ -7147,7 +7149,7 @@ components:
             - string
             - "null"
         includesRunning:
-          description: Set if the number counts running jobs as well as waiting ones. Otherwise busy machines are added to those it asks for.
+          description: Set if the number counts running jobs as well as waiting ones. Otherwise the number of busy machines is added to the machines needed for the waiting jobs.
           type:
             - boolean
             - "null"
@@ -7368,7 +7370,7 @@ components:
           description: The download is one file, compressed with gzip, bzip2, xz or zstd. The hash is that of the compressed file.
           type: boolean
         extract:
-          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old one, and leaves files that others have added. Entries keep their modes, without set-id bits; a zip without modes gets 0644 and 0755. Symbolic links may point anywhere and are not followed, except by a path that you list below one. An archive with an entry below a link is refused.
+          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old archive and keeps other files. Entries keep their permissions, except for setuid and setgid bits. If a zip has no permissions, files get 0644 and directories 0755. Symbolic links may point anywhere. They are followed only if your manifest lists a path below the link. An archive that contains an entry below a link is rejected.
           type: boolean
         group:
           description: 'The group''s name or numeric ID. Default: root.'
@@ -7421,7 +7423,7 @@ components:
             - boolean
             - "null"
         extract:
-          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old one, and leaves files that others have added. Entries keep their modes, without set-id bits; a zip without modes gets 0644 and 0755. Symbolic links may point anywhere and are not followed, except by a path that you list below one. An archive with an entry below a link is refused.
+          description: Unpack the archive (zip, jar, or tar with gzip, bzip2, xz, zstd or no compression) into the directory path. A new archive replaces the files of the old archive and keeps other files. Entries keep their permissions, except for setuid and setgid bits. If a zip has no permissions, files get 0644 and directories 0755. Symbolic links may point anywhere. They are followed only if your manifest lists a path below the link. An archive that contains an entry below a link is rejected.
           type:
             - boolean
             - "null"
@@ -7482,19 +7484,19 @@ components:
         - urls
       type: object
     Drill:
-      description: Drill is a restore onto a temporary machine.
+      description: Drill tests a backup by restoring it onto a temporary machine.
       properties:
         check:
-          description: A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. With it, the pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
+          description: A script that succeeds if the restored data is good. It is retried for a minute after the services have started. If it is set, the pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
           type: string
         of:
-          description: The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
+          description: The slot whose backup the temporary machine restores. A drill sets this field in the temporary pool that it creates.
           type: string
         onlineSetup:
-          description: 'Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs can call out until then too. Default: it is cut off before it gets the pool''s files and commands.'
+          description: 'Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs can also make outbound connections until then. Default: the machine is isolated before it gets the pool''s files and commands.'
           type: boolean
         schedule:
-          description: 'When drills begin, as in crontab(5). The slots take turns. Default: only by command.'
+          description: 'When drills begin, as in crontab(5). Successive drills rotate through the slots. Default: drills are started manually.'
           type: string
       required:
         - check
@@ -7504,28 +7506,28 @@ components:
       type: object
     DrillInput:
       additionalProperties: false
-      description: Drill is a restore onto a temporary machine.
+      description: Drill tests a backup by restoring it onto a temporary machine.
       properties:
         check:
-          description: A script that succeeds if the restored data is good. It is repeated for a minute after the services have started. With it, the pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
+          description: A script that succeeds if the restored data is good. It is retried for a minute after the services have started. If it is set, the pool's checks are reported but cannot fail the drill. The services must stay up in either case, unless the script stops them.
           maxLength: 65536
           type:
             - string
             - "null"
         of:
-          description: The slot that the temporary machine stands in for. A drill sets it in the pool that it makes.
+          description: The slot whose backup the temporary machine restores. A drill sets this field in the temporary pool that it creates.
           maxLength: 63
           pattern: ^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$
           type:
             - string
             - "null"
         onlineSetup:
-          description: 'Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs can call out until then too. Default: it is cut off before it gets the pool''s files and commands.'
+          description: 'Leave the temporary machine connected until it has fetched the snapshot, for commands that download software. Daemons and cron jobs can also make outbound connections until then. Default: the machine is isolated before it gets the pool''s files and commands.'
           type:
             - boolean
             - "null"
         schedule:
-          description: 'When drills begin, as in crontab(5). The slots take turns. Default: only by command.'
+          description: 'When drills begin, as in crontab(5). Successive drills rotate through the slots. Default: drills are started manually.'
           maxLength: 255
           type:
             - string
@@ -7657,7 +7659,7 @@ components:
       additionalProperties: false
       properties:
         acceptedLosses:
-          description: The losses that a dry run reported. The request fails if there is any other.
+          description: The losses that a dry run reported. The request fails if it would cause any other loss.
           items:
             maxLength: 1024
             type: string
@@ -7706,10 +7708,10 @@ components:
         message:
           type: string
         noticeKey:
-          description: 'In NoticeSent and NoticeFailed: an opaque key that repetitions of the notice share.'
+          description: 'In NoticeSent and NoticeFailed: an opaque key that repetitions of the notification share.'
           type: string
         noticeTarget:
-          description: 'In NoticeSent and NoticeFailed: the target of the notice.'
+          description: 'In NoticeSent and NoticeFailed: the target of the notification.'
           type: string
         pool:
           description: The pool that the event concerns, if any.
@@ -7727,7 +7729,7 @@ components:
           description: The machine's name at the time of the event.
           type: string
         subject:
-          description: The resource or workflow that the event concerns, as KIND/NAME. Set in what agents report, and where a workflow's failure ends.
+          description: The resource or workflow that the event concerns, as KIND/NAME. Set in events that agents report, and in events that clear a workflow's failure.
           type: string
         time:
           format: date-time
@@ -7790,12 +7792,12 @@ components:
             - string
             - "null"
         noticeKey:
-          description: 'In NoticeSent and NoticeFailed: an opaque key that repetitions of the notice share.'
+          description: 'In NoticeSent and NoticeFailed: an opaque key that repetitions of the notification share.'
           type:
             - string
             - "null"
         noticeTarget:
-          description: 'In NoticeSent and NoticeFailed: the target of the notice.'
+          description: 'In NoticeSent and NoticeFailed: the target of the notification.'
           type:
             - string
             - "null"
@@ -7825,7 +7827,7 @@ components:
             - string
             - "null"
         subject:
-          description: The resource or workflow that the event concerns, as KIND/NAME. Set in what agents report, and where a workflow's failure ends.
+          description: The resource or workflow that the event concerns, as KIND/NAME. Set in events that agents report, and in events that clear a workflow's failure.
           type:
             - string
             - "null"
@@ -7978,7 +7980,7 @@ components:
             type: string
           type: array
         sshPort:
-          description: The port of sshd, if the machine's own configuration keeps it off its pool's.
+          description: The port of sshd, if the machine's own configuration overrides the pool's SSH port.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -8062,7 +8064,7 @@ components:
             - array
             - "null"
         sshPort:
-          description: The port of sshd, if the machine's own configuration keeps it off its pool's.
+          description: The port of sshd, if the machine's own configuration overrides the pool's SSH port.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -8082,7 +8084,7 @@ components:
           description: The cause in one line, if possible in the failing program's own words.
           type: string
         command:
-          description: A command that shows more or mends it.
+          description: A command that shows details or fixes the problem.
           type: string
         evidence:
           description: Lines that support the cause, such as the end of a unit's journal.
@@ -8094,7 +8096,7 @@ components:
           pattern: ^-?[0-9]+$
           type: string
         instanceState:
-          description: 'For a silent agent whose machine is not running, what the provider says of the machine: stopped or unlisted. Otherwise empty.'
+          description: 'If the agent is disconnected and the machine is not running: its state at the provider, stopped or unlisted. Otherwise empty.'
           type: string
         kind:
           $ref: '#/components/schemas/FailureKind'
@@ -8128,7 +8130,7 @@ components:
             - string
             - "null"
         command:
-          description: A command that shows more or mends it.
+          description: A command that shows details or fixes the problem.
           type:
             - string
             - "null"
@@ -8147,7 +8149,7 @@ components:
             - type: "null"
           description: The pool generation that the machine had applied when it was last observed. 0 if unknown.
         instanceState:
-          description: 'For a silent agent whose machine is not running, what the provider says of the machine: stopped or unlisted. Otherwise empty.'
+          description: 'If the agent is disconnected and the machine is not running: its state at the provider, stopped or unlisted. Otherwise empty.'
           type:
             - string
             - "null"
@@ -8247,14 +8249,14 @@ components:
           description: Lines that the file must have, between two comments that mark them. The rest of the file is left alone.
           type: string
         comment:
-          description: 'What begins a comment in the file, for the marks of a block. Default: #.'
+          description: 'The file''s comment prefix, used for the comments that surround a block. Default: #.'
           type: string
         content:
           description: The literal content of the file.
           type: string
         data:
           contentEncoding: base64
-          description: Binary content, in base64. The client sets it for a source that is not text. It also does for one over 256 KiB. Plans show its size and hash.
+          description: Binary content, in base64. The client sets this field if source is not text or is larger than 256 KiB. Plans show its size and hash.
           type: string
         directory:
           description: Create a directory. Its default mode is that of the existing directory, or 0755 for a new one.
@@ -8275,10 +8277,10 @@ components:
           description: Create a symbolic link to this target.
           type: string
         marker:
-          description: The name in a block's comments, which tells several blocks of one file apart.
+          description: The name in the comments that surround a block. It distinguishes several blocks in one file.
           type: string
         match:
-          description: A regular expression for the lines that line replaces. Without a match, the line is added. With absent, the lines are removed.
+          description: A regular expression that selects the lines to replace with the line field. If nothing matches, the line is added. With absent, the matching lines are removed.
           type: string
         mode:
           description: 'Octal permissions. Default: those of the existing file, or 0644 for a new one.'
@@ -8296,13 +8298,13 @@ components:
           description: The name of a Secret to use as the content. In a template, write {{ secret "NAME" }} instead. Either way, the default mode is 0600.
           type: string
         source:
-          description: A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is resolved when the manifest is read, and never stored. An inherited source is relative to the manifest that has the entry, and one on standard input to the working directory. An executable gets mode 0755, or 0700 as a template with a secret; with a folder's mode, whoever may read it may run it.
+          description: A local file or folder that supplies the content. The client reads it together with the manifest, and the path is never stored. A folder yields an entry for each file in it. The path is relative to the manifest that defines the entry, even if another pool inherits it, or to the working directory if the manifest comes from standard input. An executable file gets mode 0755, or 0700 if it is a template that uses a secret. If you set mode for a folder, its executables can be run by everyone whom that mode lets read them.
           type: string
         template:
           description: The content as a Go text/template. See docs/reference/templates.md for the available values.
           type: string
         validate:
-          description: A shell command that must accept the new content before it is written. It sees the pool's new files at their real paths, and %s stands for this one.
+          description: A shell command that must accept the new content before it is written. It sees the pool's new files at their real paths, and %s is replaced by the path of this file.
           type: string
       required:
         - path
@@ -8341,7 +8343,7 @@ components:
             - string
             - "null"
         comment:
-          description: 'What begins a comment in the file, for the marks of a block. Default: #.'
+          description: 'The file''s comment prefix, used for the comments that surround a block. Default: #.'
           maxLength: 8
           pattern: ^[^\x00-\x20]*$
           type:
@@ -8355,7 +8357,7 @@ components:
             - "null"
         data:
           contentEncoding: base64
-          description: Binary content, in base64. The client sets it for a source that is not text. It also does for one over 256 KiB. Plans show its size and hash.
+          description: Binary content, in base64. The client sets this field if source is not text or is larger than 256 KiB. Plans show its size and hash.
           type:
             - string
             - "null"
@@ -8395,14 +8397,14 @@ components:
             - string
             - "null"
         marker:
-          description: The name in a block's comments, which tells several blocks of one file apart.
+          description: The name in the comments that surround a block. It distinguishes several blocks in one file.
           maxLength: 63
           pattern: ^[A-Za-z0-9_.-]*$
           type:
             - string
             - "null"
         match:
-          description: A regular expression for the lines that line replaces. Without a match, the line is added. With absent, the lines are removed.
+          description: A regular expression that selects the lines to replace with the line field. If nothing matches, the line is added. With absent, the matching lines are removed.
           maxLength: 1024
           type:
             - string
@@ -8436,7 +8438,7 @@ components:
             - string
             - "null"
         source:
-          description: A file or folder, relative to the manifest, whose content the client reads. A folder yields an entry for each file in it. It is resolved when the manifest is read, and never stored. An inherited source is relative to the manifest that has the entry, and one on standard input to the working directory. An executable gets mode 0755, or 0700 as a template with a secret; with a folder's mode, whoever may read it may run it.
+          description: A local file or folder that supplies the content. The client reads it together with the manifest, and the path is never stored. A folder yields an entry for each file in it. The path is relative to the manifest that defines the entry, even if another pool inherits it, or to the working directory if the manifest comes from standard input. An executable file gets mode 0755, or 0700 if it is a template that uses a secret. If you set mode for a folder, its executables can be run by everyone whom that mode lets read them.
           maxLength: 1024
           type:
             - string
@@ -8448,7 +8450,7 @@ components:
             - string
             - "null"
         validate:
-          description: A shell command that must accept the new content before it is written. It sees the pool's new files at their real paths, and %s stands for this one.
+          description: A shell command that must accept the new content before it is written. It sees the pool's new files at their real paths, and %s is replaced by the path of this file.
           maxLength: 4096
           type:
             - string
@@ -8871,7 +8873,7 @@ components:
         - region
       type: object
     GenerationOutcome:
-      description: GenerationOutcome is what has become of one generation. Later generations that change nothing on machines, such as a resize, continue it.
+      description: GenerationOutcome is the result of rolling out one generation. Later generations that change nothing on machines, such as a resize, count as the same generation.
       properties:
         endedBy:
           description: The generation that rolled it back or superseded it.
@@ -8884,7 +8886,7 @@ components:
           pattern: ^-?[0-9]+$
           type: string
         message:
-          description: One sentence for people.
+          description: A human-readable explanation in one sentence.
           type: string
         state:
           $ref: '#/components/schemas/OutcomeState'
@@ -9000,7 +9002,7 @@ components:
             $ref: '#/components/schemas/MachineUpdates'
           type: array
         packages:
-          description: At most 20,000 entries with 1,000,000 names of machines, and 2,000 entries of each machine.
+          description: Limited to 20,000 entries and 1,000,000 machine names in total, and to 2,000 entries per machine.
           items:
             $ref: '#/components/schemas/PackageUpdate'
           type: array
@@ -9041,7 +9043,7 @@ components:
             type: string
           type: array
         maxMachines:
-          description: 'The size up to which the user may grow the pool. It never shrinks the pool or prevents a repair. Default: no limit.'
+          description: 'The size up to which the user may grow the pool. This limit never shrinks the pool or prevents a repair. Default: no limit.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -9057,13 +9059,13 @@ components:
             type: string
           type: array
         owner:
-          description: 'Also allow all daily work on the pool: creating it, scaling rules, baking, backups, drills and workflows that touch only it. Requires the role operator.'
+          description: 'Make the user an owner of the pool, which also allows all routine work on it: creating it, scaling rules, baking, backups, drills and workflows that touch only it. Requires the role operator.'
           type: boolean
         pool:
           description: The pool's name. The pool need not exist yet.
           type: string
         providers:
-          description: 'The providers at which an owner may create the pool, or to which it may move it. Default: the pool stays where it is.'
+          description: 'The providers at which an owner may create the pool, or to which the owner may move it. Default: the pool stays where it is.'
           items:
             type: string
           type: array
@@ -9071,7 +9073,7 @@ components:
           $ref: '#/components/schemas/Role'
           description: Either viewer or operator.
         secrets:
-          description: The secrets that the user may set, list, delete and use, and so read. In this list and the following ones, a final * matches any ending, as in web-*. Requires the role operator.
+          description: The secrets that the user may set, list, delete and use. A user who can use a secret can also read it. In this list and the following ones, a final * matches any ending, as in web-*. Requires the role operator.
           items:
             type: string
           type: array
@@ -9100,7 +9102,7 @@ components:
             - array
             - "null"
         maxMachines:
-          description: 'The size up to which the user may grow the pool. It never shrinks the pool or prevents a repair. Default: no limit.'
+          description: 'The size up to which the user may grow the pool. This limit never shrinks the pool or prevents a repair. Default: no limit.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -9128,7 +9130,7 @@ components:
             - array
             - "null"
         owner:
-          description: 'Also allow all daily work on the pool: creating it, scaling rules, baking, backups, drills and workflows that touch only it. Requires the role operator.'
+          description: 'Make the user an owner of the pool, which also allows all routine work on it: creating it, scaling rules, baking, backups, drills and workflows that touch only it. Requires the role operator.'
           type:
             - boolean
             - "null"
@@ -9138,7 +9140,7 @@ components:
           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
           type: string
         providers:
-          description: 'The providers at which an owner may create the pool, or to which it may move it. Default: the pool stays where it is.'
+          description: 'The providers at which an owner may create the pool, or to which the owner may move it. Default: the pool stays where it is.'
           items:
             maxLength: 253
             pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*[*]?$
@@ -9154,7 +9156,7 @@ components:
             - type: "null"
           description: Either viewer or operator.
         secrets:
-          description: The secrets that the user may set, list, delete and use, and so read. In this list and the following ones, a final * matches any ending, as in web-*. Requires the role operator.
+          description: The secrets that the user may set, list, delete and use. A user who can use a secret can also read it. In this list and the following ones, a final * matches any ending, as in web-*. Requires the role operator.
           items:
             maxLength: 253
             pattern: ^[A-Za-z0-9_][-A-Za-z0-9_.]*[*]?$
@@ -9376,7 +9378,7 @@ components:
           format: date-time
           type: string
         until:
-          description: When it ends by itself.
+          description: When the hold expires.
           format: date-time
           type: string
       required:
@@ -9401,7 +9403,7 @@ components:
             - string
             - "null"
         until:
-          description: When it ends by itself.
+          description: When the hold expires.
           format: date-time
           type:
             - string
@@ -9455,7 +9457,7 @@ components:
           description: The name of a secret to send as a bearer token.
           type: string
         url:
-          description: A template. Parameters and outputs are escaped in it.
+          description: The request URL, as a template. Inserted parameters and outputs are escaped.
           type: string
       required:
         - url
@@ -9501,7 +9503,7 @@ components:
             - string
             - "null"
         url:
-          description: A template. Parameters and outputs are escaped in it.
+          description: The request URL, as a template. Inserted parameters and outputs are escaped.
           maxLength: 2048
           pattern: ^https?://
           type: string
@@ -9748,7 +9750,7 @@ components:
             type: string
           type: array
         done:
-          description: 'A command that exits with 0 once the machine has served its job, and with 1 until then. The machine is then replaced with a clean one. Default: machines serve any number of jobs.'
+          description: 'A command that exits with 0 once the machine has finished its only job, and with 1 until then. The machine is then replaced with a clean one. Default: machines serve any number of jobs.'
           items:
             type: string
           type: array
@@ -9778,7 +9780,7 @@ components:
             - array
             - "null"
         done:
-          description: 'A command that exits with 0 once the machine has served its job, and with 1 until then. The machine is then replaced with a clean one. Default: machines serve any number of jobs.'
+          description: 'A command that exits with 0 once the machine has finished its only job, and with 1 until then. The machine is then replaced with a clean one. Default: machines serve any number of jobs.'
           items:
             maxLength: 4096
             type: string
@@ -9926,7 +9928,7 @@ components:
           pattern: ^-?[0-9]+$
           type: string
         unknown:
-          description: The instances that no machine's record accounts for, in order of ID.
+          description: The instances that have no machine record, sorted by ID.
           items:
             $ref: '#/components/schemas/UnknownInstance'
           type: array
@@ -10187,7 +10189,7 @@ components:
     LeaveMachineResponse:
       properties:
         notes:
-          description: What could not be given back exactly, one sentence each.
+          description: The original settings that could not be restored exactly, one sentence each.
           items:
             type: string
           type: array
@@ -10197,10 +10199,10 @@ components:
         - notes
       type: object
     Leftover:
-      description: Leftover is something that a user has made or learned, and that does not end with the user's access.
+      description: Leftover is an item that a user created or read, such as a token or a secret, and that remains valid after the user loses access.
       properties:
         description:
-          description: What stays, in words.
+          description: A human-readable description of the item.
           type: string
         kind:
           description: For example token, certificate, vpn-peer or secret.
@@ -10208,7 +10210,7 @@ components:
         name:
           type: string
         remedy:
-          description: How to end it, usually with a command.
+          description: How to revoke the item, usually with a command.
           type: string
         time:
           description: When the user last made, changed or read it. Not set if that is unknown.
@@ -10426,7 +10428,7 @@ components:
     ListSnapshotsResponse:
       properties:
         latest:
-          description: The ID that a restore of this machine takes by default. Empty if there is none.
+          description: The ID of the snapshot that a restore of this machine uses by default. Empty if there is none.
           type: string
         snapshots:
           description: Oldest first.
@@ -10546,14 +10548,14 @@ components:
       description: LoadBalancer is an existing group of targets behind a load balancer of the provider.
       properties:
         drainTimeout:
-          description: 'How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that it has. Default: 60s.'
+          description: 'How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that draining is complete. Default: 60s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         name:
           description: The target group (AWS), backend service (Google Cloud), backend pool (Azure), load balancer (Hetzner) or pool (OpenStack). AWS_ENDPOINT_URL_ELASTIC_LOAD_BALANCING_V2 on the servers sets AWS's endpoint, which defaults to ec2.url if that is outside AWS.
           type: string
         port:
-          description: 'The port on the machines, where the provider has one for each target. Default: that of the group. It applies to AWS, GCE_VM_IP_PORT endpoints and OpenStack, which requires it.'
+          description: 'The port on the machines, for providers that set a port per target: AWS, GCE_VM_IP_PORT endpoints on Google Cloud, and OpenStack. Required on OpenStack. Default: the group''s port.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -10567,7 +10569,7 @@ components:
       description: LoadBalancer is an existing group of targets behind a load balancer of the provider.
       properties:
         drainTimeout:
-          description: 'How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that it has. Default: 60s.'
+          description: 'How long a machine that has left the group may finish its requests. The wait ends sooner if the balancer reports that draining is complete. Default: 60s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -10578,7 +10580,7 @@ components:
           pattern: ^[^\x00-\x1f]*$
           type: string
         port:
-          description: 'The port on the machines, where the provider has one for each target. Default: that of the group. It applies to AWS, GCE_VM_IP_PORT endpoints and OpenStack, which requires it.'
+          description: 'The port on the machines, for providers that set a port per target: AWS, GCE_VM_IP_PORT endpoints on Google Cloud, and OpenStack. Required on OpenStack. Default: the group''s port.'
           format: int64
           maximum: 65535
           minimum: 0
@@ -10750,7 +10752,7 @@ components:
         id:
           type: string
         losses:
-          description: 'For a machine in audit mode: the listening ports and the logins that enforcing would cost it, one sentence each.'
+          description: 'For a machine in audit mode: the listening ports and the logins that it would lose in enforce mode, one sentence each.'
           items:
             type: string
           type: array
@@ -11073,7 +11075,7 @@ components:
           format: date-time
           type: string
         loadBalancers:
-          description: Its standing in each of its pool's load balancers, and in those that it has yet to leave.
+          description: The machine's state in each of its pool's load balancers, and in load balancers from which it must still be removed.
           items:
             $ref: '#/components/schemas/Membership'
           type: array
@@ -11119,7 +11121,7 @@ components:
           $ref: '#/components/schemas/Restart'
           description: The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
         retries:
-          description: How often rollout resume has asked the machine to try files again that one of its services had rejected.
+          description: How many times `provisionr rollout resume` has asked the machine to retry files that one of its services rejected.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -11132,7 +11134,7 @@ components:
           format: date-time
           type: string
         standby:
-          description: Since when the machine keeps its pool's services stopped, because during a move only one machine of its slot may run them.
+          description: When the machine began to keep its pool's services stopped. During a move, only one machine of a slot may run them.
           format: date-time
           type: string
         start:
@@ -11302,7 +11304,7 @@ components:
             - string
             - "null"
         loadBalancers:
-          description: Its standing in each of its pool's load balancers, and in those that it has yet to leave.
+          description: The machine's state in each of its pool's load balancers, and in load balancers from which it must still be removed.
           items:
             $ref: '#/components/schemas/MembershipInput'
           type:
@@ -11379,7 +11381,7 @@ components:
             - type: "null"
           description: The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
         retries:
-          description: How often rollout resume has asked the machine to try files again that one of its services had rejected.
+          description: How many times `provisionr rollout resume` has asked the machine to retry files that one of its services rejected.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -11398,7 +11400,7 @@ components:
             - string
             - "null"
         standby:
-          description: Since when the machine keeps its pool's services stopped, because during a move only one machine of its slot may run them.
+          description: When the machine began to keep its pool's services stopped. During a move, only one machine of a slot may run them.
           format: date-time
           type:
             - string
@@ -11448,7 +11450,7 @@ components:
             type: string
           type: array
         retries:
-          description: 'How often to repeat the step after a failure. Default: 0.'
+          description: 'How many times to retry the step after a failure. Default: 0.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -11459,7 +11461,7 @@ components:
             type: string
           type: array
         script:
-          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE. It gets only the outputs that its text names.'
+          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE. An OUTPUT_STEP variable is set only if the script mentions it.'
           type: string
         secrets:
           additionalProperties:
@@ -11508,7 +11510,7 @@ components:
             - array
             - "null"
         retries:
-          description: 'How often to repeat the step after a failure. Default: 0.'
+          description: 'How many times to retry the step after a failure. Default: 0.'
           format: int64
           maximum: 100
           minimum: 0
@@ -11525,7 +11527,7 @@ components:
             - array
             - "null"
         script:
-          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE. It gets only the outputs that its text names.'
+          description: 'A script for the program in its #! line, by default /bin/sh. sh and bash run with -e. It is not a template: it reads the environment variables PARAM_NAME, OUTPUT_STEP and MACHINE. An OUTPUT_STEP variable is set only if the script mentions it.'
           maxLength: 65536
           type:
             - string
@@ -11563,7 +11565,7 @@ components:
           description: The packageLock of the pool's spec, if it has one. Updates then come with a new lock.
           type: string
         pending:
-          description: The packages with an update, and those of them with a security update.
+          description: The number of packages with a pending update.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -11573,11 +11575,12 @@ components:
         rebootRequired:
           type: boolean
         restarts:
-          description: The first 32 units that run a replaced program or library, of whichever package.
+          description: The first 32 units that still run a program or library that was replaced on disk, regardless of its package.
           items:
             $ref: '#/components/schemas/PendingRestart'
           type: array
         security:
+          description: The number of packages with a pending security update.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -11600,7 +11603,7 @@ components:
         - packageLock
       type: object
     MachineUsage:
-      description: MachineUsage is what a machine uses now. What its agent cannot measure is unset.
+      description: MachineUsage is a machine's current resource usage. Values that the agent cannot measure are unset.
       properties:
         cpuBusy:
           description: The share of all CPUs that is in use, from 0 to 1.
@@ -11661,7 +11664,7 @@ components:
           minimum: 0
           type: integer
         names:
-          description: Adds individual machines. Templates.
+          description: Additional machines to select by name. Each name is a template.
           items:
             type: string
           type: array
@@ -11680,7 +11683,7 @@ components:
             $ref: '#/components/schemas/MachineStep'
           type: array
         undo:
-          description: Steps that run on every machine that started this step, if the run ends without success. A held machine whose undo follows at once stays held, for up to an hour, and is undone first.
+          description: Steps that run on every machine that started this step, if the run ends without success. If the run has a hold on a machine and the undo steps follow immediately, the hold continues for up to an hour, and that machine runs them first.
           items:
             $ref: '#/components/schemas/MachineStep'
           type: array
@@ -11736,7 +11739,7 @@ components:
             - integer
             - "null"
         names:
-          description: Adds individual machines. Templates.
+          description: Additional machines to select by name. Each name is a template.
           items:
             maxLength: 255
             type: string
@@ -11774,7 +11777,7 @@ components:
           minItems: 1
           type: array
         undo:
-          description: Steps that run on every machine that started this step, if the run ends without success. A held machine whose undo follows at once stays held, for up to an hour, and is undone first.
+          description: Steps that run on every machine that started this step, if the run ends without success. If the run has a hold on a machine and the undo steps follow immediately, the hold continues for up to an hour, and that machine runs them first.
           items:
             $ref: '#/components/schemas/MachineStepInput'
           maxItems: 32
@@ -12003,10 +12006,10 @@ components:
         - dnsQueries
       type: object
     Membership:
-      description: Membership is a machine's standing in one group, as the leader last saw it.
+      description: Membership is a machine's state in one target group of a load balancer, as the leader last observed it.
       properties:
         detail:
-          description: The balancer's own words, if any.
+          description: The balancer's description of the state, if any.
           type: string
         error:
           description: Why the provider's last call failed. The state is then the last one known.
@@ -12026,10 +12029,10 @@ components:
       type: object
     MembershipInput:
       additionalProperties: false
-      description: Membership is a machine's standing in one group, as the leader last saw it.
+      description: Membership is a machine's state in one target group of a load balancer, as the leader last observed it.
       properties:
         detail:
-          description: The balancer's own words, if any.
+          description: The balancer's description of the state, if any.
           type:
             - string
             - "null"
@@ -12179,7 +12182,7 @@ components:
           description: Always provisionr/v1.
           type: string
         hostRoutes:
-          description: True if this network is on a host, which routes between it and the cluster's other networks there. That is so unless it was created by 0.2.0 or earlier and has never had spec.routedTo. Output only.
+          description: True if this network is on a host that routes traffic between it and the cluster's other networks on that host. False for a network that was created by 0.2.0 or earlier and has never had spec.routedTo. Output only.
           type: boolean
         kind:
           description: Always Network.
@@ -12211,7 +12214,7 @@ components:
             - type: "null"
           description: Always provisionr/v1.
         hostRoutes:
-          description: True if this network is on a host, which routes between it and the cluster's other networks there. That is so unless it was created by 0.2.0 or earlier and has never had spec.routedTo. Output only.
+          description: True if this network is on a host that routes traffic between it and the cluster's other networks on that host. False for a network that was created by 0.2.0 or earlier and has never had spec.routedTo. Output only.
           type:
             - boolean
             - "null"
@@ -12286,10 +12289,10 @@ components:
           description: Also set httpProxy in the environment of services and login sessions.
           type: boolean
         reverse:
-          description: 'How reverse DNS zones are cut. With octet, whole zones are served on octet boundaries. With classless (RFC 2317), only this range''s zone is served, for example 64/26.0.0.10.in-addr.arpa; use it when you own only part of a /24. Default: octet.'
+          description: 'How reverse DNS zones are divided. With octet, whole zones are served on octet boundaries. With classless (RFC 2317), only this range''s zone is served, for example 64/26.0.0.10.in-addr.arpa; use it when you own only part of a /24. Default: octet.'
           type: string
         routedTo:
-          description: The Networks that routes connect with this one in both directions and without address translation, for example by peering or a transit gateway. It is enough that one of two networks names the other. A pool can then move between them, or be in both.
+          description: The Networks that are routed to this network in both directions and without address translation, for example by peering or a transit gateway. It is enough that one of two networks names the other. A pool can then move between them, or be in both.
           items:
             type: string
           type: array
@@ -12404,9 +12407,9 @@ components:
                 - classless
               type: string
             - type: "null"
-          description: 'How reverse DNS zones are cut. With octet, whole zones are served on octet boundaries. With classless (RFC 2317), only this range''s zone is served, for example 64/26.0.0.10.in-addr.arpa; use it when you own only part of a /24. Default: octet.'
+          description: 'How reverse DNS zones are divided. With octet, whole zones are served on octet boundaries. With classless (RFC 2317), only this range''s zone is served, for example 64/26.0.0.10.in-addr.arpa; use it when you own only part of a /24. Default: octet.'
         routedTo:
-          description: The Networks that routes connect with this one in both directions and without address translation, for example by peering or a transit gateway. It is enough that one of two networks names the other. A pool can then move between them, or be in both.
+          description: The Networks that are routed to this network in both directions and without address translation, for example by peering or a transit gateway. It is enough that one of two networks names the other. A pool can then move between them, or be in both.
           items:
             maxLength: 63
             minLength: 1
@@ -12492,7 +12495,7 @@ components:
           description: True if the machine's agent read it from the metadata service. The provider's list may then not show it.
           type: boolean
         kind:
-          description: The machine is taken away for spot and maintenance, and keeps its disks through a reboot or a migration.
+          description: The kind of disruption. With spot and maintenance, the provider reclaims the machine. With a reboot or a migration, the machine keeps its disks.
           type: string
         message:
           type: string
@@ -12502,7 +12505,7 @@ components:
         - fromAgent
       type: object
     NoticeDelivery:
-      description: NoticeDelivery is what became of a notice at one target.
+      description: NoticeDelivery is the result of sending a notification to one target.
       properties:
         error:
           description: Why the target did not accept it. Empty if it did.
@@ -12511,7 +12514,7 @@ components:
           description: The format of the message, for example teams or smtp.
           type: string
         hint:
-          description: What to do about the error, or what acceptance does not prove.
+          description: How to fix the error or, if the target accepted the notification, a caveat about its delivery.
           type: string
         target:
           description: The target, without its credentials.
@@ -12538,7 +12541,7 @@ components:
             - boolean
             - "null"
         kind:
-          description: The machine is taken away for spot and maintenance, and keeps its disks through a reboot or a migration.
+          description: The kind of disruption. With spot and maintenance, the provider reclaims the machine. With a reboot or a migration, the machine keeps its disks.
           type:
             - string
             - "null"
@@ -13012,7 +13015,7 @@ components:
         - OUTCOME_STATE_SUPERSEDED
       type: string
     Overview:
-      description: Overview helps clients to show a change briefly. It never stands in for a loss or an error.
+      description: Overview helps clients to show a change briefly. Clients must still show all losses and errors.
       properties:
         backups:
           description: The state of the backups of the data that is lost, to show with the losses. The change's warnings may repeat these sentences.
@@ -13030,7 +13033,7 @@ components:
             type: string
           type: array
         interruptions:
-          description: Which services are interrupted, that none is, or why that is unknown, in whole sentences. They cover all that the change's interrupts say, and also the machines that are replaced or deleted.
+          description: Sentences that say which services are interrupted, that none is, or why this is unknown. They cover everything in Change.interrupts, and also the machines that are replaced or deleted.
           items:
             type: string
           type: array
@@ -13054,7 +13057,7 @@ components:
       type: object
     OverviewInput:
       additionalProperties: false
-      description: Overview helps clients to show a change briefly. It never stands in for a loss or an error.
+      description: Overview helps clients to show a change briefly. Clients must still show all losses and errors.
       properties:
         backups:
           description: The state of the backups of the data that is lost, to show with the losses. The change's warnings may repeat these sentences.
@@ -13078,7 +13081,7 @@ components:
             - array
             - "null"
         interruptions:
-          description: Which services are interrupted, that none is, or why that is unknown, in whole sentences. They cover all that the change's interrupts say, and also the machines that are replaced or deleted.
+          description: Sentences that say which services are interrupted, that none is, or why this is unknown. They cover everything in Change.interrupts, and also the machines that are replaced or deleted.
           items:
             type: string
           type:
@@ -13249,7 +13252,7 @@ components:
           description: The version of the pending update, if any.
           type: string
         held:
-          description: True if a hold or a pin keeps the update from being installed.
+          description: True if a package hold or a pin keeps the update from being installed.
           type: boolean
         installed:
           type: string
@@ -13399,7 +13402,7 @@ components:
         name:
           type: string
         newerId:
-          description: The image that the selector resolves to now, if that is another. The next field is its display name.
+          description: The image that the selector resolves to now, if it differs from the pinned image. The next field is its display name.
           type: string
         newerName:
           type: string
@@ -13425,7 +13428,7 @@ components:
             - string
             - "null"
         newerId:
-          description: The image that the selector resolves to now, if that is another. The next field is its display name.
+          description: The image that the selector resolves to now, if it differs from the pinned image. The next field is its display name.
           type:
             - string
             - "null"
@@ -13597,7 +13600,7 @@ components:
             - array
             - "null"
         scaleTo:
-          description: Plan ScalePool to this size instead of Apply. The only object names the pool.
+          description: If set, plan a call to ScalePool with this size instead of a call to Apply. The request must have one object, which names the pool.
           format: int64
           maximum: 10000
           minimum: 0
@@ -13643,14 +13646,14 @@ components:
     PlanResponse:
       properties:
         binding:
-          description: 'True from feature level 7: every server honours fingerprints, in one step with the write. Before, older servers may ignore them.'
+          description: True if every server checks the fingerprint atomically with the write, which is the case from feature level 7. Below that level, older servers may ignore fingerprints.
           type: boolean
         changes:
           items:
             $ref: '#/components/schemas/Change'
           type: array
         fingerprint:
-          description: Identifies the plan's effects, for Apply or ScalePool. Deletions are separate requests, so each of their changes has its own.
+          description: Identifies the plan's effects, for Apply or ScalePool. Deletions are separate requests, so each of their changes has its own fingerprint.
           type: string
         version:
           $ref: '#/components/schemas/Version'
@@ -13745,7 +13748,7 @@ components:
             - "null"
       type: object
     PluginProvider:
-      description: PluginProvider is a provider in a program of its own. The plugin rejects what it does not support when a pool is planned.
+      description: PluginProvider is a provider that runs as a separate program. The plugin rejects what it does not support when a pool is planned.
       properties:
         name:
           description: The name under which every server is configured with the plugin.
@@ -13761,7 +13764,7 @@ components:
       type: object
     PluginProviderInput:
       additionalProperties: false
-      description: PluginProvider is a provider in a program of its own. The plugin rejects what it does not support when a pool is planned.
+      description: PluginProvider is a provider that runs as a separate program. The plugin rejects what it does not support when a pool is planned.
       properties:
         name:
           description: The name under which every server is configured with the plugin.
@@ -13781,14 +13784,14 @@ components:
         - name
       type: object
     Pool:
-      description: Pool is a set of machines that all match one set of assumptions.
+      description: 'Pool is a set of machines with one desired state. Each requirement in that state is an assumption, and a proof is an observation that an assumption is true. Each machine occupies a slot: a stable name, such as web-1, that passes to its replacement.'
       properties:
         apiVersion:
           description: Always provisionr/v1.
           type: string
         defaultRepository:
           $ref: '#/components/schemas/DefaultRepository'
-          description: The cluster's default repository from when the pool got its backups, or was last moved. It applies while spec.backups names neither a repository nor a secret. Output only.
+          description: The cluster's default repository as it was when the pool's backups were enabled or last moved. It applies while spec.backups names neither a repository nor a secret. Output only.
         fleet:
           $ref: '#/components/schemas/FleetStatus'
           description: The state of the pool's lifetime and automatic scaling. Output only.
@@ -13810,12 +13813,12 @@ components:
           description: The pool's name and labels. Its machines are named NAME-1, NAME-2 and so on.
         origin:
           $ref: '#/components/schemas/Origin'
-          description: The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
+          description: The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, do not update this field. Output only.
         rollout:
           $ref: '#/components/schemas/Rollout'
           description: The progress of the current generation. Output only.
         slotProviders:
-          description: The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list changes, so that machines can stay where they are. Slots beyond its end take the providers in turn. Output only.
+          description: The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list changes, so that machines can stay where they are. Slots beyond its end are assigned to the providers round-robin. Output only.
           items:
             format: int64
             maximum: 4294967295
@@ -13891,7 +13894,7 @@ components:
       type: object
     PoolInput:
       additionalProperties: false
-      description: Pool is a set of machines that all match one set of assumptions.
+      description: 'Pool is a set of machines with one desired state. Each requirement in that state is an assumption, and a proof is an observation that an assumption is true. Each machine occupies a slot: a stable name, such as web-1, that passes to its replacement.'
       properties:
         apiVersion:
           anyOf:
@@ -13905,7 +13908,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/DefaultRepositoryInput'
             - type: "null"
-          description: The cluster's default repository from when the pool got its backups, or was last moved. It applies while spec.backups names neither a repository nor a secret. Output only.
+          description: The cluster's default repository as it was when the pool's backups were enabled or last moved. It applies while spec.backups names neither a repository nor a secret. Output only.
         fleet:
           anyOf:
             - $ref: '#/components/schemas/FleetStatusInput'
@@ -13940,14 +13943,14 @@ components:
           anyOf:
             - $ref: '#/components/schemas/OriginInput'
             - type: "null"
-          description: The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, leave it. Output only.
+          description: The last apply from a file or by OpenTofu. Other changes, such as an edit, a resize or an undo, do not update this field. Output only.
         rollout:
           anyOf:
             - $ref: '#/components/schemas/RolloutInput'
             - type: "null"
           description: The progress of the current generation. Output only.
         slotProviders:
-          description: The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list changes, so that machines can stay where they are. Slots beyond its end take the providers in turn. Output only.
+          description: The provider of each slot, starting with slot 1, as a position in spec.providers that counts from 0. It is recorded when that list changes, so that machines can stay where they are. Slots beyond its end are assigned to the providers round-robin. Output only.
           items:
             format: int64
             maximum: 4294967295
@@ -14016,7 +14019,7 @@ components:
       description: PoolSpec is the desired state of a pool.
       properties:
         aliases:
-          description: Additional DNS names that resolve to the pool's machines that serve. The pool's own name always does.
+          description: Additional DNS names that resolve to the pool's in-service machines, as the pool's own name always does.
           items:
             type: string
           type: array
@@ -14024,7 +14027,7 @@ components:
           $ref: '#/components/schemas/Backups'
           description: Backups of the machines' data.
         bake:
-          description: 'Install the packages and downloads once, into an image that later machines boot from. Changing it replaces and restarts nothing. Default: the provider''s bake.'
+          description: 'Build (bake) an image with the pool''s packages and downloads installed, and boot later machines from it. Changing this field does not replace or restart machines. Default: the Provider''s bake setting.'
           type: boolean
         certificates:
           description: TLS certificates for the pool's services.
@@ -14047,7 +14050,7 @@ components:
             $ref: '#/components/schemas/Download'
           type: array
         endpoints:
-          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk. Each port is proven at the machine's address, as endpoint.PORT, and a change that breaks it halts.
+          description: Services to publish as SRV records (RFC 2782) that point to the in-service machines, for example _zookeeper._tcp.zk. The proof endpoint.PORT checks each port at the machine's address. A rollout halts if it breaks that proof.
           items:
             $ref: '#/components/schemas/PoolEndpoint'
           type: array
@@ -14080,7 +14083,7 @@ components:
           description: 'The image that machines boot from. Default: the provider''s image for the operating system.'
         jobs:
           $ref: '#/components/schemas/Jobs'
-          description: How to tell that a machine is running a job, or has served its only one.
+          description: Commands that detect whether a machine is running a job, and whether a single-use machine has finished its job.
         keepHostname:
           description: Adopted machines keep their own host names, instead of taking those of their slots. Their names in the cluster's DNS do not change.
           type: boolean
@@ -14088,7 +14091,7 @@ components:
           description: Set in a gRPC request to keep the pool's current size, because gRPC cannot tell an omitted size from 0. It is set for you when YAML or JSON omits size. It is never stored.
           type: boolean
         loadBalancers:
-          description: Existing groups of the provider's load balancers. The machines that serve are their members, and leave them for every turn.
+          description: Existing target groups of the provider's load balancers. Machines that are in service are added to these groups. A machine is taken out of them during each of its turns, the periods in which it may interrupt its services.
           items:
             $ref: '#/components/schemas/LoadBalancer'
           type: array
@@ -14096,7 +14099,7 @@ components:
           description: 'The locale, for example C.UTF-8 or de_DE.UTF-8. It is generated if missing. Default: the image''s setting.'
           type: string
         machineTtl:
-          description: 'Each machine''s lifetime, counted from its launch. An older machine is replaced in its turn. Default: no limit.'
+          description: 'Each machine''s lifetime, counted from its launch. An older machine is replaced when the pool''s safety limits allow it. Default: no limit.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         minSize:
@@ -14114,7 +14117,7 @@ components:
             $ref: '#/components/schemas/KernelModule'
           type: array
         network:
-          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the provider, or else the provider''s first. A Network''s new settings roll out in waves only at the pool''s first provider; at its others, and in a network that it is leaving, they apply at once.'
+          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the provider, or else the provider''s first. A Network''s new settings roll out in waves only at the pool''s first provider. At the pool''s other providers, and in a network that the pool is leaving, they apply at once.'
           type: string
         networking:
           $ref: '#/components/schemas/Networking'
@@ -14139,7 +14142,7 @@ components:
         perProvider:
           additionalProperties:
             $ref: '#/components/schemas/ProviderSettings'
-          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so a move changes one line. With extends, this map is merged, while a pool's own provider or providers overrides either inherited field.
+          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so you can prepare them in advance and then move the pool by changing only provider. With extends, this map is merged, while a pool's own provider or providers overrides either inherited field.
           type: object
         placement:
           $ref: '#/components/schemas/Placement'
@@ -14148,15 +14151,15 @@ components:
           description: 'The name of the Provider that supplies the machines. Changing it moves them, slot by slot. Default: local.'
           type: string
         providerPolicy:
-          description: 'How slots are assigned to providers. With spread, they take turns: db-1 goes to the first, db-2 to the second. Adding a provider moves only its share of the machines, and removing one moves only its own. With fallback, a new machine goes to the first that has capacity, and none moves while its provider is in the list. Default: spread.'
+          description: 'How slots are assigned to providers: spread or fallback. With spread, they are assigned round-robin: db-1 goes to the first provider, db-2 to the second. Adding or removing a provider moves only that provider''s share of the machines. With fallback, a new machine goes to the first provider that has capacity, and stays there as long as the provider is in the list. Default: spread.'
           type: string
         providers:
-          description: The names of several Providers, instead of provider. No other is ever used.
+          description: The names of several Providers that supply the machines. Set either this or provider. Providers outside the list are never used.
           items:
             type: string
           type: array
         rebakeAfter:
-          description: 'The age at which that image is baked again, to pick up newer packages. Default: 168h.'
+          description: 'The age at which the baked image is rebuilt, to pick up newer packages. Default: 168h.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         records:
@@ -14228,7 +14231,7 @@ components:
           description: 'The kernel''s use of transparent huge pages: always, madvise or never. Default: the image''s setting.'
           type: string
         ttl:
-          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. PoolExpiring warns for the last hour, or the last quarter if that is shorter. After a restore, a pool that had not expired has at least an hour left. Default: no limit.'
+          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. The PoolExpiring event warns you in the last hour, or in the last quarter of the lifetime if that is shorter. After a restore, a pool that had not expired has at least an hour left. Default: no limit.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         users:
@@ -14239,7 +14242,7 @@ components:
         variables:
           additionalProperties:
             type: string
-          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in structuredVariables. No digit is lost: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
+          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in structuredVariables. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
           type: object
         verify:
           $ref: '#/components/schemas/VerifyPolicy'
@@ -14294,7 +14297,7 @@ components:
       description: PoolSpec is the desired state of a pool.
       properties:
         aliases:
-          description: Additional DNS names that resolve to the pool's machines that serve. The pool's own name always does.
+          description: Additional DNS names that resolve to the pool's in-service machines, as the pool's own name always does.
           items:
             maxLength: 63
             pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
@@ -14309,7 +14312,7 @@ components:
             - type: "null"
           description: Backups of the machines' data.
         bake:
-          description: 'Install the packages and downloads once, into an image that later machines boot from. Changing it replaces and restarts nothing. Default: the provider''s bake.'
+          description: 'Build (bake) an image with the pool''s packages and downloads installed, and boot later machines from it. Changing this field does not replace or restart machines. Default: the Provider''s bake setting.'
           type:
             - boolean
             - "null"
@@ -14346,7 +14349,7 @@ components:
             - array
             - "null"
         endpoints:
-          description: Services to publish as SRV records (RFC 2782) that point to the machines that serve, for example _zookeeper._tcp.zk. Each port is proven at the machine's address, as endpoint.PORT, and a change that breaks it halts.
+          description: Services to publish as SRV records (RFC 2782) that point to the in-service machines, for example _zookeeper._tcp.zk. The proof endpoint.PORT checks each port at the machine's address. A rollout halts if it breaks that proof.
           items:
             $ref: '#/components/schemas/PoolEndpointInput'
           maxItems: 32
@@ -14401,7 +14404,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/JobsInput'
             - type: "null"
-          description: How to tell that a machine is running a job, or has served its only one.
+          description: Commands that detect whether a machine is running a job, and whether a single-use machine has finished its job.
         keepHostname:
           description: Adopted machines keep their own host names, instead of taking those of their slots. Their names in the cluster's DNS do not change.
           type:
@@ -14413,7 +14416,7 @@ components:
             - boolean
             - "null"
         loadBalancers:
-          description: Existing groups of the provider's load balancers. The machines that serve are their members, and leave them for every turn.
+          description: Existing target groups of the provider's load balancers. Machines that are in service are added to these groups. A machine is taken out of them during each of its turns, the periods in which it may interrupt its services.
           items:
             $ref: '#/components/schemas/LoadBalancerInput'
           maxItems: 8
@@ -14428,7 +14431,7 @@ components:
             - string
             - "null"
         machineTtl:
-          description: 'Each machine''s lifetime, counted from its launch. An older machine is replaced in its turn. Default: no limit.'
+          description: 'Each machine''s lifetime, counted from its launch. An older machine is replaced when the pool''s safety limits allow it. Default: no limit.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -14459,7 +14462,7 @@ components:
             - array
             - "null"
         network:
-          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the provider, or else the provider''s first. A Network''s new settings roll out in waves only at the pool''s first provider; at its others, and in a network that it is leaving, they apply at once.'
+          description: 'The name of the Network that the machines attach to. Changing it moves them. Default: the Network named like the provider, or else the provider''s first. A Network''s new settings roll out in waves only at the pool''s first provider. At the pool''s other providers, and in a network that the pool is leaving, they apply at once.'
           maxLength: 63
           type:
             - string
@@ -14499,7 +14502,7 @@ components:
         perProvider:
           additionalProperties:
             $ref: '#/components/schemas/ProviderSettingsInput'
-          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so a move changes one line. With extends, this map is merged, while a pool's own provider or providers overrides either inherited field.
+          description: The settings that differ between providers, keyed by the Provider's name. Entries for providers that the pool does not use have no effect, so you can prepare them in advance and then move the pool by changing only provider. With extends, this map is merged, while a pool's own provider or providers overrides either inherited field.
           maxProperties: 16
           type:
             - object
@@ -14523,9 +14526,9 @@ components:
                 - fallback
               type: string
             - type: "null"
-          description: 'How slots are assigned to providers. With spread, they take turns: db-1 goes to the first, db-2 to the second. Adding a provider moves only its share of the machines, and removing one moves only its own. With fallback, a new machine goes to the first that has capacity, and none moves while its provider is in the list. Default: spread.'
+          description: 'How slots are assigned to providers: spread or fallback. With spread, they are assigned round-robin: db-1 goes to the first provider, db-2 to the second. Adding or removing a provider moves only that provider''s share of the machines. With fallback, a new machine goes to the first provider that has capacity, and stays there as long as the provider is in the list. Default: spread.'
         providers:
-          description: The names of several Providers, instead of provider. No other is ever used.
+          description: The names of several Providers that supply the machines. Set either this or provider. Providers outside the list are never used.
           items:
             maxLength: 63
             minLength: 1
@@ -14536,7 +14539,7 @@ components:
             - "null"
           uniqueItems: true
         rebakeAfter:
-          description: 'The age at which that image is baked again, to pick up newer packages. Default: 168h.'
+          description: 'The age at which the baked image is rebuilt, to pick up newer packages. Default: 168h.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -14664,7 +14667,7 @@ components:
             - type: "null"
           description: 'The kernel''s use of transparent huge pages: always, madvise or never. Default: the image''s setting.'
         ttl:
-          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. PoolExpiring warns for the last hour, or the last quarter if that is shorter. After a restore, a pool that had not expired has at least an hour left. Default: no limit.'
+          description: 'The pool''s lifetime, after which it is deleted with its machines. It counts from when this value was set or last changed, so applying the same value again does not extend it. The PoolExpiring event warns you in the last hour, or in the last quarter of the lifetime if that is shorter. After a restore, a pool that had not expired has at least an hour left. Default: no limit.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -14681,7 +14684,7 @@ components:
           additionalProperties:
             maxLength: 16384
             type: string
-          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API has those in structuredVariables. No digit is lost: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
+          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in structuredVariables. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
           maxProperties: 500
           type:
             - object
@@ -14739,7 +14742,7 @@ components:
             $ref: '#/components/schemas/VersionDifference'
           type: array
         failures:
-          description: The first machines that fail, then those with a warning; at most ten.
+          description: Up to ten machines with problems. Failures are listed before warnings.
           items:
             $ref: '#/components/schemas/SlotFailure'
           type: array
@@ -14761,7 +14764,7 @@ components:
           $ref: '#/components/schemas/PackageLockStatus'
           description: Set if the pool has spec.packageLock.
         places:
-          description: Where the pool has or may get machines, sorted.
+          description: The providers and networks in which the pool has or may launch machines, sorted.
           items:
             $ref: '#/components/schemas/PoolPlace'
           type: array
@@ -14842,7 +14845,7 @@ components:
             - array
             - "null"
         failures:
-          description: The first machines that fail, then those with a warning; at most ten.
+          description: Up to ten machines with problems. Failures are listed before warnings.
           items:
             $ref: '#/components/schemas/SlotFailureInput'
           type:
@@ -14874,7 +14877,7 @@ components:
             - type: "null"
           description: Set if the pool has spec.packageLock.
         places:
-          description: Where the pool has or may get machines, sorted.
+          description: The providers and networks in which the pool has or may launch machines, sorted.
           items:
             $ref: '#/components/schemas/PoolPlaceInput'
           type:
@@ -15035,7 +15038,7 @@ components:
         found:
           type: string
         holds:
-          description: 'For a check that must pass on any machine or on one: whether it passes on this one. For an endpoint: whether its port is open at the machine''s address.'
+          description: 'For a check whose `on` field is any or one: whether it passes on this machine. For an endpoint: whether its port is open at the machine''s address.'
           type: boolean
         machine:
           description: The ID of the machine that was checked.
@@ -15052,7 +15055,7 @@ components:
         state:
           $ref: '#/components/schemas/ProofState'
         stillServes:
-          description: 'For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, all the same.'
+          description: 'For a failed proof of services or peer.firewall: true if the services run, or the allowed port answers, despite the failure.'
           type: boolean
       required:
         - machine
@@ -15087,7 +15090,7 @@ components:
           description: The provider's name and labels.
         outage:
           $ref: '#/components/schemas/ProviderOutage'
-          description: The present or last time that the provider did not answer. Output only.
+          description: The provider's current or most recent outage. Output only.
         spec:
           $ref: '#/components/schemas/ProviderSpec'
           description: The provider's type and settings.
@@ -15106,9 +15109,9 @@ components:
           type: string
         outcome:
           $ref: '#/components/schemas/Outcome'
-          description: The verdict.
+          description: The result of the check.
         remedy:
-          description: How to mend it.
+          description: How to fix the problem.
           type: string
         subject:
           description: What was checked, for example ec2:RunInstances.
@@ -15150,7 +15153,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/ProviderOutageInput'
             - type: "null"
-          description: The present or last time that the provider did not answer. Output only.
+          description: The provider's current or most recent outage. Output only.
         spec:
           $ref: '#/components/schemas/ProviderSpecInput'
           description: The provider's type and settings.
@@ -15167,7 +15170,7 @@ components:
       description: ProviderOutage is a time in which the leader failed to list a provider's machines for at least 30 seconds.
       properties:
         cause:
-          description: The error. It is renewed at most every five minutes.
+          description: The error. It is updated at most every five minutes.
           type: string
         ended:
           description: When the provider answered again. Unset while the outage lasts.
@@ -15185,7 +15188,7 @@ components:
       description: ProviderOutage is a time in which the leader failed to list a provider's machines for at least 30 seconds.
       properties:
         cause:
-          description: The error. It is renewed at most every five minutes.
+          description: The error. It is updated at most every five minutes.
           type:
             - string
             - "null"
@@ -15297,7 +15300,7 @@ components:
           $ref: '#/components/schemas/AzureProvider'
           description: Microsoft Azure virtual machines.
         bake:
-          description: 'Whether pools that do not set bake get a baked image. Default: true for local and qemu, otherwise false, because it costs money.'
+          description: 'Whether pools that do not set bake get a baked image. Default: true for local and qemu, otherwise false, because baking costs money.'
           type: boolean
         callsPerSecond:
           description: 'The rate limit for calls to the provider''s API. Default: depends on the provider type.'
@@ -15353,7 +15356,7 @@ components:
             - type: "null"
           description: Microsoft Azure virtual machines.
         bake:
-          description: 'Whether pools that do not set bake get a baked image. Default: true for local and qemu, otherwise false, because it costs money.'
+          description: 'Whether pools that do not set bake get a baked image. Default: true for local and qemu, otherwise false, because baking costs money.'
           type:
             - boolean
             - "null"
@@ -15425,7 +15428,7 @@ components:
           description: The account or project and its region, for example 123456789012/eu-central-1. An endpoint that is not the vendor's follows after an @.
           type: string
         otherAccount:
-          description: Set while the leader's credentials reach this account instead. Nothing is launched or deleted then.
+          description: The account that the leader's credentials access, if it differs from account. While this is set, nothing is launched or deleted.
           type: string
       required:
         - account
@@ -15441,7 +15444,7 @@ components:
             - string
             - "null"
         otherAccount:
-          description: Set while the leader's credentials reach this account instead. Nothing is launched or deleted then.
+          description: The account that the leader's credentials access, if it differs from account. While this is set, nothing is launched or deleted.
           type:
             - string
             - "null"
@@ -15553,7 +15556,7 @@ components:
       description: Reach reports whether a source can connect to a port range on a pool's machines.
       properties:
         cloud:
-          description: The cloud firewall's verdict, open or shut. Empty if there is no cloud firewall or it does not see this traffic.
+          description: The cloud firewall's decision, open or shut. Empty if there is no cloud firewall or it does not see this traffic.
           type: string
         first:
           description: The first port of the inclusive range.
@@ -15691,7 +15694,7 @@ components:
           minimum: 0
           type: integer
         review:
-          description: The users, tokens and keys that are valid after all servers were lost. Nobody knows which of them had been deleted since the snapshot.
+          description: The users, tokens and keys to review after a restore that followed the loss of all servers. They are valid, but may have been deleted after the snapshot was taken.
           items:
             $ref: '#/components/schemas/RecoveryDifference'
           type: array
@@ -16075,40 +16078,40 @@ components:
             - "null"
       type: object
     Retention:
-      description: Retention counts the latest snapshots to keep, and the latest hours, days and so on of which the last is kept. Times without a snapshot do not count, so nothing ages out while backups fail.
+      description: 'Retention sets how many snapshots to keep. For example, daily: 7 keeps the last snapshot of each of the 7 most recent days that have one. Periods without a snapshot are not counted, so old snapshots do not expire while backups are failing.'
       properties:
         daily:
-          description: The number of days.
+          description: How many daily snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
           type: integer
         hourly:
-          description: The number of hours.
+          description: How many hourly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
           type: integer
         last:
-          description: The number of latest snapshots.
+          description: How many of the most recent snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
           type: integer
         monthly:
-          description: The number of months.
+          description: How many monthly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
           type: integer
         weekly:
-          description: The number of weeks.
+          description: How many weekly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
           type: integer
         yearly:
-          description: The number of years.
+          description: How many yearly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -16123,10 +16126,10 @@ components:
       type: object
     RetentionInput:
       additionalProperties: false
-      description: Retention counts the latest snapshots to keep, and the latest hours, days and so on of which the last is kept. Times without a snapshot do not count, so nothing ages out while backups fail.
+      description: 'Retention sets how many snapshots to keep. For example, daily: 7 keeps the last snapshot of each of the 7 most recent days that have one. Periods without a snapshot are not counted, so old snapshots do not expire while backups are failing.'
       properties:
         daily:
-          description: The number of days.
+          description: How many daily snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -16134,7 +16137,7 @@ components:
             - integer
             - "null"
         hourly:
-          description: The number of hours.
+          description: How many hourly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -16142,7 +16145,7 @@ components:
             - integer
             - "null"
         last:
-          description: The number of latest snapshots.
+          description: How many of the most recent snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -16150,7 +16153,7 @@ components:
             - integer
             - "null"
         monthly:
-          description: The number of months.
+          description: How many monthly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -16158,7 +16161,7 @@ components:
             - integer
             - "null"
         weekly:
-          description: The number of weeks.
+          description: How many weekly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -16166,7 +16169,7 @@ components:
             - integer
             - "null"
         yearly:
-          description: The number of years.
+          description: How many yearly snapshots to keep.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -16207,9 +16210,9 @@ components:
           $ref: '#/components/schemas/Caller'
         consents:
           $ref: '#/components/schemas/Consents'
-          description: 'The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.'
+          description: The losses of machines and disks that were approved for this generation. Unset if an earlier release stored the generation, in which case every loss that it causes is allowed.
         enforcedEndpoints:
-          description: 'The proofs of the endpoints that must not listen only on wrong addresses: all but those that may have done so before this change.'
+          description: The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may already have had this problem before the change are exempt.
           items:
             type: string
           type: array
@@ -16223,7 +16226,7 @@ components:
           $ref: '#/components/schemas/NetworkSpec'
           description: The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
         openEndpoints:
-          description: The proofs of the endpoints that were open on all serving machines before this change. They must be open after it too.
+          description: The proof names of the endpoints that were open on all serving machines before this change. These endpoints must still be open after it.
           items:
             type: string
           type: array
@@ -16236,14 +16239,14 @@ components:
           description: True if the generation was proven on all of the pool's machines.
           type: boolean
         resizes:
-          description: How many of the generations that follow only changed the size, and are not kept.
+          description: The number of following generations that changed only the size. Those generations are not stored.
           pattern: ^-?[0-9]+$
           type: string
         secrets:
           additionalProperties:
             pattern: ^-?[0-9]+$
             type: string
-          description: The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
+          description: The secrets for which this generation uses an earlier value, as a map from name to revision. All other secrets have their current value.
           type: object
         slotProviders:
           description: The pool's slotProviders at this generation.
@@ -16331,9 +16334,9 @@ components:
           anyOf:
             - $ref: '#/components/schemas/ConsentsInput'
             - type: "null"
-          description: 'The losses that were agreed to. Unset if an earlier release stored the generation: it then allows all that follows from it.'
+          description: The losses of machines and disks that were approved for this generation. Unset if an earlier release stored the generation, in which case every loss that it causes is allowed.
         enforcedEndpoints:
-          description: 'The proofs of the endpoints that must not listen only on wrong addresses: all but those that may have done so before this change.'
+          description: The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may already have had this problem before the change are exempt.
           items:
             type: string
           type:
@@ -16356,7 +16359,7 @@ components:
             - type: "null"
           description: The time sources, proxy and mirrors that this generation gives machines, if they are not the network's current ones.
         openEndpoints:
-          description: The proofs of the endpoints that were open on all serving machines before this change. They must be open after it too.
+          description: The proof names of the endpoints that were open on all serving machines before this change. These endpoints must still be open after it.
           items:
             type: string
           type:
@@ -16382,14 +16385,14 @@ components:
               type: string
             - type: integer
             - type: "null"
-          description: How many of the generations that follow only changed the size, and are not kept.
+          description: The number of following generations that changed only the size. Those generations are not stored.
         secrets:
           additionalProperties:
             anyOf:
               - pattern: ^-?[0-9]+$
                 type: string
               - type: integer
-          description: The revisions of those secrets, by name, of which this generation uses an earlier value. Of all others it uses the current one.
+          description: The secrets for which this generation uses an earlier value, as a map from name to revision. All other secrets have their current value.
           type:
             - object
             - "null"
@@ -16473,7 +16476,7 @@ components:
           description: Why the rollout of the current generation is halted. Empty if it is not.
           type: string
         heldDomains:
-          description: The domains of the zones that were added during a pause. Until it ends, the pool's machines resolve them as before.
+          description: The domains of the zones that were added during a pause. Until the pause ends, the pool's machines resolve these domains as they did before.
           items:
             type: string
           type: array
@@ -16502,7 +16505,7 @@ components:
           type: integer
         wait:
           $ref: '#/components/schemas/RolloutWait'
-          description: Why the leader holds the next step back. Unset while nothing waits, or while machines are at work.
+          description: Why the leader is delaying the next step. Unset if no step is waiting, or while machines are applying the change.
       required:
         - settled
         - members
@@ -16559,7 +16562,7 @@ components:
             - string
             - "null"
         heldDomains:
-          description: The domains of the zones that were added during a pause. Until it ends, the pool's machines resolve them as before.
+          description: The domains of the zones that were added during a pause. Until the pause ends, the pool's machines resolve these domains as they did before.
           items:
             type: string
           type:
@@ -16603,7 +16606,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/RolloutWaitInput'
             - type: "null"
-          description: Why the leader holds the next step back. Unset while nothing waits, or while machines are at work.
+          description: Why the leader is delaying the next step. Unset if no step is waiting, or while machines are applying the change.
       type: object
     RolloutMachine:
       description: RolloutMachine is one machine's progress in a rollout.
@@ -16613,7 +16616,7 @@ components:
           type: string
         failure:
           $ref: '#/components/schemas/Failure'
-          description: Why it fails or, while it still has time, why it is not proven yet.
+          description: Why the machine is failing or, before its deadline, why it is not proven yet.
         id:
           type: string
         machine:
@@ -16653,7 +16656,7 @@ components:
             type: string
           type: array
         deadline:
-          description: 'How long a machine has, from the start of its turn, to be proven again: for its services to start and its checks to pass. A failed unit or a crash loop halts the rollout sooner. Default: 600s.'
+          description: 'How long a machine has, from the start of its turn (its permission to interrupt services), to start its services and pass its proofs and checks again. A failed unit or a crash loop halts the rollout sooner. Default: 600s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         healthyFor:
@@ -16670,13 +16673,13 @@ components:
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         membersAtOnce:
-          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. A new member is ready before the others restart with it, and a departing one stays until they have restarted without it. Default: no limit.'
+          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. A new machine becomes ready before the other machines restart with the new member list. A departing machine stays until they have restarted with a list that omits it. Default: no limit.'
           format: int64
           maximum: 4294967295
           minimum: 0
           type: integer
         moveData:
-          description: 'What becomes of the data on kept disks when a slot moves to another provider: copy brings their file systems along; with drain, the new machine starts with empty disks, for services that replicate their data themselves. The old disks stay either way. Default: copy.'
+          description: 'What becomes of the data on kept disks when a slot moves to another provider. With copy, the file systems are copied to the new machine. With drain, the new machine starts with empty disks, for services that replicate their data themselves. The old disks stay either way. Default: copy.'
           type: string
         mustDrain:
           description: Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes.
@@ -16722,7 +16725,7 @@ components:
             - array
             - "null"
         deadline:
-          description: 'How long a machine has, from the start of its turn, to be proven again: for its services to start and its checks to pass. A failed unit or a crash loop halts the rollout sooner. Default: 600s.'
+          description: 'How long a machine has, from the start of its turn (its permission to interrupt services), to start its services and pass its proofs and checks again. A failed unit or a crash loop halts the rollout sooner. Default: 600s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -16749,7 +16752,7 @@ components:
             - string
             - "null"
         membersAtOnce:
-          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. A new member is ready before the others restart with it, and a departing one stays until they have restarted without it. Default: no limit.'
+          description: 'How many machines to add or remove at a time when the pool is resized. Each step waits until the pool is healthy again. Set it to 1 for quorum-based services. A new machine becomes ready before the other machines restart with the new member list. A departing machine stays until they have restarted with a list that omits it. Default: no limit.'
           format: int64
           maximum: 10000
           minimum: 0
@@ -16764,7 +16767,7 @@ components:
                 - drain
               type: string
             - type: "null"
-          description: 'What becomes of the data on kept disks when a slot moves to another provider: copy brings their file systems along; with drain, the new machine starts with empty disks, for services that replicate their data themselves. The old disks stay either way. Default: copy.'
+          description: 'What becomes of the data on kept disks when a slot moves to another provider. With copy, the file systems are copied to the new machine. With drain, the new machine starts with empty disks, for services that replicate their data themselves. The old disks stay either way. Default: copy.'
         mustDrain:
           description: Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes.
           type:
@@ -16829,7 +16832,7 @@ components:
           type: integer
         failure:
           $ref: '#/components/schemas/SlotFailure'
-          description: The failure that halts or holds the rollout, if any.
+          description: The failure that halts or delays the rollout, if any.
         generation:
           description: The current generation. The next two fields record when it was committed and by whom.
           pattern: ^-?[0-9]+$
@@ -16847,7 +16850,7 @@ components:
           type: string
         outcome:
           $ref: '#/components/schemas/GenerationOutcome'
-          description: What has become of the requested generation.
+          description: The outcome of the requested generation.
         pool:
           type: string
         proven:
@@ -16905,12 +16908,12 @@ components:
         - move
       type: object
     RolloutWait:
-      description: RolloutWait is the leader's reason for holding a change back.
+      description: RolloutWait explains why the leader is delaying a rollout.
       properties:
         kind:
           $ref: '#/components/schemas/WaitKind'
         message:
-          description: One sentence for people.
+          description: A human-readable explanation in one sentence.
           type: string
         since:
           format: date-time
@@ -16929,7 +16932,7 @@ components:
       type: object
     RolloutWaitInput:
       additionalProperties: false
-      description: RolloutWait is the leader's reason for holding a change back.
+      description: RolloutWait explains why the leader is delaying a rollout.
       properties:
         kind:
           anyOf:
@@ -16937,7 +16940,7 @@ components:
             - type: integer
             - type: "null"
         message:
-          description: One sentence for people.
+          description: A human-readable explanation in one sentence.
           type:
             - string
             - "null"
@@ -17127,7 +17130,7 @@ components:
         - token
       type: object
     Safety:
-      description: Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits.
+      description: Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits. A machine must wait for its turn, a permission granted within these limits, before it interrupts a working service.
       properties:
         bootDeadline:
           description: 'How long a machine has from launch until it joins the cluster, and from a restart until its agent is back. Default: 600s.'
@@ -17144,7 +17147,7 @@ components:
           minimum: 0
           type: integer
         maxSurge:
-          description: 'How many extra machines may run so that replacements start before the old machines are deleted. A machine with kept disks is deleted first, unless it moves to another provider: then its replacement always starts first. Default: 0, except that a replacement starts early when the provider announces that it will reclaim a machine, and that a move to another provider or network uses as many as maxUnavailable, at least 1.'
+          description: 'How many extra machines may run so that replacements start before the old machines are deleted. A machine with kept disks is deleted first, unless it moves to another provider: then its replacement always starts first. Default: 0, with two exceptions. A replacement starts early when the provider announces that it will reclaim a machine. A move to another provider or network uses maxUnavailable extra machines, and at least 1.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -17156,7 +17159,7 @@ components:
           minimum: 0
           type: integer
         protect:
-          description: Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic scaling only adds machines. Repair and the replacements that you approve go on. Lifting the protection must be a change of its own, such as `provisionr unprotect POOL`, and the ttl then counts from the start.
+          description: Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic scaling only adds machines. Repairs and approved replacements continue. You must remove the protection in a separate change, for example with `provisionr unprotect POOL`. The full ttl then starts again.
           type: boolean
         repairDisabled:
           description: Do not start, restart or replace unreachable machines automatically.
@@ -17176,7 +17179,7 @@ components:
       type: object
     SafetyInput:
       additionalProperties: false
-      description: Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits.
+      description: Safety limits disruption. Rollouts, reboots, repairs and replacements all share these limits. A machine must wait for its turn, a permission granted within these limits, before it interrupts a working service.
       properties:
         bootDeadline:
           description: 'How long a machine has from launch until it joins the cluster, and from a restart until its agent is back. Default: 600s.'
@@ -17199,7 +17202,7 @@ components:
             - integer
             - "null"
         maxSurge:
-          description: 'How many extra machines may run so that replacements start before the old machines are deleted. A machine with kept disks is deleted first, unless it moves to another provider: then its replacement always starts first. Default: 0, except that a replacement starts early when the provider announces that it will reclaim a machine, and that a move to another provider or network uses as many as maxUnavailable, at least 1.'
+          description: 'How many extra machines may run so that replacements start before the old machines are deleted. A machine with kept disks is deleted first, unless it moves to another provider: then its replacement always starts first. Default: 0, with two exceptions. A replacement starts early when the provider announces that it will reclaim a machine. A move to another provider or network uses maxUnavailable extra machines, and at least 1.'
           format: int64
           maximum: 10000
           minimum: 0
@@ -17215,7 +17218,7 @@ components:
             - integer
             - "null"
         protect:
-          description: Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic scaling only adds machines. Repair and the replacements that you approve go on. Lifting the protection must be a change of its own, such as `provisionr unprotect POOL`, and the ttl then counts from the start.
+          description: Refuse to delete or shrink the pool, and to delete its machines or kept disks. Its ttl and machineTtl are suspended, and automatic scaling only adds machines. Repairs and approved replacements continue. You must remove the protection in a separate change, for example with `provisionr unprotect POOL`. The full ttl then starts again.
           type:
             - boolean
             - "null"
@@ -17295,7 +17298,7 @@ components:
       properties:
         demand:
           $ref: '#/components/schemas/Demand'
-          description: Where to read the number of waiting jobs. The pool does not shrink while it cannot be read. A missing field or an empty answer is not zero. schedule and spare can still grow the pool.
+          description: Where to read the number of waiting jobs. While the number cannot be read, the pool does not shrink, but schedule and spare can still grow it. A missing field or an empty response counts as unreadable, not as zero.
         every:
           description: 'How often the demand is read and the size is decided. Default: 15s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
@@ -17341,7 +17344,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/DemandInput'
             - type: "null"
-          description: Where to read the number of waiting jobs. The pool does not shrink while it cannot be read. A missing field or an empty answer is not zero. schedule and spare can still grow the pool.
+          description: Where to read the number of waiting jobs. While the number cannot be read, the pool does not shrink, but schedule and spare can still grow it. A missing field or an empty response counts as unreadable, not as zero.
         every:
           description: 'How often the demand is read and the size is decided. Default: 15s.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
@@ -17397,7 +17400,7 @@ components:
           format: date-time
           type: string
         needed:
-          description: The size that the pool needs now. It may be larger until scaling.shrinkAfter has passed.
+          description: The size that the pool needs now. The pool may stay larger until scaling.shrinkAfter has passed.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -17429,7 +17432,7 @@ components:
             - string
             - "null"
         needed:
-          description: The size that the pool needs now. It may be larger until scaling.shrinkAfter has passed.
+          description: The size that the pool needs now. The pool may stay larger until scaling.shrinkAfter has passed.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -17724,7 +17727,7 @@ components:
       description: Service is a systemd unit.
       properties:
         confirm:
-          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload. One attempt may take a minute.
+          description: A shell command that confirms that the service has loaded its new files. It must succeed within 15 seconds after each reload, or the previous files are restored. A single attempt may run for up to a minute. The variable MAINPID contains the ID of the unit's main process, and NEW_PIDS the IDs of its processes that started since the reload.
           type: string
         content:
           description: 'The complete unit file (systemd.unit(5)). Default: the unit installed on the system.'
@@ -17745,7 +17748,7 @@ components:
           description: The content of a drop-in file that overrides settings of the unit.
           type: string
         reloadOn:
-          description: Like restartOn, but reloads the unit. A reload needs no turn. If systemd passes it on to other units, it must succeed in each.
+          description: Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If systemd propagates the reload to other units, it must succeed in each of them.
           items:
             type: string
           type: array
@@ -17753,7 +17756,7 @@ components:
           description: Treat content, override, validate, confirm and initialize.command as templates.
           type: boolean
         restartOn:
-          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of them in it, links and absent paths included, and a link also matches its target.
+          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all such paths below it, including links and absent paths. A link also matches its target.
           items:
             type: string
           type: array
@@ -17780,7 +17783,7 @@ components:
         - confirm
       type: object
     ServiceCertificate:
-      description: ServiceCertificate is a TLS key and certificate for each machine, valid as a server and as a client under its own and its pool's names. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
+      description: ServiceCertificate is a TLS key and certificate for each machine, valid for server and client authentication under the names of the machine and its pool. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
       properties:
         group:
           description: 'A group that may read the key too. Default: none.'
@@ -17802,7 +17805,7 @@ components:
       type: object
     ServiceCertificateInput:
       additionalProperties: false
-      description: ServiceCertificate is a TLS key and certificate for each machine, valid as a server and as a client under its own and its pool's names. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
+      description: ServiceCertificate is a TLS key and certificate for each machine, valid for server and client authentication under the names of the machine and its pool. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
       properties:
         group:
           description: 'A group that may read the key too. Default: none.'
@@ -17874,7 +17877,7 @@ components:
             type: string
           type: array
         creates:
-          description: The directory or file that the command fills. The command runs only if this path is missing or an empty directory.
+          description: The directory or file that the command creates or populates. The command runs only if this path is missing or an empty directory.
           type: string
         epoch:
           description: 'Increase this number to let a command with oncePer: pool run once more, after its data was lost for good.'
@@ -17912,7 +17915,7 @@ components:
           minItems: 1
           type: array
         creates:
-          description: The directory or file that the command fills. The command runs only if this path is missing or an empty directory.
+          description: The directory or file that the command creates or populates. The command runs only if this path is missing or an empty directory.
           maxLength: 1024
           type: string
         epoch:
@@ -17953,7 +17956,7 @@ components:
       description: Service is a systemd unit.
       properties:
         confirm:
-          description: A shell command that must succeed within 15 seconds after each reload, to show that the program has taken its new files. Otherwise it gets the previous ones back. MAINPID has the unit's main process, and NEW_PIDS those that began since the reload. One attempt may take a minute.
+          description: A shell command that confirms that the service has loaded its new files. It must succeed within 15 seconds after each reload, or the previous files are restored. A single attempt may run for up to a minute. The variable MAINPID contains the ID of the unit's main process, and NEW_PIDS the IDs of its processes that started since the reload.
           maxLength: 4096
           type:
             - string
@@ -17991,7 +17994,7 @@ components:
             - string
             - "null"
         reloadOn:
-          description: Like restartOn, but reloads the unit. A reload needs no turn. If systemd passes it on to other units, it must succeed in each.
+          description: Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If systemd propagates the reload to other units, it must succeed in each of them.
           items:
             pattern: ^/.+$
             type: string
@@ -18005,7 +18008,7 @@ components:
             - boolean
             - "null"
         restartOn:
-          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all of them in it, links and absent paths included, and a link also matches its target.
+          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all such paths below it, including links and absent paths. A link also matches its target.
           items:
             pattern: ^/.+$
             type: string
@@ -18183,7 +18186,7 @@ components:
       additionalProperties: false
       properties:
         move:
-          description: The pools that make their next backups there. Their snapshots stay in the earlier repository, where restores no longer look.
+          description: The pools to switch to the new repository. Their existing snapshots stay in the previous repository, which restores then do not search.
           items:
             type: string
           maxItems: 1000
@@ -18379,12 +18382,12 @@ components:
       properties:
         backup:
           $ref: '#/components/schemas/BackupReport'
-          description: Its last backup, by any of its machines.
+          description: The slot's latest backup, made by any of its machines.
         disksWith:
           $ref: '#/components/schemas/MachineSpec'
-          description: The last machine that served with kept disks, from when it is gone until the next one is ready. If the pool has left that machine's provider, the next one is made like it all the same, so that the data can be copied from there.
+          description: The spec of the last machine that was in service with the slot's kept disks. Set from when that machine is gone until the next is ready. Even if the pool has left that provider, the next machine is created from this spec, so that the data can be copied from there.
         fallback:
-          description: The provider of the slot's next machine, because the last one found no capacity at its own. Empty once that machine is recorded.
+          description: The provider for the slot's next machine, set when the previous machine's provider had no capacity. It is cleared once the next machine is recorded.
           type: string
         fqdn:
           description: The fully qualified name, without a trailing dot.
@@ -18448,14 +18451,14 @@ components:
           anyOf:
             - $ref: '#/components/schemas/BackupReportInput'
             - type: "null"
-          description: Its last backup, by any of its machines.
+          description: The slot's latest backup, made by any of its machines.
         disksWith:
           anyOf:
             - $ref: '#/components/schemas/MachineSpecInput'
             - type: "null"
-          description: The last machine that served with kept disks, from when it is gone until the next one is ready. If the pool has left that machine's provider, the next one is made like it all the same, so that the data can be copied from there.
+          description: The spec of the last machine that was in service with the slot's kept disks. Set from when that machine is gone until the next is ready. Even if the pool has left that provider, the next machine is created from this spec, so that the data can be copied from there.
         fallback:
-          description: The provider of the slot's next machine, because the last one found no capacity at its own. Empty once that machine is recorded.
+          description: The provider for the slot's next machine, set when the previous machine's provider had no capacity. It is cleared once the next machine is recorded.
           type:
             - string
             - "null"
@@ -18503,10 +18506,10 @@ components:
           description: The ID that restic shows.
           type: string
         inherited:
-          description: True if a pool of the same name has made it that was deleted or is in another cluster, or the pool of startFrom. It never ages out.
+          description: 'True if another pool made the snapshot: a deleted pool of the same name, a pool of the same name in another cluster, or the pool named in startFrom. Such a snapshot never expires.'
           type: boolean
         kept:
-          description: Why and for how long the snapshot is kept whatever backups.keep says. Empty for most snapshots.
+          description: Why and for how long the snapshot is kept regardless of backups.keep. Empty for most snapshots.
           type: string
         lacks:
           description: The entries of backups.paths that could not be saved. A restore leaves them as they are.
@@ -18579,7 +18582,7 @@ components:
           description: Allow password login.
           type: boolean
         port:
-          description: 'The port that sshd listens on. The firewall and `provisionr ssh` follow it. Default: 22.'
+          description: 'The port that sshd listens on. The firewall and `provisionr ssh` use this port too. Default: 22.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -18610,7 +18613,7 @@ components:
             - boolean
             - "null"
         port:
-          description: 'The port that sshd listens on. The firewall and `provisionr ssh` follow it. Default: 22.'
+          description: 'The port that sshd listens on. The firewall and `provisionr ssh` use this port too. Default: 22.'
           format: int64
           maximum: 65535
           minimum: 0
@@ -18726,7 +18729,7 @@ components:
             - "null"
       type: object
     State:
-      description: State is where the machine stands.
+      description: State is the machine's state in the group.
       enum:
         - STATE_UNSPECIFIED
         - STATE_JOINING
@@ -18951,7 +18954,7 @@ components:
             $ref: '#/components/schemas/Change'
           type: array
         fingerprint:
-          description: A hash of what is compared when the step begins. If it differs then, the run asks again. Empty if the step's effect is uncertain.
+          description: A hash of the step's planned effects. If it has changed when the step begins, the run asks for approval again. Empty if the effects are uncertain.
           type: string
         name:
           type: string
@@ -19019,7 +19022,7 @@ components:
             - array
             - "null"
         fingerprint:
-          description: A hash of what is compared when the step begins. If it differs then, the run asks again. Empty if the step's effect is uncertain.
+          description: A hash of the step's planned effects. If it has changed when the step begins, the run asks for approval again. Empty if the effects are uncertain.
           type:
             - string
             - "null"
@@ -19103,13 +19106,13 @@ components:
         output:
           type: string
         outputProblem:
-          description: Why later steps cannot read the output whole, if they cannot.
+          description: Why later steps cannot read the complete output. Empty if they can.
           type: string
         reason:
           type: string
         sealedOutput:
           contentEncoding: base64
-          description: The output with its secrets, encrypted, if it has any. The API never returns it.
+          description: The unmasked output, encrypted. Set only if the output contains secrets. The API never returns it.
           type: string
         started:
           format: date-time
@@ -19127,7 +19130,7 @@ components:
           description: True if this runs the step's undo.
           type: boolean
         warnings:
-          description: What may not have been meant, such as a condition that is neither true nor false.
+          description: Warnings about likely mistakes, such as a condition that is neither true nor false.
           items:
             type: string
           type: array
@@ -19198,7 +19201,7 @@ components:
             - string
             - "null"
         outputProblem:
-          description: Why later steps cannot read the output whole, if they cannot.
+          description: Why later steps cannot read the complete output. Empty if they can.
           type:
             - string
             - "null"
@@ -19208,7 +19211,7 @@ components:
             - "null"
         sealedOutput:
           contentEncoding: base64
-          description: The output with its secrets, encrypted, if it has any. The API never returns it.
+          description: The unmasked output, encrypted. Set only if the output contains secrets. The API never returns it.
           type:
             - string
             - "null"
@@ -19236,7 +19239,7 @@ components:
             - boolean
             - "null"
         warnings:
-          description: What may not have been meant, such as a condition that is neither true nor false.
+          description: Warnings about likely mistakes, such as a condition that is neither true nor false.
           items:
             type: string
           type:
@@ -19364,7 +19367,7 @@ components:
             - "null"
       type: object
     Timer:
-      description: Timer is a scheduled job. It becomes a systemd timer, and a failed run is a warning of its machine.
+      description: Timer is a scheduled job. It becomes a systemd timer, and a failed run is reported as a warning on the machine.
       properties:
         environment:
           additionalProperties:
@@ -19384,7 +19387,7 @@ components:
           description: 'When the job runs, in the machine''s time zone: five fields or a name such as @daily, as in crontab(5).'
           type: string
         spread:
-          description: Delay each machine's runs by a time of its own, up to this long.
+          description: The maximum delay of a run. Each machine gets its own delay, so that the machines do not all run the job at once.
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         timeout:
@@ -19404,7 +19407,7 @@ components:
       type: object
     TimerInput:
       additionalProperties: false
-      description: Timer is a scheduled job. It becomes a systemd timer, and a failed run is a warning of its machine.
+      description: Timer is a scheduled job. It becomes a systemd timer, and a failed run is reported as a warning on the machine.
       properties:
         environment:
           additionalProperties:
@@ -19434,7 +19437,7 @@ components:
           maxLength: 255
           type: string
         spread:
-          description: Delay each machine's runs by a time of its own, up to this long.
+          description: The maximum delay of a run. Each machine gets its own delay, so that the machines do not all run the job at once.
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
@@ -19464,11 +19467,11 @@ components:
           type: string
         link:
           $ref: '#/components/schemas/SignInLink'
-          description: Set if this is the code of a sign-in link. It is no credential, and can only be exchanged for a session, once.
+          description: Set if this is the code of a sign-in link. The code cannot authenticate requests. It can only be exchanged for a session, once.
         metadata:
           $ref: '#/components/schemas/Metadata'
         parent:
-          description: The name of the session that asked for this one's sign-in link, if a session did. This one ends with it.
+          description: The name of the session that requested the sign-in link for this token, if any. This token ends when that session ends.
           type: string
         pools:
           description: If set, the token is valid only for these pools.
@@ -19507,13 +19510,13 @@ components:
           anyOf:
             - $ref: '#/components/schemas/SignInLinkInput'
             - type: "null"
-          description: Set if this is the code of a sign-in link. It is no credential, and can only be exchanged for a session, once.
+          description: Set if this is the code of a sign-in link. The code cannot authenticate requests. It can only be exchanged for a session, once.
         metadata:
           anyOf:
             - $ref: '#/components/schemas/MetadataInput'
             - type: "null"
         parent:
-          description: The name of the session that asked for this one's sign-in link, if a session did. This one ends with it.
+          description: The name of the session that requested the sign-in link for this token, if any. This token ends when that session ends.
           type:
             - string
             - "null"
@@ -19610,13 +19613,13 @@ components:
         - leader
       type: object
     TriggerFailure:
-      description: TriggerFailure describes the failures of runs that nobody was watching.
+      description: TriggerFailure describes the failures of runs that triggers started.
       properties:
         cause:
-          description: The trigger of the latest, as in WorkflowRun.cause.
+          description: The trigger of the latest failure, as in WorkflowRun.cause.
           type: string
         count:
-          description: How many failed in a row.
+          description: The number of consecutive failures.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -19630,7 +19633,7 @@ components:
           description: The latest run that failed. Empty if none could start.
           type: string
         since:
-          description: When the first and the latest of them failed.
+          description: When the first of these failures occurred. The next field is the time of the latest.
           format: date-time
           type: string
       required:
@@ -19641,15 +19644,15 @@ components:
       type: object
     TriggerFailureInput:
       additionalProperties: false
-      description: TriggerFailure describes the failures of runs that nobody was watching.
+      description: TriggerFailure describes the failures of runs that triggers started.
       properties:
         cause:
-          description: The trigger of the latest, as in WorkflowRun.cause.
+          description: The trigger of the latest failure, as in WorkflowRun.cause.
           type:
             - string
             - "null"
         count:
-          description: How many failed in a row.
+          description: The number of consecutive failures.
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -19671,7 +19674,7 @@ components:
             - string
             - "null"
         since:
-          description: When the first and the latest of them failed.
+          description: When the first of these failures occurred. The next field is the time of the latest.
           format: date-time
           type:
             - string
@@ -19768,7 +19771,7 @@ components:
         machine:
           type: string
         reason:
-          description: Why not, and what to do about it.
+          description: Why the machine has not confirmed, and how to fix that.
           type: string
       required:
         - machine
@@ -19780,7 +19783,7 @@ components:
         failure:
           $ref: '#/components/schemas/Failure'
         reason:
-          description: One sentence for people.
+          description: A human-readable explanation in one sentence.
           type: string
         slot:
           description: The slot that failed, and its failure. Both are unset if an operator asked for the undo.
@@ -19803,7 +19806,7 @@ components:
             - $ref: '#/components/schemas/FailureInput'
             - type: "null"
         reason:
-          description: One sentence for people.
+          description: A human-readable explanation in one sentence.
           type:
             - string
             - "null"
@@ -19907,11 +19910,11 @@ components:
       description: A token with which a server or an adopted machine can still join.
       properties:
         expires:
-          description: Not set for a machine's token, which is valid while its slot waits.
+          description: When the token expires. Not set for a machine's token, which is valid while its slot is waiting for a machine to join.
           format: date-time
           type: string
         holders:
-          description: The users who were given the token. It ends when one of them is no longer an admin.
+          description: The users who were given the token. It becomes invalid when one of them is no longer an admin.
           items:
             type: string
           type: array
@@ -19977,7 +19980,7 @@ components:
       properties:
         change:
           $ref: '#/components/schemas/Change'
-          description: Its action is none if there is nothing to update.
+          description: The change to the pool. Its action is none if there is nothing to update.
         fingerprint:
           description: 'In a dry run: identifies the plan''s effects.'
           type: string
@@ -20107,7 +20110,7 @@ components:
           description: Create a system account, with an ID from the system range.
           type: boolean
         uid:
-          description: 'The numeric user ID. A new machine also gives it to an account that a package or the image created. On a machine that has served, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.'
+          description: 'The numeric user ID. On a new machine, it also applies to an account that a package or the image created. On a machine that has already been in service, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -20208,7 +20211,7 @@ components:
             - boolean
             - "null"
         uid:
-          description: 'The numeric user ID. A new machine also gives it to an account that a package or the image created. On a machine that has served, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.'
+          description: 'The numeric user ID. On a new machine, it also applies to an account that a package or the image created. On a machine that has already been in service, a different ID is an error. Default: the ID that the account has on the kept disks, or the next free one.'
           format: int64
           maximum: 60000
           minimum: 0
@@ -20384,10 +20387,10 @@ components:
         - sub
       type: object
     VersionDifference:
-      description: VersionDifference says that the machines of a pool have different versions of something. It fails no proof.
+      description: VersionDifference reports that a pool's machines have different package or kernel versions. It does not cause a proof to fail.
       properties:
         command:
-          description: The command that gives the machines the same versions, or else shows more.
+          description: A command that aligns the versions or, if there is none, a command that shows details.
           type: string
         details:
           description: Which machines have which version, one line for each package or kernel. Long lists are shortened.
@@ -20412,10 +20415,10 @@ components:
       type: object
     VersionDifferenceInput:
       additionalProperties: false
-      description: VersionDifference says that the machines of a pool have different versions of something. It fails no proof.
+      description: VersionDifference reports that a pool's machines have different package or kernel versions. It does not cause a proof to fail.
       properties:
         command:
-          description: The command that gives the machines the same versions, or else shows more.
+          description: A command that aligns the versions or, if there is none, a command that shows details.
           type:
             - string
             - "null"
@@ -20477,7 +20480,7 @@ components:
           type: string
         held:
           $ref: '#/components/schemas/VpnSpec'
-          description: The earlier spec that machines keep while one of the VPN's pools is paused. Unset if nothing waits. Output only.
+          description: The earlier spec that machines keep while one of the VPN's pools is paused. Unset if no change is pending. Output only.
         kind:
           description: Always Vpn.
           type: string
@@ -20507,7 +20510,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/VpnSpecInput'
             - type: "null"
-          description: The earlier spec that machines keep while one of the VPN's pools is paused. Unset if nothing waits. Output only.
+          description: The earlier spec that machines keep while one of the VPN's pools is paused. Unset if no change is pending. Output only.
         kind:
           anyOf:
             - enum:
@@ -20647,7 +20650,7 @@ components:
           minimum: 0
           type: integer
         networks:
-          description: The Networks that the VPN joins. Its machines in one of them send all traffic for the others through the VPN, with their own addresses, so that a pool can move between these networks, or be in several. IPv4 only.
+          description: The Networks that the VPN connects. A member machine in one of these networks sends all traffic for the other networks through the VPN, keeping its own source address. A pool can then move between the networks or span several. IPv4 only.
           items:
             type: string
           type: array
@@ -20694,7 +20697,7 @@ components:
             - integer
             - "null"
         networks:
-          description: The Networks that the VPN joins. Its machines in one of them send all traffic for the others through the VPN, with their own addresses, so that a pool can move between these networks, or be in several. IPv4 only.
+          description: The Networks that the VPN connects. A member machine in one of these networks sends all traffic for the other networks through the VPN, keeping its own source address. A pool can then move between the networks or span several. IPv4 only.
           items:
             maxLength: 63
             minLength: 1
@@ -20740,7 +20743,7 @@ components:
           description: 'An existing folder for the machines, as a path below the datacenter''s folder of virtual machines. Default: that folder.'
           type: string
         resourcePool:
-          description: 'A resource pool, as a path below that of each compute cluster. Default: the cluster''s own.'
+          description: 'The path of a resource pool, relative to each compute cluster''s root resource pool. Default: the root resource pool.'
           type: string
         vcenter:
           $ref: '#/components/schemas/Endpoint'
@@ -20782,7 +20785,7 @@ components:
             - string
             - "null"
         resourcePool:
-          description: 'A resource pool, as a path below that of each compute cluster. Default: the cluster''s own.'
+          description: 'The path of a resource pool, relative to each compute cluster''s root resource pool. Default: the root resource pool.'
           maxLength: 255
           type:
             - string
@@ -20861,17 +20864,17 @@ components:
             $ref: '#/components/schemas/Condition'
           type: array
         endedBy:
-          description: The generation that rolled it back or superseded it. Wait for that one to follow a rollback.
+          description: The generation that rolled back or superseded the requested generation. To follow a rollback, wait for this generation.
           pattern: ^-?[0-9]+$
           type: string
         failure:
           $ref: '#/components/schemas/SlotFailure'
-          description: The failure that halted the generation, rolled it back or holds it up, if any.
+          description: The failure that halted the generation, rolled it back or is delaying it, if any.
         generation:
           pattern: ^-?[0-9]+$
           type: string
         message:
-          description: 'One sentence for people, which names the pool: how the wait ended, or what the pool still waits for.'
+          description: A human-readable sentence that names the pool and says how the wait ended, or what the pool is still waiting for.
           type: string
         remedies:
           description: Commands that let a halted pool continue, or that show what happened.
@@ -21003,7 +21006,7 @@ components:
         image:
           $ref: '#/components/schemas/Image'
         loadBalancers:
-          description: The groups that the machines join, for the check of permissions.
+          description: The load balancer groups that the machines join, so that the provider can check its permissions.
           items:
             $ref: '#/components/schemas/LoadBalancer'
           type: array
@@ -21098,7 +21101,7 @@ components:
         - spec
       type: object
     WorkflowOutput:
-      description: WorkflowOutput is a piece of a command's output. A command's pieces arrive in order; the first has command set, and ended marks the last of a command that is over.
+      description: WorkflowOutput is a chunk of a command's output. A command's chunks arrive in order. The first has command set, and the last chunk of a finished command has ended set.
       properties:
         command:
           type: string
@@ -21116,7 +21119,7 @@ components:
           description: Why output is missing here, if it is.
           type: string
         offset:
-          description: Where to continue after this piece.
+          description: The offset at which to resume after this chunk.
           pattern: ^-?[0-9]+$
           type: string
         stderr:
@@ -21157,7 +21160,7 @@ components:
           description: Templates read the value as .Params.NAME, scripts as $PARAM_NAME.
           type: string
         type:
-          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text. A boolean takes the spellings of a step''s if, and reaches scripts as true or false.'
+          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text. A boolean accepts the same spellings as a step''s `if` field, and reaches scripts as true or false.'
           type: string
       required:
         - name
@@ -21207,7 +21210,7 @@ components:
                 - machine
               type: string
             - type: "null"
-          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text. A boolean takes the spellings of a step''s if, and reaches scripts as true or false.'
+          description: 'One of text, number, boolean, secret, pool and machine. A pool or machine must exist. The value of a secret reaches only the environment of commands, and is deleted when the run ends. Default: text. A boolean accepts the same spellings as a step''s `if` field, and reaches scripts as true or false.'
       required:
         - name
       type: object
@@ -21279,13 +21282,13 @@ components:
             $ref: '#/components/schemas/StepRun'
           type: array
         takenOver:
-          description: When the present starter took the run over from one who had lost the right to it.
+          description: When the current starter took over the run from a user who had lost permission to run it.
           format: date-time
           type: string
         workflow:
           type: string
         writtenFor:
-          description: 'The meaning that the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
+          description: 'The release whose behavior the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
           type: string
       required:
         - workflow
@@ -21412,7 +21415,7 @@ components:
             - array
             - "null"
         takenOver:
-          description: When the present starter took the run over from one who had lost the right to it.
+          description: When the current starter took over the run from a user who had lost permission to run it.
           format: date-time
           type:
             - string
@@ -21422,7 +21425,7 @@ components:
             - string
             - "null"
         writtenFor:
-          description: 'The meaning that the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
+          description: 'The release whose behavior the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
           type:
             - string
             - "null"
@@ -21486,7 +21489,7 @@ components:
           description: 'The role required to start and control runs and to read their output: operator or admin. Default: operator.'
         scope:
           $ref: '#/components/schemas/WorkflowScope'
-          description: 'Limits every run to these pools and secrets, whoever starts it, and lets their owners change the workflow. Default: no limit, or for a workflow that an owner of pools applies, what it needs of that owner''s grants.'
+          description: 'Limits every run to these pools and secrets, whoever starts it, and lets their owners change the workflow. Default: no limit. If a pool owner applies the workflow, the default is the part of that owner''s grants that the workflow needs.'
         steps:
           description: The steps, which run in order.
           items:
@@ -21498,7 +21501,7 @@ components:
             $ref: '#/components/schemas/WorkflowTrigger'
           type: array
         writtenFor:
-          description: 'The release whose meaning counts for text that 0.2.0 and 0.3.0 read differently. Default: the meaning that the stored workflow has, and 0.3.0 for a new one.'
+          description: 'Selects the behavior of release 0.2.0 or 0.3.0, which interpret some workflow text differently. Default: a stored workflow keeps its behavior, and a new workflow uses 0.3.0.'
           type: string
       required:
         - description
@@ -21536,7 +21539,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/WorkflowScopeInput'
             - type: "null"
-          description: 'Limits every run to these pools and secrets, whoever starts it, and lets their owners change the workflow. Default: no limit, or for a workflow that an owner of pools applies, what it needs of that owner''s grants.'
+          description: 'Limits every run to these pools and secrets, whoever starts it, and lets their owners change the workflow. Default: no limit. If a pool owner applies the workflow, the default is the part of that owner''s grants that the workflow needs.'
         steps:
           description: The steps, which run in order.
           items:
@@ -21560,7 +21563,7 @@ components:
                 - 0.3.0
               type: string
             - type: "null"
-          description: 'The release whose meaning counts for text that 0.2.0 and 0.3.0 read differently. Default: the meaning that the stored workflow has, and 0.3.0 for a new one.'
+          description: 'Selects the behavior of release 0.2.0 or 0.3.0, which interpret some workflow text differently. Default: a stored workflow keeps its behavior, and a new workflow uses 0.3.0.'
       required:
         - steps
       type: object
@@ -21591,7 +21594,7 @@ components:
           $ref: '#/components/schemas/Suspension'
           description: Set while the workflow's schedules start no runs.
         writtenFor:
-          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not tell which release stored the workflow.'
+          description: 'The release whose behavior applies if spec.writtenFor is not set: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not show which release stored the workflow.'
           type: string
       required:
         - runs
@@ -21641,7 +21644,7 @@ components:
             - type: "null"
           description: Set while the workflow's schedules start no runs.
         writtenFor:
-          description: 'What counts without spec.written_for: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not tell which release stored the workflow.'
+          description: 'The release whose behavior applies if spec.writtenFor is not set: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not show which release stored the workflow.'
           type:
             - string
             - "null"
@@ -21650,7 +21653,7 @@ components:
       description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow, rundeck and drill is required.
       properties:
         apply:
-          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool. A define belongs to the workflow if it is not indented.
+          description: Applies this manifest (a template) and waits until its pools are ready. An inserted parameter or output remains a single YAML value. The workflow does not render the pool's own templates. A template `define` block belongs to the workflow if it is not indented.
           type: string
         approve:
           $ref: '#/components/schemas/Approval'
@@ -21659,10 +21662,10 @@ components:
           $ref: '#/components/schemas/HttpCall'
           description: Sends an HTTP request.
         drill:
-          description: Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output has the keys machine and slot. The machine is deleted when the run ends.
+          description: Launches a temporary machine for a test restore of a backup. The value is a template that names a slot, or a pool from which one slot is chosen. The output has the keys machine and slot. The machine is deleted when the run ends.
           type: string
         if:
-          description: A template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
+          description: The condition for running the step, as a template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
           type: string
         machines:
           $ref: '#/components/schemas/MachineWork'
@@ -21675,7 +21678,7 @@ components:
           type: string
         rundeck:
           $ref: '#/components/schemas/RundeckJob'
-          description: Runs a Rundeck job and waits for it. The extra option provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run pauses. If Rundeck retries the job, the last execution decides.
+          description: Runs a Rundeck job and waits for it. An extra job option named provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run pauses. If Rundeck retries the job, the last execution decides.
         scale:
           $ref: '#/components/schemas/ScaleTo'
           description: Resizes a pool and waits until it is ready.
@@ -21705,7 +21708,7 @@ components:
       description: WorkflowStep is one step. Exactly one of machines, wait, approve, tell, call, scale, apply, workflow, rundeck and drill is required.
       properties:
         apply:
-          description: Applies this manifest (a template) and waits until its pools are ready. A parameter or an output stays one value in it, and the pool's own templates are left for the pool. A define belongs to the workflow if it is not indented.
+          description: Applies this manifest (a template) and waits until its pools are ready. An inserted parameter or output remains a single YAML value. The workflow does not render the pool's own templates. A template `define` block belongs to the workflow if it is not indented.
           maxLength: 65536
           type:
             - string
@@ -21721,13 +21724,13 @@ components:
             - type: "null"
           description: Sends an HTTP request.
         drill:
-          description: Launches a temporary machine that stands in for this slot, or for one of this pool, to restore its backup. A template. The output has the keys machine and slot. The machine is deleted when the run ends.
+          description: Launches a temporary machine for a test restore of a backup. The value is a template that names a slot, or a pool from which one slot is chosen. The output has the keys machine and slot. The machine is deleted when the run ends.
           maxLength: 255
           type:
             - string
             - "null"
         if:
-          description: A template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
+          description: The condition for running the step, as a template. The step is skipped if it renders as empty, zero, false, f, no, n, off, disabled, null, nil, none, [] or {}, in any case. It runs for true, t, yes, y, on, enabled and other numbers, and with a warning for any other text.
           maxLength: 1024
           type:
             - string
@@ -21756,7 +21759,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/RundeckJobInput'
             - type: "null"
-          description: Runs a Rundeck job and waits for it. The extra option provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run pauses. If Rundeck retries the job, the last execution decides.
+          description: Runs a Rundeck job and waits for it. An extra job option named provisionr lets a new leader find the execution instead of starting another. If the result cannot be read, the run pauses. If Rundeck retries the job, the last execution decides.
         scale:
           anyOf:
             - $ref: '#/components/schemas/ScaleToInput'
@@ -21802,7 +21805,7 @@ components:
           description: Limits the trigger to events of this pool.
           type: string
         schedule:
-          description: 'As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. Missed times are reported and not made up for.'
+          description: 'As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. A missed run is reported, but is not started later.'
           type: string
         timezone:
           description: 'The time zone of the schedule, for example Europe/Berlin. Default: UTC.'
@@ -21840,7 +21843,7 @@ components:
             - string
             - "null"
         schedule:
-          description: 'As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. Missed times are reported and not made up for.'
+          description: 'As in crontab(5): minute, hour, day of month, month and day of week, or a name such as @daily. A missed run is reported, but is not started later.'
           maxLength: 255
           type:
             - string
@@ -21856,7 +21859,7 @@ components:
       description: WriteResponse reports the version at which a write was committed.
       properties:
         note:
-          description: 'After DeleteInfra: a sentence for people if a slot''s data was given up and its disks were not deleted. After DeleteUser: what stays in force without the user, one item per line.'
+          description: 'After DeleteInfra: a human-readable message if a slot''s data was abandoned without deleting its disks. After DeleteUser: the items that remain valid although the user is deleted, one per line.'
           type: string
         rollouts:
           description: 'After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.'

@@ -34,7 +34,7 @@ func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTur
 	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && a.FeatureLevel() >= state.LevelMounts {
 		return errs.New(errs.Conflict, "machine %s cannot take over: %s", replacement.GetMetadata().GetName(), block.Why)
 	}
-	if !inTurn || !poolview.Works(holder) || poolview.Spares(&a.Snapshot, pool) {
+	if !inTurn || !poolview.Works(holder) || poolview.BudgetSurelyAllows(&a.Snapshot, pool) {
 		return nil
 	}
 	view := a.view(pool)

@@ -102,7 +102,7 @@ func TestProviderMoves(t *testing.T) {
 	sim := func(calls float64) *provisionrv1.Provider {
 		return &provisionrv1.Provider{Spec: &provisionrv1.ProviderSpec{CallsPerSecond: calls, Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}}}
 	}
-	if got := state.Moved(sim(1), sim(2)); got != "spec.sim" {
+	if got := state.ChangedLocationField(sim(1), sim(2)); got != "spec.sim" {
 		t.Errorf("Moved = %q for a changed simulated cloud, want spec.sim", got)
 	}
 }

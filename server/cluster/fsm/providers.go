@@ -23,7 +23,7 @@ func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs
 	if present == nil && atLimit(a.Providers(), maxObjects) {
 		return errTableFull("providers", maxObjects)
 	}
-	if movedField := state.Moved(present, wanted); present != nil && movedField != "" {
+	if movedField := state.ChangedLocationField(present, wanted); present != nil && movedField != "" {
 		if n := state.MachinesAt(&a.Snapshot, name); n > 0 {
 			return errs.New(errs.Conflict, "%s of provider %s cannot change: it has %d machines, which would not be found any more", movedField, name, n).
 				WithHint("create another provider, and move the pools to it")

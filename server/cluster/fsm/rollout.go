@@ -101,7 +101,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	if err := a.checkBudget(m); err != nil {
 		return err
 	}
-	if !poolview.Works(m) && !poolview.Spares(&a.Snapshot, pool) {
+	if !poolview.Works(m) && !poolview.BudgetSurelyAllows(&a.Snapshot, pool) {
 		if budget := a.view(pool).Budget; !budget.MayRepair() {
 			return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, budget.Repairing)
 		}
@@ -119,7 +119,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 // decisions each see the other's machine as ready.
 func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
 	pool := a.Pool(m.GetSpec().GetPool())
-	if pool == nil || !poolview.Works(m) || poolview.Spares(&a.Snapshot, pool) {
+	if pool == nil || !poolview.Works(m) || poolview.BudgetSurelyAllows(&a.Snapshot, pool) {
 		return nil
 	}
 	return a.view(pool).RefuseInterruption(m)

@@ -35,7 +35,7 @@ func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
 	}
 	s := spread{providers: len(providers), providerOf: a.presentProviders(present, pool)}
 	for i, provider := range providers {
-		hasShare := func(p *provisionrv1.Pool) bool { return state.Names(p, provider) && !state.FallsBack(p) }
+		hasShare := func(p *provisionrv1.Pool) bool { return state.UsesProvider(p, provider) && !state.FallsBack(p) }
 		if !hasShare(present) || !hasShare(settled) || !hasShare(proven) {
 			s.added = append(s.added, i)
 		}

@@ -21,7 +21,7 @@ import (
 // proposer has verified the signature.
 func (a *applier) takeBack(r *raftlogv1.Receipt) *errs.Error {
 	id, machineSpec := r.GetMachine().GetMetadata().GetName(), r.GetMachine().GetSpec()
-	if id == "" || r.GetMachine().GetStatus() == nil || !restored.Returns(&a.Snapshot, r) {
+	if id == "" || r.GetMachine().GetStatus() == nil || !restored.ShouldReadopt(&a.Snapshot, r) {
 		return errs.New(errs.Conflict, "machine %q is not one that a restore has lost", clip(id, maxName))
 	}
 	if obstacle := restored.Obstacle(&a.Snapshot, r); obstacle != "" {

@@ -57,7 +57,7 @@ func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionr
 	if skipped != nil {
 		b.DrillNotShown = append(b.DrillNotShown, "that commands with after or oncePer: pool work ("+text.Few(skipped)+")")
 	}
-	b.DrillChecks, b.DrillLacksPeers = state.Questions(source.GetChecks()), hasPeers(source)
+	b.DrillChecks, b.DrillLacksPeers = state.ChecksForAgent(source.GetChecks()), hasPeers(source)
 }
 
 // hasPeers reports whether a pool's manifest shows that its machines work with others.

@@ -57,7 +57,7 @@ func poolComponent(p *provisionrv1.Pool, in networkRanges, poolsOf func(role str
 			PasswordLogin: spec.GetSsh().GetPasswordLogin(), Settings: maps.Clone(spec.GetSsh().GetSettings()),
 			Certificates: !spec.GetSsh().GetCertificatesDisabled(), Port: spec.GetSsh().GetPort(),
 		},
-		Profiles: slices.Clone(spec.GetVerify().GetProfiles()), Checks: state.Questions(spec.GetChecks()),
+		Profiles: slices.Clone(spec.GetVerify().GetProfiles()), Checks: state.ChecksForAgent(spec.GetChecks()),
 		HadoopConfig: spec.GetVerify().GetHadoopConfig(),
 		Certificates: Certificates(spec),
 	}

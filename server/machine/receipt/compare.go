@@ -20,7 +20,7 @@ import (
 // verified receipt (the signed copy of its record that its agent stores), and may be nil. The result is nil if there is nothing new to
 // record.
 func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
-	if !restored.Returns(s, r) {
+	if !restored.ShouldReadopt(s, r) {
 		return nil
 	}
 	if known := s.UnknownInstance(r.GetMachine().GetMetadata().GetName()).GetObstacle(); known != "" && known == restored.Obstacle(s, r) {

@@ -78,7 +78,7 @@ func (s store) clearUntrustedFiles(ctx context.Context, offered *agentv1.Package
 // operator. On such machines, only the pool's own packages may be locked or upgraded.
 func hasAdoptedMachines(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	for provider := range s.Providers() {
-		if provider.GetSpec().GetStatic() != nil && state.Names(p, provider.GetMetadata().GetName()) {
+		if provider.GetSpec().GetStatic() != nil && state.UsesProvider(p, provider.GetMetadata().GetName()) {
 			return true
 		}
 	}

@@ -232,7 +232,7 @@ func (ps *poolState) reportMoveWithoutRoom(p *planner, slots []rollout.Slot) {
 	}
 	pool := state.At(ps.targetPool(p, ps.crowded.holder), ps.crowded.To.GetProvider())
 	if i := slices.IndexFunc(slots, func(s rollout.Slot) bool { return s.Index == ps.crowded.index }); i >= 0 {
-		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: ps.rollout.Since, Doing: state.Sentence(p.Snapshot.Room(pool))}
+		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: ps.rollout.Since, Doing: state.Sentence(p.Snapshot.CheckRoomForMachine(pool))}
 	}
 }
 

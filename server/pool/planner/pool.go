@@ -202,7 +202,7 @@ func (ps *poolState) hasRoom(p *planner, s *slot, generation uint64) bool {
 	pool := ps.poolAt(p, generation)
 	key := roomKey{generation, replace.Decide(p.Snapshot, replace.Slot{Pool: pool, Index: s.index}).To.GetProvider()}
 	if _, asked := ps.room[key]; !asked {
-		err := p.Snapshot.Room(state.At(pool, key.provider))
+		err := p.Snapshot.CheckRoomForMachine(state.At(pool, key.provider))
 		if err != nil {
 			p.warn("NoRoom", ps.name, nil, "machines are missing: "+state.Sentence(err))
 		}

@@ -55,7 +55,7 @@ func (c executor) pin(ctx context.Context, pin *raftlogv1.PinImage) error {
 func (t *term) watchImages(ctx context.Context, name string) {
 	for wait := firstImageCheck; times.Sleep(ctx, wait); wait = imageInterval {
 		for pool := range t.Store.Read().Pools() {
-			if t.Store.Read().Recovering() || !state.Names(pool, name) {
+			if t.Store.Read().Recovering() || !state.UsesProvider(pool, name) {
 				continue
 			}
 			if err := (executor{Loop: t.Loop}).checkImage(ctx, pool.GetMetadata().GetName(), name); err != nil && ctx.Err() == nil {

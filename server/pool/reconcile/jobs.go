@@ -82,8 +82,8 @@ func (c executor) askJob(ctx context.Context, m *provisionrv1.Machine, jobs *pro
 
 // runCommand runs a short command on a machine, as a health check does.
 func (c executor) runCommand(ctx context.Context, m *provisionrv1.Machine, command []string) (*agentv1.CheckOutcome, error) {
-	checks := state.Questions([]*provisionrv1.Check{{Command: command}})
-	ctx, cancel := context.WithTimeout(ctx, state.Patience(checks))
+	checks := state.ChecksForAgent([]*provisionrv1.Check{{Command: command}})
+	ctx, cancel := context.WithTimeout(ctx, state.MaxCheckDuration(checks))
 	defer cancel()
 	answer, err := c.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Checks: checks}}})
 	if err != nil {

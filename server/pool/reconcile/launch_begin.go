@@ -52,7 +52,7 @@ func (c executor) begin(ctx context.Context, a planner.Action) result {
 	if err == nil {
 		choices := offer.GetChoices()
 		if state.Spreads(m.GetSpec().GetPlacement()) {
-			choices = state.InTurn(choices, state.NumberAtProvider(s.PoolOf(m), m.GetSpec().GetIndex()))
+			choices = state.RotateZones(choices, state.NumberAtProvider(s.PoolOf(m), m.GetSpec().GetIndex()))
 		}
 		choice, err = c.market.chooseFor(a, choices)
 	}
@@ -66,7 +66,7 @@ func (c executor) begin(ctx context.Context, a planner.Action) result {
 	if err != nil {
 		return result{err: err}
 	}
-	if stranded := state.Stranded(m.GetSpec().GetNetwork(), seed); stranded != nil && !c.capabilities.HostBound {
+	if stranded := state.CheckServersReachable(m.GetSpec().GetNetwork(), seed); stranded != nil && !c.capabilities.HostBound {
 		c.recordWaitReason(context.WithoutCancel(ctx), m, state.Sentence(stranded))
 		return result{err: stranded}
 	}

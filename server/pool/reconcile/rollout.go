@@ -34,12 +34,12 @@ func (c executor) runChecks(ctx context.Context, a planner.Action) result {
 		if !poolview.Works(m) {
 			continue
 		}
-		id, answer := m.GetMetadata().GetName(), &rollout.Answer{Machine: slot.GetMetadata().GetName(), Asked: state.Questions(s.ChecksOf(pool, m))}
+		id, answer := m.GetMetadata().GetName(), &rollout.Answer{Machine: slot.GetMetadata().GetName(), Asked: state.ChecksForAgent(s.ChecksOf(pool, m))}
 		answers = append(answers, answer)
 		semaphore <- struct{}{}
 		all.Go(func() {
 			defer func() { <-semaphore }()
-			ctx, cancel := context.WithTimeout(ctx, state.Patience(answer.Asked))
+			ctx, cancel := context.WithTimeout(ctx, state.MaxCheckDuration(answer.Asked))
 			defer cancel()
 			reply, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
 				Checks: answer.Asked, Last: pool.GetSpec().GetRollout().GetLast(),

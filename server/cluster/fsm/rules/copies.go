@@ -37,7 +37,7 @@ func DataFollows(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Erro
 // refuseAmbiguous refuses a spec that would block the replacement of a machine because it does not say where the machine's data should
 // go. It accepts the spec if the stored one has the same problem.
 func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
-	if len(state.KeptDisks(pool.GetSpec().GetHardware())) == 0 || state.SameForMachines(present.GetSpec(), pool.GetSpec()) {
+	if len(state.KeptDisks(pool.GetSpec().GetHardware())) == 0 || state.SpecsEqualForMachines(present.GetSpec(), pool.GetSpec()) {
 		return nil
 	}
 	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {

@@ -23,7 +23,7 @@ func Obstacle(s *state.Snapshot, r *Recipe, provider string, now time.Time) stri
 			return fmt.Sprintf("a provider has one baking machine at a time, and %s of pool %s still exists", b.GetId(), b.GetPool())
 		}
 	}
-	if err := s.Room(r.Pool); err != nil {
+	if err := s.CheckRoomForMachine(r.Pool); err != nil {
 		return "there is no room for its machine: " + err.Error()
 	}
 	lastPhase := provisionrv1.Phase_PHASE_LAUNCHING
