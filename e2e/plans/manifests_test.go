@@ -91,7 +91,7 @@ var notGenerated = map[string]string{
 	"providers providerPolicy perProvider": "move machines, as provider does",
 	"loadBalancers":                        "not on a machine; TestLeavingABalancerIsALoss has them",
 	"keepHostname":                         "only for adopted machines",
-	"packageLock":                          "its versions come from a machine; TestPlanOfLock has its words",
+	"packageLock":                          "its versions come from a machine; TestPlanDescribesPackageLockChanges has its words",
 	"bake rebakeAfter":                     "only choose a cache",
 	"ttl machineTtl jobs scaling":          "act later; TestPlanNamesLaterDeletions has them",
 	"safety":                               "steers the servers; TestProtectionIsLiftedSeparately has its refusals",

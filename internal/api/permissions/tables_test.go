@@ -137,8 +137,8 @@ var azureClients = map[string]string{
 	"vms": compute + "virtualMachines", "disks": compute + "disks", "images": compute + "images",
 	"skus": compute + "skus", "usage": compute + "locations/usages",
 	"interfaces": network + "networkInterfaces", "addresses": network + "publicIPAddresses", "networks": network + "virtualNetworks",
-	"backends": network + "loadBalancers/backendAddressPools", "balancing": network + "loadBalancers/loadBalancingRules",
-	"filters": network + "networkSecurityGroups", "sources": network + "applicationSecurityGroups",
+	"backendPools": network + "loadBalancers/backendAddressPools", "balancingRules": network + "loadBalancers/loadBalancingRules",
+	"securityGroups": network + "networkSecurityGroups", "appGroups": network + "applicationSecurityGroups",
 }
 
 var vSphereMethods = map[string]string{
