@@ -34,7 +34,10 @@ func (l *resourceLog) recordRun(run *converge.Run) {
 		if o.Changed || newDiff {
 			r.Diff, r.Drift, r.At = o.Diff, o.Drift, timestamppb.New(run.Ended)
 		}
+		// Audit marks a difference that is still there, for whatever reason.
 		r.Audit = o.Err != nil && o.Diff != ""
+		// A change that is withheld by audit mode or an operator's hold, or that waits for permission to interrupt a service, is not a
+		// failure.
 		onlyChecked := errors.Is(o.Err, converge.ErrAudit) || errors.Is(o.Err, converge.ErrHeld)
 		if o.Err != nil && !o.Waits() && !onlyChecked {
 			r.Error, r.Failure = clip(o.Err.Error()), o.Failure()

@@ -22,6 +22,7 @@ func (a *Agent) handleRun(r converge.Report) {
 			a.config.Logger.Warn("cannot record the end of the first boot", "error", err)
 		}
 	}
+	// The epoch is the desired state that the run applied.
 	s, _ := r.Epoch.(*desired.State)
 	a.proofs.applied.Store(s)
 	a.status.recordRun(r)
@@ -35,6 +36,7 @@ func (a *Agent) handleRun(r converge.Report) {
 			a.config.Logger.Warn("cannot remove the copies of earlier files", "error", err)
 		}
 	}
+	// Collect facts, such as disk usage, after a change or a full run, but not after an uneventful check of a few resources.
 	if len(r.Changes) > 0 || r.Run.Checked == len(r.Run.Outcomes) {
 		a.reportFacts(false)
 	}
@@ -43,22 +45,26 @@ func (a *Agent) handleRun(r converge.Report) {
 	}
 	// A resource that recovered by itself is not listed in r.Changes.
 	recovered := before != nil && before.Err() != nil && r.Run.Err() == nil
+	// Old secrets are removed once the desired state is fully applied, either by its first run or after a failure.
 	if s != nil && (r.First || recovered) && r.Run.Err() == nil {
 		if err := a.secrets.Prune(s); err != nil {
 			a.config.Logger.Warn("cannot remove old secrets", "error", err)
 		}
 	}
+	// The proofs may differ after a new desired state (First), a recovery, the end of a wait for another machine, drift that was left
+	// because of an operator's hold (Unrepaired), or any change.
 	waitEnded := before != nil && before.AwaitsOthers() && !r.Run.AwaitsOthers()
 	if r.First || recovered || waitEnded || r.Unrepaired || len(r.Changes) > 0 {
 		a.proofs.requestRound()
+		// The callback releases memory.
 		if a.config.Parts.Settled != nil {
 			a.config.Parts.Settled()
 		}
 	}
 }
 
-// proven passes a complete set of proofs to the servers and the status file.
-func (a *Agent) proven(set []*agentv1.Proof, all bool, hash []byte) {
+// publishProofs passes a complete set of proofs to the servers and the status file.
+func (a *Agent) publishProofs(set []*agentv1.Proof, all bool, hash []byte) {
 	a.reporter.reportProofs(set, all, hash)
 	a.status.proven(set)
 }

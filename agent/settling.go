@@ -49,6 +49,8 @@ func (s *settling) recordRun(r converge.Report) time.Duration {
 		s.since = time.Now().Add(vitals.Steady)
 		return vitals.Steady
 	}
+	// A new desired state (First) or a change moves since forward. It never moves back, which would shorten the wait for a started
+	// service.
 	if now := time.Now(); (r.First || len(r.Changes) > 0) && now.After(s.since) {
 		s.since = now
 	}

@@ -38,6 +38,7 @@ func turnMessage(interrupts []string) string {
 // machine, or while the servers have yet to lock the pool's package versions.
 func deferrableKinds(assumption string, allDeferrable bool) []string {
 	for _, q := range Proofs() {
+		// Waits marks a proof whose resources may wait for a turn.
 		if (q.Waits || allDeferrable) && q.Name.Assumption() == assumption {
 			return q.Covers
 		}
@@ -57,6 +58,7 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 		if p.State != agentv1.ProofState_PROOF_STATE_FAILED {
 			continue
 		}
+		// An expiry warning is stored in Failure too, but is not why the proof failed.
 		if p.Failure != nil && !prove.WarnsOfExpiry(p) {
 			continue
 		}

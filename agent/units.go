@@ -85,6 +85,7 @@ func (a *Agent) missed() {
 // repeat the proofs (the checks that verify the machine) right away.
 func (a *Agent) unitChanged(c vitals.Change) {
 	a.watchParts(c.Parts)
+	// Repair means that the unit or one of its parts must be started. Fails means that it was started and has failed.
 	if c.Repair || c.Fails {
 		a.runner.Touch(converge.Trigger{Kind: converge.OnUnit, Name: c.Unit})
 	}
@@ -111,8 +112,9 @@ func (a *Agent) unitChanged(c vitals.Change) {
 	if !c.Fails && !bytes.Equal(applied.Hash, s.Hash) {
 		return
 	}
-	// During a planned restart, this function is called at each stage. Run only the health and port checks, because full rounds would
-	// slow the service's start. A full round follows when the service is steady.
+	// A restart is planned if the last run deferred an interruption that the servers have since permitted (!s.Wait). During such a
+	// restart, this function is called at each stage. Run only the health and port checks, because full rounds would slow the service's
+	// start. A full round follows when the service is steady.
 	plannedRestart := !s.Wait && len(pendingInterruptions(a.lastRun.Load())) > 0
 	if plannedRestart && c.Shaky && !c.Fails && !c.Recovered {
 		a.proofs.requestChecks()

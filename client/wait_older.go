@@ -43,6 +43,7 @@ func (c *Client) waitOnOlderServer(ctx context.Context, req *provisionrv1.WaitRe
 		resp.Result, resp.Message = result, fmt.Sprintf("the change to pool %s %s", req.Pool, what)
 		return resp, nil
 	}
+	// The pool is gone, was recreated under the same name, or is being deleted.
 	if metadata.GetUid() != resp.Uid || metadata.GetDeleted() != nil {
 		return respond(provisionrv1.WaitResult_WAIT_RESULT_DELETED, "cannot finish, because the pool has been deleted")
 	}
@@ -61,6 +62,7 @@ func (c *Client) waitOnOlderServer(ctx context.Context, req *provisionrv1.WaitRe
 		return respond(provisionrv1.WaitResult_WAIT_RESULT_ROLLED_BACK, "was rolled back")
 	case state == provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED:
 		return respond(provisionrv1.WaitResult_WAIT_RESULT_SUPERSEDED, "was superseded by a newer one")
+	// The requested change succeeded before a newer one began, so the pool's current state is irrelevant.
 	case state == provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN && rollout.GetGeneration() > resp.Generation:
 		return respond(provisionrv1.WaitResult_WAIT_RESULT_REACHED, "is done")
 	case rollout.GetState() == "halted":
@@ -84,6 +86,7 @@ func (c *Client) isPoolSettled(ctx context.Context, pool *provisionrv1.Pool, rol
 		return false, nil
 	}
 	if rollout != nil {
+		// Settled is the latest generation that has been released to the whole pool. It lags during a rollout's early waves.
 		if rollout.GetGeneration() != generation || rollout.GetSettled() != generation {
 			return false, nil
 		}
@@ -92,6 +95,7 @@ func (c *Client) isPoolSettled(ctx context.Context, pool *provisionrv1.Pool, rol
 			return false, err
 		}
 	}
+	// A machine that is recorded as ready but whose agent is silent cannot be relied on to be up to date.
 	proofs, err := c.Pools.ListProofs(ctx, &provisionrv1.ListProofsRequest{Pool: name})
 	return len(findings.ReadyButSilent(proofs)) == 0, err
 }

@@ -65,6 +65,7 @@ type watch struct {
 
 // readStream yields from one stream until it fails. It returns nil if the caller has stopped.
 func (w *watch) readStream(ctx context.Context, service provisionrv1.WatchServiceClient) error {
+	// The previous stream broke before its first bookmark, so the listing starts over. Tell the caller to discard what it has.
 	if w.partial && !w.deliver(&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Relist{Relist: true}}) {
 		return nil
 	}
@@ -82,6 +83,7 @@ func (w *watch) readStream(ctx context.Context, service provisionrv1.WatchServic
 
 // deliver updates the resume position and yields r. It reports whether the caller wants more responses.
 func (w *watch) deliver(r *provisionrv1.WatchResponse) bool {
+	// A Relist response has no bookmark, so it resets the position to zero.
 	if v := r.GetBookmark(); v != nil || r.GetRelist() {
 		w.req.Incarnation, w.req.Index = v.GetIncarnation(), v.GetIndex()
 	}

@@ -64,6 +64,7 @@ func (s logStream) Write(p []byte) (int, error) {
 }
 
 func (l *log) flushSoon() {
+	// The file takes no more output until close, so no reader would see an early flush.
 	if len(l.tail) > 0 {
 		return
 	}
@@ -112,6 +113,7 @@ func (l *log) close() {
 	defer l.mu.Unlock()
 	l.flush()
 	for _, c := range append(l.tail, &agentv1.OutputChunk{End: true}) {
+		// Each record says how many bytes were lost before it. A record that cannot be written adds to the next one's count.
 		if c.Dropped = l.dropped; l.append(c) {
 			l.dropped = 0
 		} else {

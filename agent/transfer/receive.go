@@ -81,6 +81,7 @@ func (r Rsync) newPass(j Job) *pass {
 // receive runs a pass on the replacement. After the first pass it keeps checking that the data still fits, and otherwise reports the
 // pass as not done, because the servers stop the old machine's services only while it is done.
 func (r Rsync) receive(ctx context.Context, j Job) {
+	// Wait until this machine matches the desired state that ordered the copy.
 	select {
 	case <-j.Converged:
 	case <-ctx.Done():
@@ -88,6 +89,7 @@ func (r Rsync) receive(ctx context.Context, j Job) {
 	}
 	p := r.newPass(j)
 	for p.complete(ctx) && j.Order.GetFinal() == 0 {
+		// watch blocks until the first pass must be repeated, or ctx ends.
 		p.watch(ctx)
 		if ctx.Err() != nil {
 			return
@@ -116,9 +118,11 @@ func (p *pass) complete(ctx context.Context) bool {
 		case err == nil:
 			p.report(func(c *agentv1.CopyProgress) { c.Done, c.Verifying, c.Error = true, false, "" })
 			return true
+		// Waiting for the old machine is not a failure, so poll without backoff.
 		case errors.Is(err, errEarly):
 			times.Sleep(ctx, firstRetry)
 			continue
+		// A lack of space or inodes is reported at once, and other errors only if they persist.
 		case short, pause >= reportedRetry:
 			p.report(func(c *agentv1.CopyProgress) { c.Error = text.Clip(err.Error(), maxError) })
 		}
@@ -201,6 +205,7 @@ func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...
 		})
 	})
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		// Files may vanish during the first pass, because the old machine's services are still running.
 		if exit.ExitCode() == exitFilesVanished && p.Order.GetFinal() == 0 {
 			return nil
 		}
@@ -265,8 +270,10 @@ func unlinkDuplicates(ctx context.Context, root string) error {
 			return &fs.PathError{Op: "lstat", Path: path, Err: err}
 		case path == root:
 			top = stat
+		// Another file system is mounted here.
 		case entry.IsDir() && stat.Dev != top.Dev:
 			return filepath.SkipDir
+		// Directories have no hard links to remove, and a file mounted from elsewhere is not part of the copy.
 		case entry.IsDir(), stat.Dev != top.Dev:
 		case seen[stat.Ino]:
 			return os.Remove(path)

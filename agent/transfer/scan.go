@@ -92,6 +92,7 @@ func (s scan) run(ctx context.Context, c *Checksums, root string) error {
 	var cacheProblem error
 	if s.live {
 		s.quiet, cacheProblem = findQuietFiles(dir, s.quietFor, c.processes)
+		// The final scan expects the checksums of an earlier, live scan.
 	} else if s.known.scans == 0 {
 		cacheProblem = errors.New("the checksums were lost when an agent restarted or a clock was set")
 	}
@@ -102,6 +103,7 @@ func (s scan) run(ctx context.Context, c *Checksums, root string) error {
 		return err
 	}
 	s.known.endScan()
+	// Warn if the data without cached checksums, which the final pass must read, is both large and over a tenth of the total.
 	if s.live && cacheProblem == nil && s.bytes-s.known.bytes() > max(noticeableBytes, s.bytes/10) {
 		s.warn("over a tenth of the data is in files that keep changing, are mapped for writing, are open with O_DIRECT, have hard links " +
 			"or are too many to track")
@@ -150,6 +152,7 @@ func (s *scan) entry(ctx context.Context, dir int, name string) error {
 		return s.failure(name, err)
 	case stat.Mode&unix.S_IFMT == unix.S_IFDIR:
 		return s.directory(ctx, opened, name)
+	// The file was replaced by something else since the first stat. Treat it as vanished.
 	case stat.Mode&unix.S_IFMT != unix.S_IFREG:
 		return s.failure(name, unix.ENOENT)
 	}

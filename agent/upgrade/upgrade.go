@@ -122,6 +122,7 @@ func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (sta
 		if err == nil {
 			err = u.Host.Units.Restart(ctx, unit)
 		}
+		// A successful restart stops this process and so cancels ctx. An error in that case is no reason for a rollback.
 		if err != nil && ctx.Err() == nil {
 			_, undone := Undo(ctx, u.Host, "it could not be started: "+err.Error())
 			return errors.Join(err, undone)
@@ -220,6 +221,7 @@ func (u *Upgrader) Left() (time.Duration, bool) {
 	if r == nil || err != nil {
 		return 0, false
 	}
+	// A start time in the future, after the clock was set back, does not extend the wait.
 	return max(min(time.Until(r.Began), 0)+watchdogAfter, 0), true
 }
 

@@ -175,6 +175,7 @@ func normalize(name string) string {
 // isGenerated reports whether programs can use a locale.
 func isGenerated(h *host.Host, locale string) (bool, error) {
 	name := normalize(locale)
+	// These locales come with glibc and need not be generated.
 	if name == "C" || name == "POSIX" || name == "C.utf8" {
 		return true, nil
 	}

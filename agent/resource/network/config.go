@@ -114,6 +114,7 @@ type change struct {
 func diff(now linkState, want config, before record) change {
 	var c change
 	mtu := want.MTU
+	// The manifest has dropped its MTU. Restore the original, unless someone else has changed the MTU since the agent set it.
 	if mtu == 0 && before.MTU != 0 && now.link.MTU == before.MTU {
 		mtu = before.OldMTU
 	}
@@ -234,6 +235,7 @@ func (r route) explainError(err error, link int, addresses []rtnl.Address) error
 			subnets = append(subnets, subnet)
 		}
 	}
+	// Blame the gateway only if the subnets are known and the kernel did not report a duplicate route (ErrExist).
 	if !reachable && len(subnets) > 0 && !errors.Is(err, fs.ErrExist) {
 		return errs.New(errs.Conflict, "%w: gateway %s is outside the machine's subnets (%s): set via in networking.routes to an address inside them",
 			err, r.Via, strings.Join(subnets, ", "))

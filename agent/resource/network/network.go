@@ -164,6 +164,8 @@ func (n *network) Check(context.Context) (converge.Diff, error) {
 	if s.hasStaleFile() {
 		diffs = append(diffs, s.before.File+": exists, wanted absent")
 	}
+	// The interface is right but the record is not, as after an interrupted Apply. Report a difference so that Apply rewrites the
+	// record.
 	if len(strings.Join(diffs, "")) == 0 && !s.recordIsCurrent(n.want) {
 		diffs = append(diffs, "the additions to the interface are not recorded")
 	}
@@ -231,6 +233,7 @@ func (n *network) Apply(context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Record the additions before making them, so that they can be removed even if Apply is interrupted.
 	if err := writeRecord(n.host, s.recordDuring(n.want)); err != nil {
 		return err
 	}

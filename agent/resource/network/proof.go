@@ -72,6 +72,7 @@ func procRoutes(p *prove.Round) []procRoute {
 		if len(f) < 8 {
 			continue
 		}
+		// The columns are: 1 destination, 2 gateway, 6 metric, 7 mask.
 		to, ok := hostOrder(f[1])
 		via, ok2 := hostOrder(f[2])
 		mask, ok3 := hostOrder(f[7])
@@ -88,6 +89,7 @@ func procRoutes(p *prove.Round) []procRoute {
 		if len(f) < 6 {
 			continue
 		}
+		// The columns are: 0 destination, 1 prefix length, 4 gateway, 5 metric.
 		to, err := hex.DecodeString(f[0])
 		via, err2 := hex.DecodeString(f[4])
 		bits, err3 := strconv.ParseUint(f[1], 16, 8)

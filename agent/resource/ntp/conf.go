@@ -80,10 +80,12 @@ func editMainConf(now []byte, managed bool, include, sourceDir string) []byte {
 		isSourceDir := len(f) == 2 && f[0] == "sourcedir" && path.Clean(f[1]) == sourceDir
 		conflicts := isOverridden || isSourceDir
 		switch {
+		// The agent's own include line stays only while the file is managed.
 		case include != "" && strings.TrimSpace(line) == include:
 			if !managed {
 				continue
 			}
+		// Restore a line that the agent commented out, because the reason for that is gone.
 		case marked && !managed, marked && !conflicts:
 			line = rest
 		case !marked && managed && conflicts:

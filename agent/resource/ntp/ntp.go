@@ -105,6 +105,7 @@ func (c *clock) daemon(ctx context.Context) (daemon, host.Unit, error) {
 		}
 		units[candidate.daemon] = u
 		*candidate.exists = u.Load != "not-found" && u.Load != "masked"
+		// The candidates are in order of preference, so the first that exists is enough, unless the manifest rules out chrony.
 		if *candidate.exists && !c.unwanted {
 			break
 		}
@@ -130,6 +131,7 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 		return nil, false, err
 	}
 	own := sources(c.servers, c.pools, outrank)
+	// Without time servers in the desired state, keep using those of the daemon that chrony replaced.
 	if former := c.formerSources(); !hasSources && former != "" {
 		own, hasSources = append(own, former...), true
 	}
@@ -232,6 +234,7 @@ func (c *clock) writtenWithoutPrefer(d daemon) bool {
 // Check implements converge.Resource.
 func (c *clock) Check(ctx context.Context) (converge.Diff, error) {
 	d, u, err := c.daemon(ctx)
+	// The zero daemon means that there is no time daemon to manage.
 	if err != nil || d == (daemon{}) {
 		return converge.Diff{}, err
 	}
@@ -272,6 +275,7 @@ func (c *clock) Apply(ctx context.Context) error {
 		return err
 	}
 	restarted := false
+	// The callback activates changed files.
 	err = set.Apply(func() error {
 		if err := c.host.Units.DaemonReload(ctx); err != nil || !runs {
 			return err

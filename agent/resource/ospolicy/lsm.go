@@ -61,6 +61,7 @@ func (s *selinux) read() (running, configured, text string, err error) {
 	}
 	content, err := conffile.Read(s.host, selinuxConf, maxConf)
 	if errors.Is(err, fs.ErrNotExist) {
+		// A system without SELinux already satisfies "disabled".
 		if s.mode == "disabled" && enforce == "" {
 			return "disabled", "disabled", "", nil
 		}
@@ -116,6 +117,7 @@ func (s *selinux) Apply(ctx context.Context) error {
 			return err
 		}
 	}
+	// setenforce only switches between permissive and enforcing. Enabling or disabling SELinux takes a reboot.
 	if running == s.mode || running == "disabled" || s.mode == "disabled" {
 		return nil
 	}
@@ -193,6 +195,7 @@ func (a *apparmor) Apply(ctx context.Context) error {
 		return err
 	}
 	if _, err := command.Run(ctx, a.host, host.Command{Path: "update-grub", Timeout: grubTimeout}); err != nil {
+		// The file was being removed. Put it back, so that the next check retries.
 		if a.unlisted {
 			return errors.Join(err, conffile.Restore(a.host, before))
 		}

@@ -105,6 +105,7 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 		}
 	}
 	p.diffLock(c, in, notes)
+	// Release only the apt holds that the agent itself added.
 	for _, name := range notes.Holds {
 		wanted := slices.ContainsFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name && p.wantsHold(w) && !w.Absent })
 		if !wanted && in.held[name] {
@@ -127,6 +128,7 @@ func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w 
 	// A virtual package is enough unless a version, repository or apt hold is requested.
 	acceptsVirtual := w.Version == "" && w.Repository == "" && !w.Hold
 	switch {
+	// Another installed package provides this name.
 	case !isInstalled && acceptsVirtual && in.provided[w.Name]:
 		return
 	case !isInstalled:
@@ -134,6 +136,7 @@ func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w 
 	case wrong:
 		c.lines = append(c.lines, "-"+w.Name+" "+version, "+"+describePackage(w.Name, w.Version, w.Repository))
 		c.recordIfHeld(in, w.Name)
+	// The version is acceptable, but there is no record that it came from the requested repository.
 	case w.Repository != "" && notes.Origins[w.Name] != p.origin(w.Repository, version):
 		c.lines = append(c.lines, w.Name+" "+version+": not known to come from repository "+w.Repository)
 		c.from[w.Name] = w.Repository

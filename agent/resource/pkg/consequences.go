@@ -38,6 +38,7 @@ func (p *packages) consequences(ctx context.Context, c *change) (lines []string)
 		if c.mentions(o.name) {
 			continue
 		}
+		// An upgrade gets both a "-" and a "+" line, a removal only the first, and a new package only the second.
 		if have := in.versions[o.name]; have != "" || o.version == "" {
 			lines = append(lines, "-"+describePackage(o.name, have, ""))
 		}
@@ -75,6 +76,7 @@ func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err erro
 		install = append(install, t.argument("-"))
 	}
 	for _, request := range [][]string{install, append([]string{"remove"}, c.remove...)} {
+		// The request is a verb without packages.
 		if len(request) == 1 {
 			continue
 		}
@@ -83,6 +85,7 @@ func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err erro
 			return nil, fmt.Errorf("cannot %s: %w", verb, err)
 		}
 		table, _, shown := strings.Cut(string(r.Stdout), "Transaction Summary")
+		// --assumeno makes dnf exit with an error even for a valid transaction, so it has failed only if it printed no table.
 		if !shown && r.Exit != 0 {
 			return nil, packager.Classify(verb, r)
 		}
@@ -99,6 +102,7 @@ func parseDnfTable(table string) (all []operation) {
 		case len(f) == 0:
 		case line[0] != ' ':
 			heading = strings.TrimSuffix(f[0], ":")
+		// The package of the previous row replaces this one, which is therefore removed.
 		case f[0] == "replacing" && len(f) > 2 && len(all) > 0:
 			name := f[1]
 			if len(f) == 3 { // dnf 4 prints NAME.ARCHITECTURE VERSION.
@@ -107,6 +111,7 @@ func parseDnfTable(table string) (all []operation) {
 			if name != all[len(all)-1].name { // dnf 5 also lists the old version of an upgrade in this way.
 				all = append(all, operation{name: name})
 			}
+		// Too few columns for a package's row.
 		case len(f) < 5:
 		case heading == "Removing":
 			all = append(all, operation{name: f[0]})

@@ -31,6 +31,7 @@ func (d *dnf) matches(want, have string) bool {
 	if have == "" {
 		return false
 	}
+	// Versions are [EPOCH:]VERSION-RELEASE. Here both have an epoch, or neither has.
 	if strings.Contains(want, ":") == strings.Contains(have, ":") {
 		release := strings.LastIndex(have, "-")
 		return want == have || release >= 0 && want == have[:release]
@@ -108,6 +109,7 @@ func (d *dnf) transact(ctx context.Context, c *change) error {
 	if err == nil {
 		return d.remove(ctx, conf, c)
 	}
+	// The install hit a conflict, perhaps with a package that is to be removed. Remove first and try again.
 	in, err := d.packages(ctx)
 	if err != nil {
 		return err
@@ -153,6 +155,7 @@ func (d *dnf) install(ctx context.Context, conf string, targets []target) error 
 	if !errs.Is(err, errs.NotFound) {
 		return err
 	}
+	// The cached metadata may be too old to list the package.
 	return d.run(ctx, "change packages", d.argsWith(conf, append([]string{"--refresh"}, specs...)...))
 }
 

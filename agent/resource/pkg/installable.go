@@ -42,6 +42,7 @@ func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv
 	c := &change{}
 	for _, w := range want {
 		switch have := in.versions[w.Name]; {
+		// The image has a suitable version, so a new machine need not install it.
 		case inImage(w.Name) && (w.Version == "" || w.Version == have):
 		case have == "" && w.Version == "" && in.provided[w.Name]: // The image may have what provides it.
 		default:
@@ -71,6 +72,7 @@ func (d *dnf) installObstacle(ctx context.Context, in *installed, want []*agentv
 		if w.Version == "" {
 			continue
 		}
+		// A version that comes with the image need not be in any repository.
 		if d.matches(w.Version, in.versions[w.Name]) && d.mayBeInImage(ctx, w.Name) {
 			continue
 		}

@@ -34,6 +34,8 @@ func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (
 	} else if err != nil {
 		return "", err
 	}
+	// If nothing is replaced directly, look for indirect interruptions: first the removal of unneeded dependencies, then the side
+	// effects of installing new packages.
 	if len(c.replaced()) == 0 {
 		if err := p.removeUnneeded(ctx, c); err != nil {
 			return "", err
@@ -108,6 +110,7 @@ func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
 	}
 	simulate := host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update}
 	output, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
+	// A pinned package may need particular versions of its dependencies, which apt-get does not choose by itself.
 	if errs.Is(err, errs.Conflict) {
 		output, err = a.simulateWithDependencies(ctx, c)
 	}

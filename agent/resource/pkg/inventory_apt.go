@@ -66,6 +66,7 @@ func (in *inventory) addPolicy(output string) {
 		if n := cmp.Or(newer[p.name+":"+p.arch], newer[p.name]); n != nil {
 			p.available = strings.Clone(cmp.Or(n.candidate, n.security)) // The output need not stay in memory.
 			p.security = n.security != ""
+			// Without a newer candidate, apt would not upgrade the package, as when a pin blocks a security update.
 			p.held = p.held || n.candidate == ""
 		}
 	}
@@ -79,12 +80,14 @@ func parseAptPolicy(output string) (newer map[string]*newerVersions, hasSecurity
 	var newerThanInstalled bool
 	for line := range strings.Lines(output) {
 		switch f := strings.Fields(line); {
+		// "NAME:" begins the next package.
 		case len(f) == 1:
 			current, newerThanInstalled = &newerVersions{}, true
 			newer[strings.TrimSuffix(f[0], ":")] = current
 		case len(f) == 0:
 		case f[0] == "Candidate:":
 			candidate = f[1]
+		// "***" marks the installed version, so the remaining rows are not newer.
 		case f[0] == "***":
 			newerThanInstalled = false
 		case len(f) > 2 && f[len(f)-1] == "Packages": // PRIORITY URI SUITE/COMPONENT ARCHITECTURE Packages

@@ -29,6 +29,7 @@ type packageLock struct {
 func newPackageLock(lock *agentv1.PackageLock, want []*agentv1.Package) *packageLock {
 	l := &packageLock{PackageLock: lock, byName: map[string]*agentv1.LockedPackage{}, wanted: map[string]bool{}, unwanted: map[string]bool{}}
 	for _, locked := range lock.Packages {
+		// If several architectures share a name, a required entry is not overwritten.
 		if len(locked.Sha256) > 0 && !l.requires(locked.Name) {
 			l.byName[locked.Name] = locked
 		}
@@ -57,6 +58,7 @@ func (l *packageLock) replaces(name, version string) bool {
 func (p *packages) useLock(lock *agentv1.PackageLock) {
 	a, ok := p.manager.(*apt)
 	if !ok || lock.GetId() == "" {
+		// A lock without an ID is one that the servers have yet to resolve.
 		p.lockPending = ok && lock != nil
 		return
 	}
@@ -104,6 +106,7 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 		if have == locked.Version || !isIndexed || handledByCaller {
 			continue
 		}
+		// An optional entry neither installs a missing package nor downgrades a kernel or boot loader.
 		if !locked.Required && (have == "" || keepsNewer(locked, have)) {
 			continue
 		}
@@ -118,6 +121,7 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 		// A wanted name that the lock does not have is virtual, and the lock has chosen the package that provides it.
 		c.install = slices.DeleteFunc(c.install, func(t target) bool { return t.version == "" })
 	}
+	// The machine has not finished installing this lock, so dependencies of earlier locks may be left to remove.
 	if notes.Lock.Installed != l.Id {
 		c.lines = append(c.lines, "+package lock "+l.Id)
 		c.obsolete = l.obsolete(in, notes)

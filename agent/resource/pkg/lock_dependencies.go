@@ -72,6 +72,8 @@ func (p *packages) removeUnneeded(ctx context.Context, c *change) error {
 	rest := *c
 	rest.install = slices.DeleteFunc(slices.Clone(c.install), func(t target) bool { return slices.Contains(c.obsolete, t.name) })
 	return p.manager.(*apt).withLockSource(ctx, func(s lockSource) error {
+		// The first simulation uses the machine's own marks and settings. The second, below, marks only the candidates and ignores
+		// Recommends and Suggests.
 		simulation, err := s.simulate(ctx, &rest, "--auto-remove")
 		if err != nil {
 			return err
@@ -121,6 +123,7 @@ func (p *packages) applyLocked(ctx context.Context, c *change) error {
 			return err
 		}
 	}
+	// After a partial change, such as only the additions, the lock must not be recorded as installed.
 	if err := p.applyChange(ctx, c); err != nil || !c.completesLock {
 		return err
 	}
@@ -164,15 +167,18 @@ func (p *packages) recordLock(ctx context.Context) error {
 	dependencies, namesByMark := notes.Lock.dependencies(in), map[string][]string{}
 	for name := range in.versions {
 		switch {
+		// The pool asks for this package, so it must never be removed as an unused dependency.
 		case p.lock.wanted[name] || p.lock.providesWantedVirtual(in, name):
 			delete(dependencies, name)
 			if marks[name] {
 				namesByMark["manual"] = append(namesByMark["manual"], name)
 			}
+		// The package is a dependency: apt has marked it as automatic, or is about to.
 		case marks[name] || notes.Lock.awaitsMark(name):
 			if !marks[name] {
 				namesByMark["auto"] = append(namesByMark["auto"], name)
 			}
+			// false records that the package was there before a lock needed it.
 			if _, known := dependencies[name]; !known && p.lock.requires(name) {
 				dependencies[name] = false
 			}

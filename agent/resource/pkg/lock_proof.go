@@ -34,6 +34,7 @@ func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Ve
 	var kernels, others []string
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		switch got := found[name]; {
+		// Only installed packages that did not match the lock above are listed.
 		case !got.installed, matching[name]:
 		case isBootPackage(name):
 			kernels = append(kernels, name+" "+got.version)

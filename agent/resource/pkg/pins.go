@@ -46,6 +46,7 @@ func (c *change) untouched(targets []target) []target {
 // withDependencies returns c extended by the exact versions of the dependencies that its pinned packages need. For example, pinning
 // app=1.0 may need libapp=1.0, where apt-get by itself would choose the newest libapp and fail.
 func (a *apt) withDependencies(ctx context.Context, c *change) (*change, error) {
+	// Nothing is pinned, so apt-get may choose the versions itself.
 	if len(c.pinned) == 0 && !slices.ContainsFunc(c.install, func(t target) bool { return t.version != "" }) {
 		return c, nil
 	}

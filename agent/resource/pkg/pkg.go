@@ -62,7 +62,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 func newPackages(s *desired.State, h *host.Host, l limits) *packages {
 	p := &packages{
 		host: h, want: wanted(s), implied: implied.Packages(s.Machine, s.Pool), pool: starts.Of(s, h), locale: s.Pool.GetLocale(),
-		repositories: make(map[string]*agentv1.Repository), ledger: notesCache{host: h},
+		repositories: make(map[string]*agentv1.Repository), notesCache: notesCache{host: h},
 		listsChrony: slices.ContainsFunc(s.Pool.GetPackages(), func(p *agentv1.Package) bool { return p.Name == chrony }),
 	}
 	p.showsConsequences = s.Consequences && s.Pool.GetPackageLock() == nil // The difference from a lock includes dependencies.
@@ -111,8 +111,8 @@ type packages struct {
 	lockPending bool
 
 	// mu guards the caches, because proofs and the runner may call Check concurrently.
-	mu     sync.Mutex
-	ledger notesCache
+	mu         sync.Mutex
+	notesCache notesCache
 }
 
 // Name implements converge.Resource.
@@ -156,7 +156,7 @@ func (p *packages) state(ctx context.Context) (*installed, *packageNotes, error)
 	if err != nil {
 		return nil, nil, err
 	}
-	notes, err := p.ledger.read()
+	notes, err := p.notesCache.read()
 	return in, notes, err
 }
 
@@ -229,6 +229,7 @@ func (p *packages) installImplied(ctx context.Context, c *change, cause error) e
 		}
 	}
 	refused := errs.Is(cause, errs.NotFound) || errs.Is(cause, errs.Conflict)
+	// If the rejected transaction had nothing but implied packages, a second one would fail in the same way.
 	if !refused || len(impliedOnly.install) == 0 || len(impliedOnly.install) == len(c.install)+len(c.remove) {
 		return nil
 	}

@@ -91,6 +91,7 @@ func allowServices(h *host.Host) error {
 	mine, err := policyIsOurs(h)
 	switch {
 	case err != nil:
+	// The administrator's policy was set aside. Put it back.
 	case conffile.Exists(h, policySaved):
 		err = inPolicyDir(h, func(dir *os.Root) error {
 			if err := dir.Rename(path.Base(policySaved), path.Base(policyPath)); err != nil {
@@ -98,6 +99,7 @@ func allowServices(h *host.Host) error {
 			}
 			return removeSavedPolicy(dir) // rename does nothing if both names link to the same file
 		})
+	// The machine had no policy before the agent's.
 	case mine:
 		err = conffile.Remove(h, policyPath)
 	}

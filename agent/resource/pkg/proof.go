@@ -48,6 +48,7 @@ func observe(p *prove.Round) prove.Verdict {
 		switch {
 		case w.Absent && got.installed:
 			wrong = append(wrong, w.Name+" "+got.version+" is installed")
+		// As desired: the package is absent, or is a virtual name that an installed package provides.
 		case w.Absent, !got.installed && w.Version == "" && provided[w.Name]:
 		case !got.installed:
 			wrong = append(wrong, w.Name+" is not installed")
@@ -57,6 +58,7 @@ func observe(p *prove.Round) prove.Verdict {
 			wrong = append(wrong, w.Name+" is not held back")
 		}
 	}
+	// A lock, the pool's list of exact versions, has an ID once the servers have resolved it.
 	if lock.GetId() != "" && len(wrong) == 0 {
 		return observeLock(lock, found)
 	}

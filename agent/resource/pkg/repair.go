@@ -38,6 +38,7 @@ func (a *apt) repair(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(configureErr, err)
 	}
+	// dpkg's failure matters only if no reinstallation follows that could fix it.
 	if len(toReinstall) == 0 {
 		err = configureErr
 	} else {
@@ -75,6 +76,7 @@ func (a *apt) damaged(ctx context.Context, note *unsyncedNote, powerCut bool) ([
 		}
 		// A version that cannot be configured must not keep the machine from returning to the locked one.
 		superseded := a.lock.replaces(name, version) && (state == "unpacked" || state == "half-configured")
+		// An empty version leaves the choice to apt, or to the lock.
 		if selection != "hold" || a.lock != nil {
 			version = ""
 		}
@@ -93,6 +95,7 @@ func (a *apt) removeEmptied(conffiles string) error {
 		if !ok || sum == emptyMD5 {
 			continue
 		}
+		// Keep the file unless it is known to be empty or all zeros.
 		if content, err := conffile.Read(a.host, path, maxEmptied); err != nil || len(bytes.Trim(content, "\x00")) > 0 {
 			continue
 		}

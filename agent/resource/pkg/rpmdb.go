@@ -128,10 +128,12 @@ func parseRPM(content []byte) *installed {
 	in := &installed{versions: make(map[string]string), provided: make(map[string]bool)}
 	for line := range strings.Lines(string(content)) {
 		f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3)
+		// rpm lists imported signing keys as packages named gpg-pubkey.
 		if len(f) != 3 || f[0] == "" || f[0] == "gpg-pubkey" {
 			continue
 		}
 		version := strings.TrimPrefix(f[1], "0:")
+		// Some packages, such as kernels, are installed in several versions. Use the highest.
 		if old, twice := in.versions[f[0]]; !twice || compareRPM(version, old) > 0 {
 			in.versions[f[0]] = version
 		}

@@ -78,6 +78,7 @@ func parseStatus(r io.Reader) (*installed, error) {
 	lines := bufio.NewScanner(r)
 	lines.Buffer(make([]byte, 16<<10), maxLine)
 	for lines.Scan() {
+		// An empty line ends a package's entry.
 		if len(lines.Bytes()) == 0 {
 			in.add(e)
 			e = entry{}
@@ -105,6 +106,7 @@ func (in *installed) add(e entry) {
 	case "installed":
 	case "not-installed", "config-files":
 		return
+	// The package needs a repair, but is configured, so it is also recorded as installed below.
 	case "triggers-pending", "triggers-awaited":
 		in.broken = append(in.broken, name+" is in "+state)
 	default:

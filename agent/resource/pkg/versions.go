@@ -80,6 +80,7 @@ func dpkgDependencies(_ context.Context, h *host.Host) (dpkg.Packages, error) {
 // rpmDependencies returns rpm's packages in the form of dpkg's. It works in a throwaway copy, because a query writes to the database.
 func rpmDependencies(ctx context.Context, h *host.Host) (all dpkg.Packages, err error) {
 	const format = `%{NAME}\t%{EVR}\t[%{REQUIRENAME} ]\t[%{PROVIDENAME} ]\t[%{FILENAMES} ]\n`
+	// This host cannot make a throwaway copy.
 	if h.Scratch == nil {
 		return nil, nil
 	}

@@ -158,6 +158,7 @@ func (p *proxy) dnfConf() (current, want string, err error) {
 	afterMark := false
 	for line := range strings.Lines(current) {
 		line = strings.TrimRight(line, "\n")
+		// Drop the agent's marker and the proxy line below it. They are added again if there is a proxy.
 		switch {
 		case afterMark:
 			afterMark = false

@@ -39,6 +39,7 @@ func (r *sources) renderApt(w *wantedRepo, others []aptsources.Entry) {
 				r.shareKey(w, first)
 			}
 			p.components = uncoveredComponents(w.repo, &p, others)
+			// Other sources already list all of this URI and suite, so leave the pair out.
 			if len(p.components) == 0 && covered(&p, others) {
 				singleStanza = false
 				continue
@@ -79,6 +80,7 @@ func (r *sources) firstSourceFor(others []aptsources.Entry, uri, suite string) *
 // shareKey makes w depend on the key file of another repository with the same archive. Different keys are an error.
 func (r *sources) shareKey(w *wantedRepo, first *aptsources.Entry) {
 	at := slices.IndexFunc(r.wanted, func(o *wantedRepo) bool { return o.source.Path == first.Path })
+	// The other source is not one of the pool's repositories, so the agent does not manage its key.
 	if at < 0 {
 		return
 	}

@@ -64,6 +64,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, clientErr: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
 	r.locked = s.Pool.GetPackageLock().GetId() != ""
+	// A locked pool installs from the servers, so it need not wait for apt's lists. Audit mode only reports differences.
 	if r.locked && !s.Pool.GetAudit() {
 		list = append(list, &backgroundListUpdater{listUpdater: newListUpdater(s, h)})
 	} else if len(r.repos) > 0 && l == aptLayout {
@@ -165,6 +166,7 @@ func (r *sources) Apply(ctx context.Context) error {
 		}
 		r.keys[repo.Name] = key
 	}
+	// Render again, to include the repositories whose keys were just fetched.
 	if err := r.refresh(); err != nil {
 		return errors.Join(append(failed, err)...)
 	}
@@ -222,6 +224,7 @@ func (r *sources) renderWanted() error {
 		if err != nil {
 			return err
 		}
+		// The key has yet to be fetched.
 		if key == nil {
 			continue
 		}
@@ -294,7 +297,7 @@ func (r *sources) findStale(files []conffile.File) ([]string, error) {
 	wanted := func(path string) bool {
 		return slices.ContainsFunc(files, func(f conffile.File) bool { return f.Path == path })
 	}
-	waits := func(name string) bool {
+	awaitsKey := func(name string) bool {
 		return slices.ContainsFunc(r.repos, func(repo *agentv1.Repository) bool { return repo.Name == name && r.keys[name] == nil })
 	}
 	keys, err := conffile.List(r.host, r.layout.keys, keyPrefix+"*")
@@ -303,7 +306,7 @@ func (r *sources) findStale(files []conffile.File) ([]string, error) {
 	}
 	for _, name := range keys {
 		bare := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(name, keyPrefix), ".asc"), ".gpg")
-		if path := r.layout.keys + "/" + name; !wanted(path) && !waits(bare) {
+		if path := r.layout.keys + "/" + name; !wanted(path) && !awaitsKey(bare) {
 			stale = append(stale, path)
 		}
 	}
@@ -313,7 +316,7 @@ func (r *sources) findStale(files []conffile.File) ([]string, error) {
 	}
 	for _, name := range names {
 		path := r.layout.sources + "/" + name
-		if wanted(path) || waits(strings.TrimSuffix(name, r.layout.ending)) {
+		if wanted(path) || awaitsKey(strings.TrimSuffix(name, r.layout.ending)) {
 			continue
 		}
 		content, err := conffile.Read(r.host, path, maxSource)

@@ -36,6 +36,7 @@ func (r *sources) installReadable(ctx context.Context) error {
 	refused := make(map[string]bool)
 	for _, w := range r.wanted {
 		err := w.err
+		// A pool with a package lock installs from the servers, and its repositories may be gone, so they are not tested.
 		if err == nil && !r.locked {
 			err = r.testRepository(ctx, w)
 		}
@@ -129,6 +130,8 @@ func (r *sources) isInstalled(w *wantedRepo) (bool, error) {
 		return false, err
 	}
 	source, err := conffile.ReadOptional(r.host, w.source.Path, maxFile)
+	// Comparing the file is enough, except for an existing apt source that differs. That may only mean that components have moved
+	// between it and the machine's other sources, which is checked below.
 	if err != nil || len(source) == 0 || bytes.Equal(source, w.source.Content) || r.layout == dnfLayout {
 		return err == nil && bytes.Equal(source, w.source.Content), err
 	}
@@ -176,6 +179,7 @@ func testTogether(ctx context.Context, h *host.Host, l layout, files []file) (er
 	if err != nil {
 		return err
 	}
+	// Build the future directory of sources in trialDir: links to the files that stay, then copies of the new files.
 	for _, name := range names {
 		there := l.sources + "/" + name
 		if !slices.ContainsFunc(files, func(f file) bool { return f.Path == there }) {

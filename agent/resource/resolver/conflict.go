@@ -49,6 +49,7 @@ func (v *rival) String() string { return v.problem() + ": " + v.remedy() }
 
 // findRival returns the server that the relay would collide with, or nil.
 func (r *resolver) findRival(ctx context.Context) (*rival, error) {
+	// The relay already has the port, or systemd is starting or stopping its socket.
 	if socket, err := r.host.Units.Unit(ctx, RelaySocket); err != nil || socket.Runs() || socket.Changing() {
 		return nil, err
 	}
@@ -72,22 +73,24 @@ func (r *resolver) findRival(ctx context.Context) (*rival, error) {
 // absentRival returns a server that is not listening but is expected to need the port, or nil. harmless lists the servers that listen
 // only on specific addresses.
 func (r *resolver) absentRival(ctx context.Context, harmless []string) (*rival, error) {
-	known, err := r.read(rivalPath)
+	recordedRival, err := r.read(rivalPath)
 	if err != nil {
 		return nil, err
 	}
-	away, isService := known != "" && !slices.Contains(harmless, known), strings.HasSuffix(known, ".service")
-	if away && isService {
-		if u, err := r.host.Units.Unit(ctx, known); err != nil || u.File == "enabled" || u.Runs() || u.Changing() {
-			return &rival{name: known}, err
+	notListening, isService := recordedRival != "" && !slices.Contains(harmless, recordedRival), strings.HasSuffix(recordedRival, ".service")
+	// A recorded service keeps its claim to the port while it is enabled, running, starting or stopping.
+	if notListening && isService {
+		if u, err := r.host.Units.Unit(ctx, recordedRival); err != nil || u.File == "enabled" || u.Runs() || u.Changing() {
+			return &rival{name: recordedRival}, err
 		}
 	}
 	// The remaining checks are heuristics. Skip them if the machine already uses the stub, because a wrong guess would break its DNS.
 	if used, err := r.usesStub(ctx); err != nil || used {
 		return nil, err
 	}
-	if away && !isService {
-		return &rival{name: known}, nil
+	// systemd cannot tell whether a program outside any service will return, so assume that it will.
+	if notListening && !isService {
+		return &rival{name: recordedRival}, nil
 	}
 	for _, name := range subtract(wildcardServers, harmless) {
 		u, err := r.host.Units.Unit(ctx, name)

@@ -45,6 +45,7 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 // lostSearchNote returns a message about the search domains that were lost when another program took over resolv.conf again, or "".
 func lostSearchNote(before, after string) string {
 	lost := subtract(searchDomains(before), append(searchDomains(after), "."))
+	// Report a loss only if the previous file was the agent's, which plainConf's header shows.
 	if len(lost) == 0 || !strings.HasPrefix(before, string(plainConf(""))) {
 		return ""
 	}
@@ -56,6 +57,7 @@ func lostSearchNote(before, after string) string {
 // file lists the new servers. Edits to the search list and the options are preserved too.
 func (r *resolver) restoreConf(f facts) error {
 	hasBackup := conffile.HasBackup(r.host, confPath)
+	// The agent pointed the link at systemd-resolved's stub file. Restore the original link.
 	if f.target == stubLink && hasBackup && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
 		return conffile.GiveBack(r.host, confPath)
 	}
@@ -80,8 +82,10 @@ func (r *resolver) restoreConf(f facts) error {
 	unedited := string(plainConf(string(original.Content))) == f.conf
 	backupIsCurrent := serversUnchanged && unedited
 	switch {
+	// A link leads to a file that another program keeps current, so it can always be restored.
 	case hasBackup && (original.Link != "" || backupIsCurrent):
 		return conffile.GiveBack(r.host, confPath)
+	// Only the search list or options were edited. Combine them with the backup's servers and comments.
 	case hasBackup && serversUnchanged:
 		servers = withoutSettings(string(original.Content))
 	}

@@ -61,6 +61,7 @@ func detect(f facts) mode {
 			return resolvedBypassed
 		}
 		servers := nameservers(f.conf)
+		// Every listed server is systemd-resolved itself.
 		if len(servers) > 0 && !slices.ContainsFunc(servers, func(a netip.Addr) bool { return !isResolvedAddress(a) }) {
 			return resolved
 		}
@@ -97,6 +98,7 @@ func upstreams(f facts, m mode) []netip.Addr {
 	if m == resolved || m == resolvedBypassed {
 		return slices.Concat(f.displaced, subtract(list, f.displaced))
 	}
+	// The managing program's own files name no server, so fall back to resolv.conf.
 	if len(list) == 0 {
 		list = others(f.conf)
 	}

@@ -214,12 +214,14 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 	if err := conffile.NewSet(r.host, "resolver-zones", p.noReloadFiles...).Apply(nil); err != nil {
 		return err
 	}
+	// Settings for a new zone restart systemd-resolved, so they wait until an interruption is permitted.
 	if p.settings != nil && (mayInterrupt || p.neededZone == "") {
 		reloaded := false
 		err := p.settings.Apply(func() error {
 			reloaded = true
 			return p.reload(ctx)
 		})
+		// The settings were already written but are not in effect, so reload anyway.
 		if err == nil && p.stale != "" && !reloaded {
 			err = p.reload(ctx)
 		}

@@ -49,8 +49,10 @@ const earlyCrashWindow = 5 * time.Second
 // failure returns why the unit does not stay up with the files that it has, or nil.
 func (s *service) failure(ctx context.Context, status vitals.Status) *converge.Failure {
 	switch {
+	// The unit is in a crash loop.
 	case status.Loops():
 		return status.Failure
+	// The unit or one of its parts went down just after it got the new files (trial.Given).
 	case len(status.Down) > 0 && time.Since(s.trial.Given) < earlyCrashWindow:
 		return s.vitals.Explain(ctx, status.Down[0])
 	}
@@ -71,6 +73,7 @@ func (s *service) suspect() bool {
 // beginTrial records that the unit is about to load the changed files. It disables the rollback if the unit also gets a new program or
 // the effects of a command, because the old files may be incompatible with those, or with the data.
 func (s *service) beginTrial(ctx context.Context, u host.Unit) error {
+	// There is no change to roll back, or the unit has already been given it.
 	if !s.trial.Open() || !s.trial.Given.IsZero() {
 		return nil
 	}
@@ -80,6 +83,7 @@ func (s *service) beginTrial(ctx context.Context, u host.Unit) error {
 	if err := errors.Join(hashErr, changedErr, err); err != nil {
 		return err
 	}
+	// A rollback cannot undo the event that a stamp file records, a download, or the removal of a file that was not saved.
 	irreversible := func(path string) bool {
 		_, kept := s.trial.Accepted[path]
 		goneForGood := !kept && now[path] == "" && !conffile.Exists(s.host, path)
@@ -114,6 +118,7 @@ func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error
 	why.Next = "the service has its last accepted files back; correct the pool or undo the change, or try it again with " +
 		"`provisionr rollout resume " + s.machine.GetPool() + "`"
 	s.pool.Reject(&s.trial, why)
+	// Run identifies one start of the unit. If it has started again since the change, it may be using the rejected files.
 	s.trial.RestartOwed = status.Run != s.trial.Run
 	if err := s.saveTrial(); err != nil {
 		return err
@@ -121,6 +126,7 @@ func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error
 	if s.trial.RestartOwed && !status.Serves {
 		s.stopAutoRestarts(ctx)
 	}
+	// Apply again, which restores the files because the trial is rejected. Only a unit that is not serving may be interrupted.
 	return s.apply(ctx, !status.Serves)
 }
 
@@ -150,6 +156,7 @@ func (s *service) restore(ctx context.Context) error {
 		return err
 	}
 	d, err := s.host.Units.Inspect(ctx, s.want.Name)
+	// Remember the current run as the last that may have read the rejected files.
 	s.trial.Tainted = d.Invocation
 	return cmp.Or(err, s.saveTrial(), s.reopenSocket(ctx))
 }

@@ -27,6 +27,7 @@ func (s *service) addStartup(state *desired.State) []converge.Resource {
 	for i, want := range s.want.WaitFor {
 		s.startup = append(s.startup, &dependency{service: s, state: state, want: want, index: i})
 	}
+	// Data that is created once per pool is created by the first machine, which has no predecessor.
 	if want := s.want.Initialize; want != nil && (want.PerMachine || once.Predecessor(state) == nil) {
 		s.startup = append(s.startup, &initializer{service: s, want: want, servers: state.Initializations,
 			after: s.appendStartup(slices.Clone(s.prerequisites))})
@@ -77,6 +78,7 @@ func (r *initializer) Check(context.Context) (converge.Diff, error) {
 		return converge.Diff{}, err
 	case !hasData:
 		return converge.Diff{Text: r.want.Creates + " has no data: " + r.want.Command[0] + " creates it"}, nil
+	// The data exists, but Apply has yet to record that.
 	case note != r.completedText():
 		return converge.Diff{Text: r.want.Creates + " has data, which is kept"}, nil
 	}
@@ -91,6 +93,7 @@ func (r *initializer) Apply(ctx context.Context) error {
 	case hasData && note == once.Unfinished:
 		return errs.New(errs.Conflict, "%s failed or was interrupted, and left data in %s: empty that to try again, or remove %s to use the data",
 			r.want.Command[0], r.want.Creates, r.progressFile().Path)
+	// An earlier attempt succeeded but left this path empty. Do not repeat it, because it may have put its data elsewhere.
 	case !hasData && note == once.Misplaced+r.want.Creates:
 		return r.misplacedError()
 	case !hasData:

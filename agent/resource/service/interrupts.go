@@ -75,6 +75,7 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
+	// Starting a unit interrupts nothing, except for a socket whose service is running: that service must be restarted.
 	if err == nil && !u.Runs() && s.want.Running {
 		activatedService, err := s.socketService(ctx)
 		if err != nil || activatedService == "" {
@@ -82,10 +83,12 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		}
 		return starts.Restart([]string{activatedService}, s.want.Name+" starts before it"), nil
 	}
+	// A stopped unit has nothing to interrupt, and neither has a timer or path unit (!Serves).
 	if err != nil || !u.Runs() || !starts.Serves(s.want.Name) {
 		return "", err
 	}
 	if !s.want.Running {
+		// An idle unit, such as a oneshot at work, is left to finish.
 		if s.idle(u) {
 			return "", nil
 		}
@@ -107,6 +110,7 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 
 // outdatedAfter returns why the unit will need a restart once its own unit files have been written, or "".
 func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error) {
+	// A restart is already due, after a rollback or after a restart that left the old processes running.
 	if s.trial.RestartOwed || conffile.Exists(s.host, s.survivorsPath()) {
 		return s.outdated(ctx, u)
 	}

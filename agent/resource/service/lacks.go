@@ -21,10 +21,12 @@ func adviseUnappliedSettings(ctx context.Context, p *prove.Round, v prove.Verdic
 	var stale, unlimited []string
 	listed := map[string]bool{}
 	for _, f := range p.State.Pool.GetFiles() {
+		// A file that is only created if missing does not get its content from the manifest afterwards.
 		listed[f.Path] = !f.IfMissing
 	}
 	for _, want := range p.State.Pool.GetServices() {
 		for unit, d := range runningUnits(ctx, p.Host, want) {
+			// Keep the unit's files that the manifest manages but that do not trigger a restart.
 			read := slices.DeleteFunc(slices.Clone(d.Files), func(file string) bool {
 				return !listed[file] || slices.Contains(want.RestartOn, file)
 			})

@@ -44,10 +44,12 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 			reloaded = append(reloaded, want.GetName())
 		}
 		status, err := monitor.Look(ctx, want.GetName())
+		// An error from systemd does not replace a failure that has already been diagnosed.
 		if err != nil && v.Failure == nil {
 			return prove.Unprovable(v.Expected, prove.FirstLine(err.Error()), "see whether systemd answers on the machine")
 		}
 		resource := "service/" + want.GetName()
+		// The agent has not yet had the chance to start this unit, so being down is not its failure.
 		if status.Unstarted && !reached(last, resource) {
 			continue
 		}
@@ -66,6 +68,7 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		v.Found = "running, but nothing confirms that the last reload took effect: " + strings.Join(reloaded, ", ")
 		v.Remedy = "give the service a `confirm` command that asks the program, or name the files in restartOn"
 	}
+	// StillServes tells the servers that the proof has failed although every service is up.
 	v.StillServes = allUp && v.State == agentv1.ProofState_PROOF_STATE_FAILED
 	return adviseUnappliedSettings(ctx, p, v)
 }

@@ -93,21 +93,24 @@ func (s *service) cannotReload() error {
 // reload reloads the unit. It records the unit's files as loaded on success, and as the suspected cause on failure.
 func (s *service) reload(ctx context.Context) error {
 	files, hashErr := starts.Hash(s.host, s.want.ReloadOn)
-	unread, unreadErr := s.changedSinceLoad()
+	changedFiles, unreadErr := s.changedSinceLoad()
 	d, err := s.host.Units.Inspect(ctx, s.want.Name)
 	if err := errors.Join(hashErr, unreadErr, err); err != nil {
 		return err
 	}
 	err = s.reloadAndConfirm(ctx, d)
 	switch {
+	// The unit was reloaded with its restored files after a rollback, so there is no new change to blame or to confirm.
 	case s.fellBack:
+	// Blame the changed files, or all reloadOn files if none has changed.
 	case err != nil:
-		s.trial.Suspects = unread
-		if len(unread) == 0 {
+		s.trial.Suspects = changedFiles
+		if len(changedFiles) == 0 {
 			s.trial.Suspects = files
 		}
 		err = errors.Join(err, s.saveTrial())
 	default:
+		// Without a confirm command, record that nothing has verified this reload. With one, remove that record.
 		note := conffile.File{Path: unconfirmedDir + s.want.Name, Content: []byte(d.Invocation), Absent: s.want.Confirm != ""}
 		err = conffile.Apply(s.host, &note)
 	}

@@ -157,11 +157,11 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 	}
 	diffs := append([]string{text}, s.compare(u, up)...)
 	if s.want.Running && up {
-		why, err := s.outdated(ctx, u)
+		restartReason, err := s.outdated(ctx, u)
 		if err != nil {
 			return converge.Diff{}, err
 		}
-		unread, err := s.pendingReload(ctx, u)
+		reloadReason, err := s.pendingReload(ctx, u)
 		if err != nil {
 			return converge.Diff{}, err
 		}
@@ -169,11 +169,12 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 		if err != nil {
 			return converge.Diff{}, err
 		}
-		diffs = append(diffs, cmp.Or(why, unread))
+		diffs = append(diffs, cmp.Or(restartReason, reloadReason))
 		for _, unit := range down {
 			diffs = append(diffs, unit+" is down, wanted running")
 		}
 	}
+	// A unit in a crash loop just after its files changed is reported as differing, so that Apply rolls the files back.
 	loops := s.vitals.Loops(s.want.Name)
 	if s.fellBack || (loops && s.onTrial()) {
 		diffs = append(diffs, "rejects its new files")
@@ -232,6 +233,7 @@ func (s *service) droppedFiles(now map[string]string, own []string) ([]string, e
 	}
 	var dropped []string
 	for _, path := range slices.Sorted(maps.Keys(known[s.want.Name])) {
+		// Skip the files that are still watched or in the manifest, the agent's stamp files, and the unit's own files.
 		if _, named := now[path]; named || s.listed[path] || isStamp(path) || slices.Contains(own, path) {
 			continue
 		}
@@ -261,6 +263,7 @@ func (s *service) compare(u host.Unit, up bool) []string {
 	if !s.want.Masked && masked(u) && (s.want.Running || s.want.Enabled) {
 		diffs = append(diffs, "is masked, wanted not masked")
 	}
+	// A template cannot run. Only its instances do.
 	if host.IsTemplate(s.want.Name) {
 		return diffs
 	}
@@ -343,6 +346,7 @@ func (s *service) apply(ctx context.Context, mayInterrupt bool) error {
 	case !s.fellBack:
 		return s.setState(ctx, mayInterrupt)
 	}
+	// The change was rolled back. Run the unit with its previous files, and keep reporting the rejection as an error.
 	if err := s.restore(ctx); err != nil {
 		return err
 	}

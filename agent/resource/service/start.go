@@ -31,6 +31,7 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 	}
 	all := maps.Clone(now)
 	maps.Copy(all, loading)
+	// If an earlier restart left the old processes running, an operator or a reboot may have replaced them since.
 	alreadyRestarted, err := s.replacedSince(ctx, u, all)
 	if err != nil {
 		return err
@@ -54,6 +55,7 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 	if err != nil {
 		return errors.Join(failure, err)
 	}
+	// An error from the start job is not final while systemd is still working on the unit.
 	if slices.Contains(status.Down, s.want.Name) || (failure != nil && !s.systemdIsBusy(ctx)) {
 		return s.explain(ctx, append([]string{s.want.Name}, status.Down...), failure)
 	}
@@ -77,6 +79,7 @@ func (s *service) daemonReloadIfNeeded(ctx context.Context, outdated bool) error
 	// The unit of a SysV script also has RemainAfterExit, but runs a daemon of its own.
 	script := !before.Oneshot && before.Populated && len(before.Parts) == 0
 	wrapper := (before.Remains && !script) || strings.HasSuffix(s.want.Name, ".target")
+	// Stale means that the unit's files have changed since systemd read them.
 	due := before.Stale || (outdated && wrapper)
 	if err != nil || !due {
 		return err
@@ -142,6 +145,7 @@ func (s *service) explain(ctx context.Context, units []string, job error) error 
 	if job == nil {
 		job = fmt.Errorf("%s is not running after its start: see its conditions, and Type=oneshot if it does its work and ends", units[0])
 	}
+	// The unit's files have just changed. Only a converge.Failure makes the caller roll them back.
 	if s.onTrial() {
 		return &converge.Failure{Kind: agentv1.FailureKind_FAILURE_KIND_UNIT, Cause: job.Error()}
 	}
@@ -169,6 +173,7 @@ func (s *service) startUnit(ctx context.Context) error {
 // retryStart handles a failed start. The unit may require one that is listed later, so it is retried after the missing units are
 // written.
 func (s *service) retryStart(ctx context.Context, cause error) error {
+	// systemd is still working on the unit, so the start has not failed yet.
 	if s.systemdIsBusy(ctx) {
 		return nil
 	}

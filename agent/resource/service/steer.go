@@ -20,15 +20,15 @@ import (
 // in a crash loop or crashed right after its files changed.
 func (s *service) assess(ctx context.Context, u host.Unit) (situation, vitals.Status, error) {
 	up, upErr := s.up(u)
-	why, whyErr := s.outdated(ctx, u)
-	unread, unreadErr := s.pendingReload(ctx, u)
+	restartReason, whyErr := s.outdated(ctx, u)
+	reloadReason, unreadErr := s.pendingReload(ctx, u)
 	d, detailErr := s.host.Units.Inspect(ctx, s.want.Name)
 	// The monitor must see how the last run ended before a new one hides it.
 	status, err := s.vitals.Look(ctx, s.want.Name)
 	status.Failure = s.failure(ctx, status)
 	return situation{
 		down: !up, partsDown: len(s.partsOf(status.Down)) > 0, serves: status.Serves && starts.Serves(s.want.Name),
-		outdated: why != "", needsReload: unread != "", suspect: s.suspect(),
+		outdated: restartReason != "", needsReload: reloadReason != "", suspect: s.suspect(),
 		// onTrial means that a recent change of the unit's files can be rolled back. trial.Given is when the unit got those files: a
 		// crash loop that began before then is no reason for a rollback.
 		fails: status.Failure != nil, onTrial: s.onTrial() && !s.trial.Given.IsZero(),
@@ -50,6 +50,8 @@ func (s *service) ensureRunning(ctx context.Context, u host.Unit, mayInterrupt b
 	if err != nil {
 		return err
 	}
+	// After a rollback, systemd has already restarted the unit with the restored files. Clear its failures instead of restarting it
+	// again.
 	if s.alreadyRestarted(status) && !current.down {
 		s.vitals.Forgive(s.want.Name)
 		return s.recordFilesLoaded()
@@ -59,6 +61,7 @@ func (s *service) ensureRunning(ctx context.Context, u host.Unit, mayInterrupt b
 	switch {
 	case todo.has(fallBack):
 		return s.fallBack(ctx, status.Failure)
+	// The daemon seems gone, but a restart would stop a working part or has not helped before. Report it instead.
 	case todo.has(refrain):
 		return cmp.Or(s.startDownParts(ctx), s.daemonGoneError())
 	case todo.has(reload) && !s.canReload(ctx):
@@ -68,6 +71,7 @@ func (s *service) ensureRunning(ctx context.Context, u host.Unit, mayInterrupt b
 			return err
 		}
 	}
+	// beginTrial may have enabled or ruled out a rollback.
 	current.onTrial = s.onTrial()
 	if todo.has(reload) {
 		err = s.reload(ctx)
@@ -79,9 +83,11 @@ func (s *service) ensureRunning(ctx context.Context, u host.Unit, mayInterrupt b
 	if todo.has(startParts) && (err == nil || todo.has(reload)) {
 		err = errors.Join(err, s.startDownParts(ctx))
 	}
+	// The old processes survived the restart. Nothing has read the new files, so they are not rolled back.
 	if _, survived := errors.AsType[survivedError](err); survived {
 		return err
 	}
+	// Decide again with the outcome: a diagnosed failure may call for a rollback, unless the agent's context has ended.
 	why, failed := errors.AsType[*converge.Failure](err)
 	current.fails = failed && ctx.Err() == nil
 	if decide(current).has(fallBack) {

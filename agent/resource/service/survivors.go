@@ -83,6 +83,7 @@ func (s *service) requireNewProcess(ctx context.Context, before, files map[strin
 			replaced = true
 		}
 	}
+	// There is a new process, or nothing is running that could have survived.
 	if replaced || len(now) == 0 || !d.Runs() {
 		return conffile.Remove(s.host, s.survivorsPath())
 	}

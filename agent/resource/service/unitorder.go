@@ -60,6 +60,7 @@ func readOrder(ctx context.Context, h *host.Host, services []*service) (*unitOrd
 		}
 	}
 	o.partial = slices.ContainsFunc(services, func(s *service) bool {
+		// The last of s.units is the unit's template, if it has one.
 		defined := s.want.Content != nil || s.units[len(s.units)-1].Content != nil
 		return s.want.Running && !defined && missing(o.units[s.want.Name].Unit)
 	})

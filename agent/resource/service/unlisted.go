@@ -67,6 +67,7 @@ func (l *unlisted) find() (*leftovers, error) {
 		return nil, err
 	}
 	for name, files := range known {
+		// An unlisted instance is the agent's to stop if it was started from a template file that the agent wrote.
 		if of := templateOf(name); of != "" && !l.listed[name] && files[contentPath(of)] != "" {
 			found.instances = append(found.instances, name)
 		}
@@ -92,6 +93,7 @@ func (l *unlisted) masks() ([]string, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(names, func(name string) bool {
+		// Keep only the unlisted links that the agent made and can undo. A mask is a link to /dev/null.
 		if l.listed[name] || !conffile.IsLink(l.host, unitDir+name) || conffile.DescribeGiveBack(l.host, unitDir+name) == "" {
 			return true
 		}

@@ -103,6 +103,7 @@ func (c *certificates) Triggers() []converge.Trigger {
 // due returns the reason to request certificates, or "".
 func (c *certificates) due(in *issued, keys []hostKey) string {
 	switch {
+	// Certificates are turned off, there is no key to certify, or there is nobody to sign one.
 	case !c.enabled, len(keys) == 0, c.certifier == nil, len(c.authorities) == 0:
 		return ""
 	case slices.ContainsFunc(keys, func(k hostKey) bool { return in.Certs[k.line] == "" }):
@@ -132,6 +133,8 @@ func (c *certificates) files(in *issued, keys []hostKey) (*conffile.Set, error) 
 		if c.enabled && !u.Absent {
 			listed[u.Name] = true
 			lines := principals(u)
+			// sshd has only one TrustedUserCAKeys, and OS Login has set it. Trust the cluster's authorities through each account's key
+			// file instead.
 			if osLoginOwnsCAKeys {
 				lines = asAuthorizedKeys(c.authorities, lines)
 			}
@@ -209,6 +212,7 @@ func (c *certificates) Apply(ctx context.Context) error {
 		return errors.Join(requestErr, err)
 	}
 	err = set.Apply(func() error {
+		// The files are written, so the lock is not needed during the reload.
 		unlock()
 		d, err := daemonOf(ctx, c.host)
 		if err != nil || d.service == "" || !d.running {

@@ -55,6 +55,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	}
 	config := newConfig(s, h)
 	all := []converge.Resource{newCertificates(s, h)}
+	// sshd is changing its port. It must listen on the new port before the final configuration drops the old one.
 	if sshport.Moving(s, h) {
 		config.after = append(config.after, sshport.Listening)
 		if h.HasSELinux() {
@@ -167,6 +168,7 @@ func (c *config) render() ([]byte, error) {
 	}
 	fromManifest := make(map[string]bool)
 	for word, value := range c.settings {
+		// A setting that sshd has rejected is left out, and so does not override the default.
 		fromManifest[strings.ToLower(word)] = rejected[word+" "+value] == ""
 	}
 	var b strings.Builder
@@ -229,6 +231,8 @@ func (c *config) Apply(ctx context.Context) error {
 		return err
 	}
 	err := c.apply(ctx)
+	// If sshd found the configuration invalid, one of the manifest's settings may be the cause. Record the settings that it rejects,
+	// and try once more without them.
 	if !errs.Is(err, errs.Invalid) || c.settingsErr != nil || len(c.settings) == 0 {
 		return err
 	}

@@ -85,6 +85,7 @@ func (d daemon) reload(ctx context.Context, h *host.Host, listen bool) error {
 		return h.Units.Restart(ctx, d.socket)
 	}
 	awaitsActivation := d.socket != "" && !d.running
+	// An sshd that its socket starts on demand reads the files at that time.
 	if d.service == "" || awaitsActivation {
 		return nil
 	}

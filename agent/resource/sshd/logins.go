@@ -64,6 +64,8 @@ func readLogins(h *host.Host) (all []login, err error) {
 	shadow, err := conffile.ReadOptional(h, "/etc/shadow", maxShadow)
 	for _, line := range slices.Sorted(strings.Lines(string(shadow))) {
 		name, hash, _ := strings.Cut(line, ":")
+		// hash is the rest of the line. It begins with ":" if the password field is empty, and with "!" or "*" if the password is
+		// locked.
 		password := hash != "" && !strings.ContainsAny(hash[:1], ":!*")
 		if u, ok := db.User(name); ok && (password || !refusesLogin(u.Shell) || conffile.Exists(h, u.Home+"/.ssh")) {
 			all = append(all, login{User: u, groups: db.GroupsOf(u), password: password})
@@ -118,6 +120,7 @@ func (l login) admitted(e effectiveConfig, hasKey bool) (password, key bool) {
 			// As a second factor, it needs no password.
 			"keyboard-interactive": passwordsAllowed && (l.password || len(methods) > 1) && e.asksPAM(),
 		}
+		// An alternative such as "publickey,password" admits the account only if all of its methods work.
 		if !slices.ContainsFunc(methods, func(m string) bool { return !works[m] }) {
 			withKey := slices.Contains(methods, "publickey")
 			password, key = password || !withKey, key || withKey

@@ -47,6 +47,7 @@ func proveBanner(ctx context.Context, p *prove.Round) prove.Verdict {
 	const remedy = "see systemctl status ssh on the machine"
 	began := time.Now()
 	reply, line := p.Connect(ctx, address, port, bannerTimeout)
+	// sshd may be reloading, so retry a refused connection for a short time.
 	for reply == prove.Refused && time.Since(began) < maxReloadTime {
 		if !times.Sleep(ctx, maxReloadTime/10) {
 			break

@@ -50,6 +50,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	r := &parameters{host: h}
 	var list []converge.Resource
 	for _, name := range slices.Sorted(maps.Keys(s.Pool.GetSysctl())) {
+		// A container shares its host's kernel, and may set only the parameters of its own network namespace.
 		if p := (parameter{name, s.Pool.Sysctl[name]}); s.Machine.GetSharedKernel() && !strings.HasPrefix(p.path()+"/", "net/") {
 			list = append(list, resource.NeedsOwnKernel("sysctl/"+name, "sysctl."+name))
 		} else {
@@ -157,6 +158,7 @@ func (r *parameters) Apply(context.Context) error {
 		case err != nil:
 			return err
 		case !sameValue(now, p.value):
+			// Save the original value only before the first change, so that it can be restored when the parameter leaves the manifest.
 			was, ok := saved[file]
 			if !ok {
 				was.Was = now
@@ -176,6 +178,7 @@ func (r *parameters) Apply(context.Context) error {
 	if err := conffile.Apply(r.host, &r.file); err != nil {
 		return errors.Join(failed, err)
 	}
+	// Set the values in a second pass, after the originals are safely stored.
 	err = r.eachLiveValue(func(sys *os.Root, p parameter, file, now string, err error) error {
 		if d, ok := differ[file]; ok && d.name == p.name && err == nil {
 			failed = errors.Join(failed, set(sys, p, file))

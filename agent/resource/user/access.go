@@ -141,6 +141,7 @@ func (a *account) writeKeys(u accounts.User, known origin) error {
 	if err != nil {
 		return err
 	}
+	// Record both the old and the new keys during the write, so that either can be revoked after a crash.
 	before := known
 	before.Keys = slices.Concat(known.Keys, ours)
 	if err := a.origins.set(u.Name, before); err != nil {

@@ -49,6 +49,7 @@ func (a *account) makeHome(u accounts.User, known origin) error {
 // back.
 func (a *account) formerUID(db *accounts.DB) int {
 	st, err := conffile.Stat(a.host, a.home())
+	// The UID is reused only if the account needs a home, that home is an existing directory, and no other account has its owner's UID.
 	if err != nil || !a.wantsHome(origin{Made: true}) || st.Mode&syscall.S_IFMT != syscall.S_IFDIR || db.Taken(int(st.Uid)) {
 		return 0
 	}

@@ -65,6 +65,7 @@ func (o *origins) of(u accounts.User) (origin, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	noted, err := o.records.view()
+	// A record with another UID belongs to an earlier account of the same name.
 	if known := noted[u.Name]; known.UID == u.UID {
 		return known, err
 	}
@@ -172,6 +173,7 @@ func (o *origins) Apply(context.Context) error {
 		known.Keys = nil
 		noted[name] = known
 	}
+	// Drop the records of accounts that are gone, were recreated with another UID, or have nothing that the agent must undo.
 	maps.DeleteFunc(noted, func(name string, known origin) bool {
 		u, ok := db.User(name)
 		nothingToTrack := !known.Made && len(known.Keys) == 0 && known.Before == nil

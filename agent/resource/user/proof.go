@@ -29,6 +29,7 @@ func observe(p *prove.Round) prove.Verdict {
 	}
 	var wrong []string
 	for _, u := range p.State.Pool.GetUsers() {
+		// The fields of passwd(5) are: 2 UID, 3 GID, 5 home, 6 shell. Those of group(5) are: 2 GID, 3 members.
 		account, exists := accounts[u.Name]
 		switch {
 		case u.Absent && exists:
@@ -74,6 +75,7 @@ func observe(p *prove.Round) prove.Verdict {
 func wrongKeys(p *prove.Round, want *agentv1.User, account []string) string {
 	uid, _ := strconv.Atoi(account[2])
 	exclusive, err := onlyListedKeys(p.Host, want, uid, account[5])
+	// The agent does not manage this account's keys.
 	if err == nil && !exclusive && len(want.SshKeys) == 0 {
 		return ""
 	}

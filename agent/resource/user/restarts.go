@@ -62,6 +62,7 @@ func (s *serviceRestarter) moveHome(ctx context.Context, u accounts.User, home s
 	if err != nil {
 		return err
 	}
+	// An earlier attempt has failed. Do not stop the services again for each retry.
 	if len(units) > 0 && s.failed != nil {
 		return s.failed
 	}
@@ -106,6 +107,7 @@ func (s *serviceRestarter) unitsToStop(ctx context.Context, u accounts.User) (un
 		if err != nil {
 			return nil, err
 		}
+		// The process belongs to none of the pool's services, so the agent may not stop it.
 		if p.unit == "" || len(holders) == 0 {
 			return nil, errs.New(errs.Conflict, "cannot change the home of account %s: %s runs as it", u.Name, cmp.Or(p.unit, "process "+p.pid)).
 				WithHint("end it, or list its unit under services")
@@ -226,6 +228,7 @@ func (m *memberships) ApplyRest(ctx context.Context) error { return m.Apply(ctx)
 // group, or returns "".
 func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
 	_, u, known, ok, err := g.find()
+	// An account that the agent created (Added) is deleted, not restored.
 	if err != nil || !ok || known.Added {
 		return "", err
 	}
@@ -243,6 +246,7 @@ func (g *unlisted) restore(ctx context.Context, u accounts.User, was *originalSe
 	if u.Home != was.Home {
 		return g.services.moveHome(ctx, u, was.Home)
 	}
+	// Restart all of the account's services if its primary group has changed, and otherwise none.
 	units, err := g.services.runningAs(ctx, u, func(process) bool { return u.GID != was.GID })
 	for _, unit := range units {
 		err = errors.Join(err, g.host.Units.Restart(ctx, unit))

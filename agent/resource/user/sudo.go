@@ -106,6 +106,7 @@ func (a *account) checkSudoVersion(ctx context.Context) error {
 	var major, minor, patch int
 	// Sudo-rs has printed its own name since 0.2.11.
 	version := strings.TrimPrefix(strings.TrimPrefix(string(output), "visudo version "), "visudo-rs ")
+	// An unknown version format is no reason to reject the rules.
 	if n, _ := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); n < 3 {
 		return nil
 	}

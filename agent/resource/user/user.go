@@ -59,8 +59,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	db := accounts.NewReader(h)
 	listed := make(map[string]bool)
 	given, origins := newMemberships(h, db, s.Pool.GetUsers()), newOrigins(h, db, s.Pool.GetUsers())
-	running := serviceRestarter{host: h, pool: starts.Of(s, h)}
-	given.services = running
+	restarter := serviceRestarter{host: h, pool: starts.Of(s, h)}
+	given.services = restarter
 	after := []string{"package", owners.Resource}
 	for _, g := range s.Pool.GetGroups() {
 		if !g.Absent {
@@ -71,7 +71,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		file, err := sudoers(u)
 		a := &account{host: h, accounts: db, want: u, memberships: given, origins: origins, sudoers: file, sudoersErr: err,
 			after: slices.Clone(after)}
-		a.services = running
+		a.services = restarter
 		for _, f := range s.Pool.GetFilesystems() {
 			// A later mount would hide the home directory and its keys.
 			if strings.HasPrefix(a.home()+"/", f.Path+"/") {
@@ -85,7 +85,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		Host: h, Kind: "user", What: "sudo rules of accounts", Dirs: []string{sudoersDir}, Pattern: sudoersPrefix + "*", Listed: listed,
 	}
 	list = append(list, origins, strays, given)
-	return slices.Concat(list, origins.unlisted(h, running), owners.New(s, h, db, origins.updateUID))
+	return slices.Concat(list, origins.unlisted(h, restarter), owners.New(s, h, db, origins.updateUID))
 }
 
 // account is the resource that manages one user account, with its groups, home directory, SSH keys and sudo rules.
@@ -201,6 +201,7 @@ func (a *account) compare(db *accounts.DB, known origin) ([]string, error) {
 
 // shell returns the desired shell, or "" to keep that of a pre-existing account.
 func (a *account) shell(known origin) string {
+	// Made means that the agent manages the whole account, including its defaults.
 	if a.want.Shell == "" && known.Made {
 		return defaultShell
 	}
@@ -249,6 +250,7 @@ func (a *account) apply(ctx context.Context) error {
 	if err := a.makeGroups(ctx, db); err != nil {
 		return err
 	}
+	// This record is stored only if the account is created. It names the home directory only if that is created too.
 	made := origin{Made: true, Added: true}
 	if exists {
 		if known, err = a.recordOriginal(db, u, known); err == nil {
@@ -344,6 +346,8 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 	if err != nil {
 		return err
 	}
+	// Prefer the manifest's UID, then one that respects the reserved UIDs, then the owner of an existing home directory. With 0,
+	// useradd chooses.
 	uid = cmp.Or(int(a.want.Uid), uid, a.formerUID(db))
 	gid, err := owners.NewGID(a.host, a.want.Name, a.want.System, uid)
 	if err != nil {
@@ -356,6 +360,7 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 		args = append(args, "--gid", a.want.Group)
 	case hasOwnGroup:
 		args = append(args, "--gid", a.want.Name)
+	// The account's own group needs a particular GID, which --user-group cannot set.
 	case gid != 0:
 		if err := a.addGroup(ctx, a.want.Name, gid); err != nil {
 			return err
@@ -383,6 +388,7 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 func (a *account) recordOriginal(db *accounts.DB, u accounts.User, known origin) (origin, error) {
 	shell := a.shell(known)
 	same := (shell == "" || u.Shell == shell) && !a.homeChanges(u) && a.hasPrimaryGroup(db, u)
+	// There is nothing to record if the agent manages the whole account, has recorded it already, or is not changing it.
 	if known.Made || known.Before != nil || same {
 		return known, nil
 	}

@@ -93,8 +93,10 @@ func (c *config) addPeers(s *desired.State, cidr netip.Prefix) error {
 	var relayed []*agentv1.VpnNode
 	for _, n := range nodes {
 		switch {
+		// Skip this machine, and the nodes that have no address or key yet.
 		case n.MachineId == self && self != "", n.Address == "", n.PublicKey == "":
 			continue
+		// Via is the machine that relays for this node. If that is this machine, or is not usable, the node is a direct peer.
 		case n.Via != "" && n.Via != self && known(n.Via):
 			relayed = append(relayed, n)
 			continue
@@ -162,10 +164,12 @@ func (c *config) allow(p *peer, n *agentv1.VpnNode, cidr netip.Prefix, taken map
 		}
 		taken[r] = true
 		p.allowed = append(p.allowed, r)
+		// The first range is the node's own address. It needs no route, and neither does a range inside the VPN's own.
 		if inside := cidr.Contains(r.Addr()) && r.Bits() >= cidr.Bits(); i > 0 && !inside {
 			c.routes = append(c.routes, r)
 		}
 	}
+	// Joined are the ranges of other networks that the VPN joins with this machine's. They get no route of their own.
 	for _, r := range prefixes(n.Joined) {
 		if !taken[r] {
 			taken[r], p.allowed = true, append(p.allowed, r)

@@ -50,6 +50,7 @@ func Extra(s *desired.State, h *host.Host) (ports []uint16) {
 // Blocked reports whether the firewall blocks a port from the machine's own sshd configuration, either because the table was loaded
 // before the port was configured, or because a rule drops all sources.
 func Blocked(s *desired.State, h *host.Host, number uint16) bool {
+	// The built-in rule covers the manifest's SSH port. Without a record, the agent has loaded no table.
 	if number == Wanted(s) || !conffile.Exists(h, FirewallRecordPath) {
 		return false
 	}

@@ -89,6 +89,7 @@ func (t *Trial) Replaced(h *host.Host) (list []conffile.Snapshot) {
 func PruneTrials(h *host.Host) error {
 	units, err := conffile.List(h, trialDir, "*")
 	for _, unit := range units {
+		// A zero Given means that the machine converged without starting or reloading the unit with the change.
 		if t, _ := TrialOf(h, unit); !t.Open() || t.Given.IsZero() {
 			err = errors.Join(err, conffile.Remove(h, trialDir+unit))
 		}
@@ -113,10 +114,14 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 		}
 		recordedHash := cmp.Or(loaded[path], started[want.Name][path])
 		watches := recordedHash != "" || restartedFor(want, path) || reloadedFor(want, path) || slices.Contains(named, want.Name)
+		// Only a unit that uses the file and is meant to run gets a trial. Timers and path units (!Serves) and templates run nothing
+		// themselves.
 		if !watches || !want.Running || !Serves(want.Name) || host.IsTemplate(want.Name) {
 			continue
 		}
 		snapshot, ok := conffile.TakeSnapshot(p.host, path)
+		// Skip a file that is too large or of the wrong type to save, and one that is not the version that the unit is known to work
+		// with.
 		if !ok || drifted(snapshot.File, recordedHash) {
 			continue
 		}
@@ -154,6 +159,7 @@ func drifted(f converge.SavedFile, recordedHash string) bool {
 
 // addToTrial adds a snapshot to a unit's trial. It begins a new trial, fresh, if the previous one is over.
 func (p *Pool) addToTrial(ctx context.Context, unit string, snapshot conffile.Snapshot, fresh Trial) error {
+	// A unit that is neither installed nor running has no working state to return to.
 	if u, err := p.host.Units.Unit(ctx, unit); err != nil || u.Load == "not-found" && !u.Runs() {
 		return err
 	}
@@ -163,8 +169,10 @@ func (p *Pool) addToTrial(ctx context.Context, unit string, snapshot conffile.Sn
 	}
 	status, err := p.vitals.Look(ctx, unit)
 	switch {
+	// A rejection that is in force must not be overwritten by a new trial.
 	case err != nil, p.StillRejected(t):
 		return err
+	// Sound means that the unit is serving, and none of its parts is down or in a crash loop.
 	case t.Open() && (t.Given.IsZero() || !status.Sound()): // The last change is unproven, so keep the older snapshots.
 		t.Given = time.Time{}
 	case status.Sound(), t.Rejection != nil: // The current files work, or were restored by a rollback.

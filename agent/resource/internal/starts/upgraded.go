@@ -54,6 +54,7 @@ func programOf(h *host.Host, d host.Detail, mainPID int) (p program, err error) 
 	p.files = slices.DeleteFunc(slices.Clone(d.Files), func(name string) bool { return path.Ext(name) != ".service" })
 	for _, pid := range pids {
 		arguments, _ := h.ReadFile("/proc/" + pid + "/cmdline") // The process may have exited.
+		// Arguments are separated by NUL. Colons separate the entries of a list such as a Java class path.
 		for _, name := range strings.FieldsFunc(string(arguments), func(r rune) bool { return r == 0 || r == ':' }) {
 			if info, err := os.Stat(filepath.Join(h.Root, name)); path.IsAbs(name) && err == nil && info.Mode().IsRegular() {
 				p.files = append(p.files, name)
@@ -105,6 +106,7 @@ type upgrade struct {
 
 // findUpgrade looks for a running unit's code in the packages that were unpacked after both the unit's start and the given time.
 func findUpgrade(ctx context.Context, h *host.Host, unit string, after time.Time) (upgrade, error) {
+	// last is when the package database was last written. No package can have been unpacked later.
 	last := shipped.Changed(h)
 	if !last.After(after) {
 		return upgrade{}, nil
@@ -153,9 +155,11 @@ func (p program) upgradeAmong(h *host.Host, db shipped.Database, fresh []string)
 			return found, err
 		}
 		i := slices.IndexFunc(paths, func(file string) bool { return p.has(file) || p.canLoad(file) })
+		// The package is the unit's own or one of its dependencies, and has code that the unit can run.
 		if i >= 0 && slices.Contains(needed, name) {
 			return upgrade{needed: strings.Clone(paths[i])}, nil
 		}
+		// The dependencies of a unit that no package ships are unknown, so it may use any upgraded module on the default path.
 		i = slices.IndexFunc(paths, func(file string) bool { return p.canLoad(file) && defaultModulePath.MatchString(file) })
 		if i >= 0 && !unitIsPackaged && found.possible == "" && wasUpgraded(h, name) {
 			found.possible = strings.Clone(paths[i])

@@ -100,6 +100,7 @@ func (j *job) readInstalled() (set, error) {
 	return installed, debindex.Scan(status, func(stanza []byte) {
 		v, state := &version{Package: debindex.Parse(stanza), stanza: bytes.Clone(stanza)}, debindex.Field(stanza, "Status")
 		if v.isNative() && !strings.HasSuffix(state, " not-installed") && !strings.HasSuffix(state, " config-files") {
+			// An empty digest means that no .deb file is known for this version.
 			v.SHA256 = ""
 			installed[v.Name] = v
 		}
@@ -123,6 +124,7 @@ func (j *job) writeBase() error {
 	// Add the remaining needed and installed packages, preferably in their previously locked versions.
 	further := slices.DeleteFunc(slices.Concat(j.namesForAnyMachine(), slices.Collect(maps.Keys(installed))), j.base.has)
 	for _, v := range slices.Concat(j.previous.closure(further).sorted(), installed.sorted()) {
+		// Installed packages are compatible with each other, so conflicts are checked only if a previous lock's packages are mixed in.
 		if j.base[v.Name] == nil && (len(j.previous) == 0 || !j.base.excludes(v)) {
 			j.base[v.Name] = v
 		}

@@ -33,6 +33,7 @@ func (j *job) choose(ctx context.Context) (set, error) {
 	chosen := j.applySimulation("")
 	for simulated := 0; ; {
 		j.addMissing(requested, chosen)
+		// No target was added since the last simulation, so its result is final.
 		if len(requested) == simulated {
 			return chosen, j.checkFiles(chosen)
 		}
@@ -49,6 +50,7 @@ func (j *job) addListed(requested targets) error {
 		have := j.base[p.Name]
 		switch {
 		case p.Absent:
+			// A trailing "-" requests removal. apt-get rejects unknown names, so it is requested only for a known package.
 			if have != nil || j.previous[p.Name] != nil || len(j.offers[p.Name]) > 0 {
 				requested[p.Name] = p.Name + "-"
 			}
@@ -72,6 +74,7 @@ func (j *job) addMissing(requested targets, chosen set) {
 	for _, name := range j.namesForAnyMachine() {
 		if requested[name] == "" && !chosen.has(name) {
 			requested[name] = name
+			// A package that is not in j.base gets its previously locked version, if that is available.
 			if v := j.findAvailable(name, j.lockedBefore(name).GetVersion()); v != nil && j.base[name] == nil {
 				requested[name] = v.target()
 			}
@@ -79,7 +82,9 @@ func (j *job) addMissing(requested targets, chosen set) {
 	}
 	for name, v := range chosen.closure(j.namesForAnyMachine()) {
 		switch offers := j.offers[name]; {
+		// Nothing to request: the version has a file, the package is already requested, or no repository has it.
 		case v.SHA256 != "" || requested[name] != "" || len(offers) == 0:
+		// The version has no file, but a newer one is offered. Let apt upgrade the package.
 		case debindex.Compare(offers[0].Version, v.Version) > 0:
 			requested[name] = name
 		case j.lockedBefore(name) != nil:
@@ -108,6 +113,7 @@ func (j *job) fromRepository(p *agentv1.Package) (*version, error) {
 			return v, nil
 		}
 	} else if have := j.base[p.Name]; have != nil && j.findAvailable(have.Name, have.Version) != nil {
+		// The current version is still available. Keep it, unless an upgrade was requested and the manifest does not hold it back.
 		if !p.Hold && len(offers) > 0 && j.isRequestedUpgrade(offers[0]) {
 			return offers[0], nil
 		}
@@ -171,6 +177,8 @@ func (j *job) simulate(ctx context.Context, requested targets) (set, error) {
 		return r, err
 	}
 	args := slices.Sorted(maps.Values(requested))
+	// An exact version (NAME=VERSION) may need exact versions of its dependencies too. PinDependencies calls apt above, which leaves
+	// the last successful simulation in plan.
 	if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "=") }) {
 		_, err := packager.PinDependencies(ctx, apt, args)
 		return j.applySimulation(plan), err

@@ -45,6 +45,7 @@ func isTied(v *version, s set) bool {
 // unless the lock also contains the matching udev.
 func (j *job) addCompanions(locked set) {
 	var total int64
+	// Repeat until a pass adds nothing, because a companion may have companions of its own.
 	for before := -1; before != len(locked); {
 		before = len(locked)
 		for _, v := range j.companions(locked) {
@@ -60,6 +61,7 @@ func (j *job) addCompanions(locked set) {
 // companions returns the offers that are tied to newly locked packages: first those of a standard system, and then the smallest.
 func (j *job) companions(locked set) []*version {
 	fresh := maps.Clone(locked)
+	// A version without an index comes from the previous lock or the machine, not from a repository, so it is not newly locked.
 	maps.DeleteFunc(fresh, func(_ string, v *version) bool { return v.index == nil })
 	sources := map[string]bool{}
 	for _, v := range fresh {
@@ -69,6 +71,8 @@ func (j *job) companions(locked set) []*version {
 	for _, versions := range j.offers {
 		for _, v := range versions {
 			switch {
+			// Not a companion: it is from an unrelated, kernel or boot source, is for developers, or is not tied to a newly locked
+			// version.
 			case !sources[v.Source] || forDevelopers.MatchString(v.Name) || !isTied(v, fresh):
 			case v.isStandard():
 				standard = append(standard, v)

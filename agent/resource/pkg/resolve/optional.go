@@ -21,7 +21,9 @@ func (j *job) lockContents(chosen set) set {
 	locked, needed := maps.Clone(chosen), chosen.closure(j.namesForAnyMachine())
 	for name, v := range chosen {
 		switch {
+		// Always lock a package that the pool needs, that this resolution changes, or that the previous lock stored.
 		case needed[name] != nil || j.differsFromBase(v) || j.previous[name] != nil:
+		// The request names particular packages, and this one is unrelated to the pool's.
 		case len(j.request.GetNames()) > 0 && j.lockedBefore(name) == nil && !isTied(v, needed):
 			delete(locked, name)
 		case bootSource.MatchString(v.Source):
@@ -64,6 +66,7 @@ func (j *job) addPrevious(locked set) {
 		offers := j.offers[old.Name]
 		fixes := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !v.index.isSecurity() || !j.isRequestedUpgrade(v) })
 		tied := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !isTied(v, locked) })
+		// The first compatible version wins, because mayAdd refuses a name that is already locked.
 		for _, v := range slices.Concat(fixes, []*version{old}, tied) {
 			if j.mayAdd(v, locked) {
 				locked[v.Name] = v

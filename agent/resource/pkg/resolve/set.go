@@ -35,6 +35,7 @@ func (v *version) satisfies(r debindex.Relation) bool {
 
 // excludes reports whether the version conflicts with another package, or breaks it.
 func (v *version) excludes(other *version) bool {
+	// A cheap text search avoids parsing Conflicts for most pairs. A package never conflicts with itself.
 	mayMatch := v.Name != other.Name && (other.Provides != "" || strings.Contains(v.Conflicts, other.Name))
 	return mayMatch && slices.ContainsFunc(slices.Concat(debindex.Relations(v.Conflicts)...), other.satisfies)
 }

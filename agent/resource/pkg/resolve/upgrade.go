@@ -29,6 +29,7 @@ func (j *job) upgradeTargets(ctx context.Context) (targets, error) {
 			return nil, err
 		}
 		upgraded = j.applySimulation(string(r.Stdout))
+		// Accept the result if it loses no needed package. Otherwise fall back to the plain upgrade, which removes nothing.
 		if !slices.ContainsFunc(j.namesForAnyMachine(), func(name string) bool { return j.base.has(name) && !upgraded.has(name) }) {
 			break
 		}

@@ -91,6 +91,7 @@ func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
 	var digests [][]byte
 	byDigest := map[string]*version{}
 	for _, v := range locked {
+		// Only versions that come from a repository have an index. The others are in the previous lock, or have no file.
 		if v.index != nil {
 			digests, byDigest[string(v.digest())] = append(digests, v.digest()), v
 		}
@@ -134,6 +135,7 @@ func (j *job) uploadPackages(ctx context.Context, locked, required set) error {
 // needsProofOfPossession reports whether a package must be fetched even if the servers have it. They may have it from another pool's
 // private repository, and so add it to this pool's lock only if the machine could get it itself.
 func (j *job) needsProofOfPossession(v *version) bool {
+	// The pool's previous lock already has this file.
 	if had := j.previous[v.Name]; had != nil && had.SHA256 == v.SHA256 {
 		return false
 	}
@@ -206,6 +208,7 @@ func (j *job) uploadEvidence(ctx context.Context, locked set, keys [][]byte) (*a
 
 func (j *job) uploadIndex(ctx context.Context, x *index) (_ *agentv1.SignedIndex, err error) {
 	signed := &agentv1.SignedIndex{}
+	// A repository signs its Release file either inline (InRelease) or with a detached signature (Release.gpg).
 	if signed.Release, err = j.uploadFile(ctx, x.prefix+"InRelease"); errors.Is(err, fs.ErrNotExist) {
 		if signed.Signature, err = j.uploadFile(ctx, x.prefix+"Release.gpg"); err == nil {
 			signed.Release, err = j.uploadFile(ctx, x.prefix+"Release")

@@ -111,6 +111,7 @@ func secretRolloutLine(r *provisionrv1.RolloutStatus) string {
 // secretValue reads a value from a file, standard input or a prompt.
 func secretValue(ctx context.Context, s render.Streams, args []string, file string) (value []byte, err error) {
 	switch {
+	// The only valid second argument is "-", and only without --from-file.
 	case len(args) > 1 && (args[1] != "-" || file != ""):
 		return nil, errs.New(errs.Invalid, "cannot take the value from the command line, where other users could see it").
 			WithHint("use --from-file FILE, or - to read standard input")

@@ -75,6 +75,7 @@ func (d defaultChange) resultingDefault(current *provisionrv1.DefaultRepository)
 	if wanted.Url == "" {
 		return nil, errs.New(errs.Invalid, "the cluster has no default repository yet").WithHint("name one: see `provisionr backup default --help`")
 	}
+	// With an empty pool name, RepositoryBelow returns the location itself.
 	if spec.RepositoryBelow(wanted, "") == spec.RepositoryBelow(current, "") {
 		maps.Copy(wanted.Environment, current.GetEnvironment())
 	}
@@ -130,6 +131,7 @@ func (d defaultChange) confirmMoves(ctx context.Context, c *session.Client, s re
 		if err != nil {
 			return err
 		}
+		// A pool's DefaultRepository is the cluster's default as it was when the pool's backups were enabled or last moved.
 		switch oldRepository := spec.RepositoryBelow(p.DefaultRepository, name); {
 		case !spec.TakesDefaultRepository(p.Spec): // The servers reject moving such a pool, so no warning is needed.
 		case oldRepository != spec.RepositoryBelow(to, name):
@@ -195,6 +197,7 @@ func showDefault(ctx context.Context, c *session.Client, s render.Streams) error
 			continue
 		case !spec.TakesDefaultRepository(p.Spec):
 			t.Add(name, spec.Backups(p.Spec).Repository, "its manifest decides")
+		// The pool still uses an earlier default's location or secret.
 		case d != nil && (repository != spec.RepositoryBelow(d, name) || p.DefaultRepository.GetSecret() != d.Secret):
 			t.Add(name, repository, "unchanged until `provisionr backup default --move "+name+"`")
 		default:

@@ -75,6 +75,7 @@ func runAudit(ctx context.Context, c *session.Client, s render.Streams, f render
 		}
 		for _, e := range r.GetEntries() {
 			counts[e.GetVerdict()]++
+			// Baked images get a table of their own. JSON and YAML list them with the other entries.
 			if e.GetImage() != nil && f.Format == "table" {
 				images = append(images, e)
 			} else {

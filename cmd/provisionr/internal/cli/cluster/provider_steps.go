@@ -55,6 +55,7 @@ func (t *trial) prove(ctx context.Context) (string, error) {
 	var totals findings.Totals
 	err := t.poll(ctx, maxAuditInterval, func() (string, error) {
 		r, err := t.client.Pools.VerifyPool(ctx, &provisionrv1.VerifyPoolRequest{Pool: t.name()})
+		// Hold means that no proof is failed or missing. Returning "" ends the polling.
 		if totals = findings.NewSheet(t.pool, r).Totals(t.machine); totals.Hold() && totals[findings.Proven] > 0 {
 			return "", err
 		}
@@ -201,8 +202,10 @@ func (t *trial) deleteLeftovers(ctx context.Context) (string, error) {
 		var left []string
 		for _, e := range r.GetEntries() {
 			switch {
+			// Skip the resources that are not the trial's, or that are already deleted.
 			case e.GetSlot() != slot && !t.seen[e.GetMachine()], e.GetState() == "gone":
 				continue
+			// A kept disk outlives its pool, so it must be deleted explicitly.
 			case e.GetVerdict() == "kept" && e.GetSlot() == slot:
 				disk := &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: e.GetProviderId(), RequestId: session.RequestID()}
 				_, deleteErr := t.client.Infra.DeleteInfra(ctx, disk)

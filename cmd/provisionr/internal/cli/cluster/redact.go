@@ -78,6 +78,7 @@ func redact(messages []proto.Message) {
 			if !slices.Contains(diagnosticFields, field) {
 				return text
 			}
+			// Cut off the diff or command line that such an event quotes.
 			if e, ok := parent.(interface{ GetReason() string }); ok && slices.Contains(quotingEvents, e.GetReason()) {
 				text, _, _ = strings.Cut(text, ": ")
 			}

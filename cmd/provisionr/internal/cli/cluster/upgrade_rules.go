@@ -169,6 +169,7 @@ func checkBackups(p *provisionrv1.PoolSpec, add addDifference) {
 // pools start their stopped machines instead.
 func checkWhenStopped(pool *provisionrv1.Pool, provider *provisionrv1.Provider, add addDifference) {
 	safety := pool.GetSpec().GetSafety()
+	// A static provider's machines are existing hosts, which are not replaced.
 	repairs := !safety.GetRepairDisabled() && provider.GetSpec().GetStatic() == nil
 	if repairs && !pool.GetStartsByDefault() && safety.GetWhenStopped() == "" {
 		add("stopped-replaced", "its stopped machines are still replaced, unlike those of new pools, but not during a pause or a wide outage",
@@ -192,6 +193,8 @@ func checkForOldAgents(p *provisionrv1.PoolSpec, add addDifference) {
 // checkPoolAtProvider reports the differences that depend on both a pool and one of its providers.
 func (s *storedState) checkPoolAtProvider(p *provisionrv1.PoolSpec, provider *provisionrv1.Provider, add addDifference) {
 	providerSpec := provider.GetSpec()
+	// By default, only providers that run on a server's own host bake images. The pool's setting, or else the provider's, overrides
+	// that.
 	bakes := spec.OnHost(provider)
 	if choice := cmp.Or(p.Bake, providerSpec.Bake); choice != nil {
 		bakes = *choice

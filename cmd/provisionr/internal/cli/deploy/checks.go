@@ -46,6 +46,7 @@ func (hs hosts) checkIdentities() error {
 		case h.hasLog && h.identity.Cluster == "":
 			return errs.New(errs.Conflict, "%s holds the state of a cluster, but %s/identity/member.json is missing", h.name, dataDir).
 				WithHint("restore that file, or stop the server and move the data away")
+		// The services that those commands install use $PROVISIONR_FLAGS and the default data directory.
 		case h.command != "" && !strings.Contains(h.command, "$PROVISIONR_FLAGS"), h.currentFlag("data") != "":
 			return errs.New(errs.Unsupported, "%s has a server that neither `cluster up` nor `server setup` has set up", h.name).
 				WithHint("manage it by hand, or install the package and run `provisionr server setup` with its flags")
@@ -80,6 +81,7 @@ func (hs hosts) checkPorts(ctx context.Context) error {
 	for _, h := range hs.where(func(h *host) bool { return !h.isMember() }) {
 		address, ports := h.endpoint()
 		dns := cmp.Or(h.desiredFlag("dns-port"), "53")
+		// A successful probe means that something already listens on the DNS port.
 		if _, err := h.shell.run(ctx, "probe", address, dns, ""); err == nil {
 			return errs.New(errs.Conflict, "%s: another DNS server uses port %s", h.name, dns).WithHint("stop it, or add --dns-port to the flags")
 		}

@@ -81,6 +81,7 @@ func (h *host) survey(ctx context.Context) error {
 	if _, targets := h.splitTargets(); targets != "" && h.program != "" {
 		h.readsTargets, _ = h.checkFlags(ctx, h.program) // h.start repeats the check, and reports its error.
 	}
+	// Prefer the cluster file's address, then the one that the member already advertises, then the name that ssh connects to.
 	if h.address = h.advertise; h.address == "" && h.isMember() {
 		h.address = h.currentFlag("advertise")
 	}
@@ -117,6 +118,7 @@ func parseFacts(out string, began, ended time.Time) (facts, error) {
 		return f, fmt.Errorf("it does not tell its time and free space: %w", err)
 	}
 	clock := time.Unix(seconds, 0)
+	// The host read its clock between began and ended, so only a time outside that interval shows skew.
 	f.clockError = max(0, began.Sub(clock), clock.Sub(ended))
 	if member, ok := values["member"]; ok && (json.Unmarshal([]byte(member), &f.identity) != nil || !labelForm.MatchString(f.identity.Cluster)) {
 		return f, fmt.Errorf("%s/identity/member.json is damaged", dataDir)
@@ -151,6 +153,7 @@ func flagValue(line, flag string) (value string) {
 		case name != "--"+flag:
 		case joined:
 			value = given
+		// The next word is the value, unless it is a flag, a path or a variable.
 		case i+1 < len(words) && !strings.ContainsAny(words[i+1][:1], "-/$"):
 			value = words[i+1]
 		default:

@@ -115,6 +115,7 @@ func (d *deployment) checkList() error {
 func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 	var members []member
 	if d.hosts.clusterID() != "" {
+		// This checks that the cluster has a leader and the name in the file. The level itself is not needed.
 		if _, err := d.featureLevel(ctx); err != nil {
 			return nil, err
 		}
@@ -205,9 +206,11 @@ func (d *deployment) planMembers(members []member, services map[*host]service) [
 	replaced := map[*host][]step{}
 	for _, m := range members {
 		switch h := d.hosts.named(m.name); {
+		// The member is in the file, and stays.
 		case h != nil && h.isMember():
 		case m.healthProblem != "":
 			first = append(first, d.remove(m))
+		// The file gives the member's name to a new host.
 		case h != nil:
 			replaced[h] = []step{d.remove(m)}
 		default:
@@ -218,6 +221,7 @@ func (d *deployment) planMembers(members []member, services map[*host]service) [
 	for _, h := range d.hosts {
 		switch {
 		case h.isMember():
+		// The first voting host creates the cluster, and the others join it.
 		case !clusterExists && h.desiredFlag("non-voting") != "true":
 			clusterExists = true
 			first = append(first, step{fmt.Sprintf("create the cluster on %s at %s", h.name, h.address), func(ctx context.Context) error {

@@ -56,6 +56,7 @@ used.`,
 	cmd.AddCommand(newSSHSetup(o), newSSHConfig(o), newSSHSign(o), newSSHRevoke(o), newSSHStatus(o))
 	run := target.Verb{Kind: target.Machine, Count: target.BeforeWords}.Bind(o, cmd).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// Split USER@MACHINE. With --selector, the first argument does not name a machine.
 		if len(args) > 0 && !target.Selects(cmd) && strings.Contains(args[0], "@") {
 			f.user, args[0], _ = strings.Cut(args[0], "@")
 		}
@@ -92,6 +93,7 @@ func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags
 			fmt.Fprintln(s.Err, "the cluster gave you no ssh certificate, so only a key of your own can log in; "+
 				"a certificate needs the role operator or a grant as the pool's owner")
 		}
+		// The context's own key, if it has one, is offered too.
 		f.identity = c.Context.Path(c.Context.SSHKey)
 	}
 	if principals != nil {
@@ -147,6 +149,7 @@ func hostArgs(ctx context.Context, c *session.Client, dir string, m *provisionrv
 	for _, key := range m.GetStatus().GetFacts().GetSshHostKeys() {
 		lines = append(lines, alias+" "+render.Clean(key))
 	}
+	// There is nothing to verify the host key against, so trust it on first use.
 	if len(lines) == 0 || alias == "" || m.GetStatus().GetFacts() == nil {
 		known, err := knownHosts(c.Context.Name)
 		if err != nil {
@@ -174,6 +177,7 @@ func defaultAccount(p *provisionrv1.Pool, principals []string) string {
 	for _, u := range p.GetSpec().GetUsers() {
 		switch {
 		case u.Absent:
+		// The first principal is the caller's name.
 		case len(principals) > 0 && u.Name == principals[0]:
 			return u.Name
 		case u.Admin && admin == "":

@@ -43,6 +43,7 @@ func (f eventFlags) request() *provisionrv1.ListEventsRequest {
 	switch {
 	case len(f.targets) > 1:
 		r.Limit = MaxEvents
+	// There is no target to filter by.
 	case len(f.targets) == 0 || f.targets[0] == target.All:
 	case strings.HasPrefix(f.targets[0], "pool/"):
 		r.Pool = strings.TrimPrefix(f.targets[0], "pool/")
@@ -96,6 +97,7 @@ func runEvents(ctx context.Context, c *session.Client, s render.Streams, f event
 		if err != nil {
 			return err
 		}
+		// With --follow, the stream continues after the listed events.
 		for _, e := range response.Events {
 			request.After = max(request.After, e.GetVersion().GetIndex())
 		}

@@ -77,6 +77,7 @@ func (r Resource) Names(ctx context.Context, lookup *target.Resolver, words []st
 		case slash && r.Name != "disks":
 			return nil, errs.New(errs.Invalid, "%q does not name one of the %s", word, r.Name).WithHint("name objects of one kind")
 		}
+		// DNS names are compared in their absolute form, with a final dot.
 		if r.Name == "records" {
 			names[i] = strings.TrimSuffix(names[i], ".") + "."
 		}

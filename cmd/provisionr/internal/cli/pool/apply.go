@@ -110,6 +110,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 	if err != nil {
 		return err
 	}
+	// Binding means that every server checks the plan's fingerprint. Without that, a saved plan could apply with other effects.
 	if f.saved != nil && !plan.Binding {
 		return savedPlansUnsupportedError()
 	}
@@ -142,6 +143,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		}
 	}
 	req := cmp.Or(f.saved, &provisionrv1.ApplyRequest{Objects: objects, Origins: f.manifest.origins(objects)})
+	// A person has confirmed this plan, so bind the request to its effects. --yes approves whatever the manifest does.
 	if hasUnapprovedChanges && !f.yes {
 		if req.Fingerprint, err = preview.ApprovedFingerprint(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
 			return err
@@ -149,6 +151,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 	}
 	goals := goalsOf(pools)
 	if changeCount == 0 {
+		// There is nothing to apply, but still record the files that the pools came from.
 		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
 		req.RequestId = session.RequestID()
@@ -158,6 +161,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		if err != nil {
 			return err
 		}
+		// Wait for the generations that this request created, rather than for a later change.
 		for _, change := range applied.GetChanges() {
 			if i := slices.Index(pools, change.GetName()); i >= 0 && change.GetKind() == "Pool" {
 				goals[i].generation = change.GetGeneration()

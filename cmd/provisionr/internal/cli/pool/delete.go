@@ -102,6 +102,7 @@ func newDeleteKind(o *session.Options, k deletable) *cobra.Command {
 		Use: k.kind + " NAME...", Short: k.short, ValidArgsFunction: object.CompleteNames(o, r.Name),
 		Aliases: slices.DeleteFunc(append([]string{r.Name}, r.Aliases...), func(name string) bool { return name == k.kind }),
 		Args: func(cmd *cobra.Command, args []string) error {
+			// --selector takes the place of names.
 			if target.Selects(cmd) {
 				return nil
 			}
@@ -141,6 +142,7 @@ func newDeleteKind(o *session.Options, k deletable) *cobra.Command {
 // groupByKind groups the arguments "KIND/NAME..." or "KIND NAME..." by kind. The map's keys are indexes into deletables.
 func groupByKind(cmd *cobra.Command, args []string) (map[int][]string, error) {
 	words, err := target.Unfold(args)
+	// deletionOrder is negative for a word that is not a kind, so this is the form KIND NAME...
 	if err == nil && len(words) > 0 && deletionOrder(words[0]) >= 0 {
 		if len(words) == 1 {
 			return nil, usage.Missing(cmd, "NAME")
@@ -187,6 +189,7 @@ func resolveObjects(ctx context.Context, c *session.Client, lookup *target.Resol
 	}
 	names, err := resolve(ctx, lookup, words)
 	switch {
+	// Pools and machines were already looked up by resolve, as far as needed.
 	case isTarget, err != nil:
 	case kind == "record":
 		for i := 0; i < len(names) && err == nil; i++ {
@@ -240,6 +243,7 @@ func (d *deleter) deleteOne(ctx context.Context, c *session.Client, item objectR
 		var err error
 		preview.PrintBackupStatus(ctx, c, d.streams.Err, namesOf([]objectRef{item}, "machine"))
 		question := fmt.Sprintf(deletables[deletionOrder(item.kind)].question, item.name)
+		// Adopted machines keep running after their deletion, so do not warn of lost data.
 		if item.kind == "machine" && preview.WarnIfAllAdopted(ctx, c, d.streams.Err, []string{item.name}) {
 			question = "delete machine " + item.name + " from the cluster at once?"
 		}
@@ -290,6 +294,7 @@ func (d *deleter) deleteSeveral(ctx context.Context, c *session.Client, all []ob
 	}
 	for _, k := range deletables {
 		if names := namesOf(all, k.kind); len(names) > 0 {
+			// Adopted machines keep running after their deletion, so no data is lost.
 			if k.kind == "machine" && preview.WarnIfAllAdopted(ctx, c, d.streams.Err, names) {
 				k.loss = "at once"
 			}
