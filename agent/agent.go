@@ -108,7 +108,7 @@ func New(c Config) (*Agent, error) {
 	})
 	a.proofs = newProofScheduler(prover, &a.state, a.settling.now)
 	a.proofs.last = a.lastRun.Load
-	a.proofs.done = a.proven
+	a.proofs.done = a.publishProofs
 	a.proofs.examine = c.Parts.Examine
 	a.proofs.published = c.Parts.Published
 	if a.cache, err = cache.Open(filepath.Join(c.Host.Root, CacheDir), Validate); err != nil {
@@ -181,9 +181,11 @@ func (a *Agent) Run(ctx context.Context) error {
 	defer a.setCopy(nil, "")
 	a.undoUnconfirmed(ctx)
 	s := a.cache.Load()
+	// Ignore a cached desired state that belongs to another machine ID.
 	if s != nil && s.Machine.MachineId != a.identity.MachineID() {
 		s = nil
 	}
+	// Adopt records the changes that an earlier release of the agent made without recording them.
 	if a.config.Parts.Adopt != nil {
 		if err := a.config.Parts.Adopt(s, a.config.Host); err != nil {
 			a.config.Logger.Error("cannot record the changes of an earlier agent", "error", err)

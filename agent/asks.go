@@ -115,6 +115,7 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 		}
 	case *agentv1.Ask_Task:
 		result := a.awaitHold(ctx, kind.Task)
+		// A nil result means that the task needs no hold, or that its hold is in force, so it may start.
 		if result == nil {
 			result, err = a.tasks.Do(ctx, kind.Task)
 		}

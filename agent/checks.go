@@ -32,6 +32,7 @@ func (p *proofScheduler) awaitedChecksStillFail(ctx context.Context) bool {
 	s, at := p.stateToProve()
 	requested := p.requested.Swap(false)
 	sameSettledState := at.hash != "" && at == p.checked.at
+	// A full round is needed if one was requested, if the last results describe another state, or if they are too old.
 	if requested || !sameSettledState || time.Since(p.lastChecked) >= passedCheckTTL {
 		return false
 	}
@@ -40,6 +41,7 @@ func (p *proofScheduler) awaitedChecksStillFail(ctx context.Context) bool {
 		if proof.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 			return false
 		}
+		// Only the proof of a pool-wide check sets Holds: it is the check's yes or no on this machine.
 		if proof.Holds != nil && !*proof.Holds {
 			awaited = append(awaited, s.Pool.GetChecks()[i])
 		}
@@ -66,6 +68,7 @@ func (p *proofScheduler) runHealthChecks(ctx context.Context) bool {
 	if run := p.last(); at.hash != "" && (run == nil || !run.AwaitsLock()) {
 		p.inEffect = s.Pool
 	}
+	// Skip the round if checks cannot run, or if there are neither checks nor results of removed checks to clear.
 	if s == nil || p.examine == nil || len(s.Pool.GetChecks())+len(p.checked.proofs) == 0 {
 		return true
 	}

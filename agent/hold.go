@@ -44,6 +44,7 @@ func (a *Agent) setHold(hold *agentv1.Hold) {
 	if hold.GetRun() != h.expiredRun {
 		h.expiredRun = ""
 	}
+	// Until is a time on the servers' clock. Adding the skew converts it to this machine's clock.
 	remaining := time.Until(hold.GetUntil().AsTime().Add(a.identity.Skew()))
 	if hold == nil || remaining <= 0 {
 		h.expiredRun = hold.GetRun()
@@ -54,6 +55,7 @@ func (a *Agent) setHold(hold *agentv1.Hold) {
 	h.timer = time.AfterFunc(remaining, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
+		// Do nothing if another hold replaced this one while the timer was firing.
 		if h.hold == hold {
 			h.expiredRun = hold.GetRun()
 			a.applyHold(nil)

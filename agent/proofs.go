@@ -164,6 +164,7 @@ func (p *proofScheduler) publish(part *roundResult, result roundResult, all bool
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	*part = result
+	// Publish nothing until the first round of proofs has finished, because the set would be incomplete.
 	if p.proven.proofs != nil {
 		var hash []byte
 		checksInSync := p.proven.at == p.checked.at || len(p.state.Load().Pool.GetChecks()) == 0

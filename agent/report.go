@@ -73,6 +73,7 @@ func (r *reporter) reportIfSlow(resource string) {
 		if next.Failure.GetSubject() == auditSubject {
 			next.Failure = nil
 		}
+		// The retry of a failed resource keeps showing the failure. Any other slow change is shown as progress.
 		if retry := next.Failure.GetSubject() == resource; !retry {
 			next.Converged, next.Failed = false, false
 			// The resource "file//etc/motd" is shown as "file /etc/motd".
@@ -111,10 +112,13 @@ func (r *reporter) reportRun(report converge.Report) {
 	next.Copy = r.status.Copy
 	skew := r.skew()
 	next.Interrupts = pendingInterruptions(report.Run)
+	// Choose the message, most serious situation first. Run.Failed ignores changes that wait for the machine's turn (the permission to
+	// interrupt a service), whereas Run.Err includes them.
 	if next.Failure != nil {
 		next.Converged, next.Failed, next.Message = false, true, clip(next.Failure.Cause+" ("+next.Failure.Subject+")")
 	} else if err := report.Run.Failed(); err != nil {
 		next.Converged, next.Message = false, clip(err.Error()) // an audit, a hold, or a wait for another machine
+		// OwnAudit means that the agent only reports differences until an operator runs `machine enforce`.
 		if ok && s.OwnAudit {
 			next.Failure = auditFailure(s)
 		}
@@ -232,6 +236,7 @@ func (r *reporter) reportChange(c *agentv1.ResourceChange) {
 func (r *reporter) setFacts(f *agentv1.Facts, force bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	// Keep the reported disk usage if it changed only slightly, because every report adds an entry to the servers' Raft log.
 	if reported := r.facts.GetFilesystems(); !facts.UsageChanged(reported, f.Filesystems) {
 		f.Filesystems = reported
 	}

@@ -87,6 +87,7 @@ func newSurvey(root string, base tree, digests map[string]bool) (*survey, error)
 			continue
 		}
 		switch packaged, err := hasDigest(filepath.Join(root, name), digests); {
+		// The file was removed after the tree was read.
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
 			return nil, err

@@ -80,6 +80,7 @@ func (f *repairHistory) recordDrift(ctx context.Context, r Resource, diff Diff, 
 	if f.failure == nil {
 		relapsed := now.Sub(f.resumed) <= maxStreakGap
 		streakEnded := !relapsed && now.Sub(f.last()) > maxStreakGap
+		// The drift is unrelated to the earlier repairs, so start a new history.
 		if diff.Part != f.part || streakEnded {
 			*f = repairHistory{part: diff.Part}
 			return false
@@ -97,6 +98,7 @@ func (f *repairHistory) recordDrift(ctx context.Context, r Resource, diff Diff, 
 // recordRepair records that drift was repaired.
 func (f *repairHistory) recordRepair(r Resource, now time.Time) {
 	f.repairs = append(f.repairs[max(0, len(f.repairs)-slowRepairs+1):], now)
+	// This was the one repair that follows contestedPause. The resource stops being contested unless it drifts again soon.
 	if f.failure != nil && !alwaysRepaired(r) {
 		f.failure, f.resumed = nil, now
 	}
@@ -144,6 +146,7 @@ func contestedFailure(ctx context.Context, r Resource, diff Diff) *Failure {
 func summarizeDiff(lines []string) string {
 	first := func(sign string) string {
 		for _, line := range lines {
+			// Skip the diff's "--- " and "+++ " headers.
 			if rest, ok := strings.CutPrefix(line, sign); ok && !strings.HasPrefix(rest, sign+sign+" ") {
 				return fmt.Sprintf("%q", text.Clip(rest, maxQuotedBytes))
 			}

@@ -88,6 +88,8 @@ func (s *pass) mayResume(ctx context.Context, i int) bool {
 	for _, j := range s.graph.needs[i] {
 		o := s.run.Outcomes[j]
 		harmless := (awaitsSoftware(o) || causedBy[driftError](o)) && !slices.Contains(dataKinds, kindOf(o.Resource))
+		// Two more kinds of failure do not prevent the start: a refused change, which left the predecessor as it was, and a contested
+		// predecessor, whose repairs something keeps undoing.
 		if s.failed[j] && !harmless && !o.Refused() && !isContested(o.Err) {
 			return false
 		}

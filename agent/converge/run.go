@@ -187,6 +187,8 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 			o.Diff, o.Err = clipDiff(diff.Text), why
 		}
 	}
+	// The resource is only checked during a hold, if a predecessor has failed, or if a predecessor makes it wait for the machine's
+	// turn. Otherwise it is repaired, and any error is then classified.
 	if w.held && !w.exempt(o.Resource) {
 		w.checkDuringHold(ctx, s, i, &o)
 	} else if cause := s.blocker(ctx, i); cause >= 0 && w.apply {
@@ -215,6 +217,7 @@ func (s *pass) blocker(ctx context.Context, i int) int {
 	for _, j := range s.graph.needs[i] {
 		switch {
 		case !s.failed[j]:
+		// The predecessor's change was refused, so it is as it was, and this resource may start with it.
 		case s.run.Outcomes[j].Refused() && mayStartDespiteRefusal(ctx, s.resources[i], &s.run.Outcomes[j]):
 		case !isContested(s.run.Outcomes[j].Err):
 			return j
@@ -225,6 +228,7 @@ func (s *pass) blocker(ctx context.Context, i int) int {
 	if service, ok := s.resources[i].(Service); ok && firstContested >= 0 && !service.Down(ctx) {
 		return firstContested
 	}
+	// A resource that removes software is blocked while any other still waits for software, which may be the replacement.
 	if retires(s.resources[i]) {
 		return slices.IndexFunc(s.run.Outcomes, awaitsSoftware)
 	}
@@ -260,6 +264,7 @@ func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome)
 		o.Err = fmt.Errorf("cannot check: %w", err)
 		return
 	}
+	// A preview applies nothing, so a resource that matches has to predict what the changes of other resources would do to it.
 	if dependent, ok := r.(Dependent); ok && diff.Empty() && !w.apply && !w.audit {
 		diff = dependent.Foresee(s.differs)
 	}
@@ -271,6 +276,7 @@ func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome)
 	// A difference that follows from the change of a predecessor, or from a crash, does not mean that something undid a repair.
 	drifted := s.matched[i] && !diff.Routine && firstOf(s.graph.before[i], s.changed) < 0
 	undone := w.apply && drifted && !crashed(ctx, r, repairs.last())
+	// recordDrift returns true if the resource is contested and its repairs are paused.
 	if undone && repairs.recordDrift(ctx, r, diff, time.Now()) {
 		o.Err = repairs.failure
 		return
@@ -282,6 +288,7 @@ func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome)
 	if o.Changed && undone {
 		repairs.recordRepair(r, time.Now())
 	}
+	// An essential resource, such as the firewall, is repaired even while it is contested, but the failure is still reported.
 	if o.Changed && repairs.failure != nil && alwaysRepaired(r) {
 		o.Err = repairs.failure
 	}
@@ -293,6 +300,7 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 		o.Err = ErrAudit
 		return
 	}
+	// This is a preview: only record what the change would interrupt.
 	if !w.apply {
 		var err error
 		if o.Interrupts, err = describeInterruptionOrReload(ctx, r); err != nil {
@@ -300,6 +308,7 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 		}
 		return
 	}
+	// Validate the change first, so that an invalid one fails without waiting for a turn.
 	if vetted, ok := r.(Vetted); ok {
 		if o.Err = callSafely(ctx, applyTimeout, vetted.Vet); o.Err != nil {
 			return

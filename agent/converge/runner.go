@@ -288,6 +288,7 @@ func (r *Runner) nextRound(now time.Time) *round {
 		return nil
 	}
 	s := &r.plan.schedule
+	// A full check is due (s.full) or was requested (r.full). Schedule the next one on return, because pick still needs the old time.
 	if full := !now.Before(s.full); full || r.full {
 		defer func() { s.full = now.Add(r.config.Interval + rand.N(r.config.Interval/5) - r.config.Interval/10) }()
 	}
@@ -372,9 +373,12 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 		if !checked[i] {
 			continue
 		}
+		// A difference is drift if the resource matched before, unless it is routine or follows from the agent's own rollback or
+		// change.
 		o.Drift = o.Diff != "" && !o.Routine && !o.TakenBack() && p.matched[i] && !p.predecessorChanged(i, run)
 		held := errors.Is(o.Err, ErrHeld)
 		if !o.Waits() && !held {
+			// A contested resource still counts as having matched, so that its next difference is drift too.
 			p.matched[i] = o.Err == nil || isContested(o.Err)
 		}
 		p.last[i] = *o
@@ -382,6 +386,7 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 		r.mu.Lock()
 		p.schedule.reschedule(i, o, blocked || o.Waits(), run.Ended)
 		r.mu.Unlock()
+		// Decide whether the outcome is listed in report.Changes. Each continue leaves it out.
 		switch {
 		case blocked, errors.Is(o.Err, ErrPending):
 			continue
@@ -400,6 +405,7 @@ func (r *Runner) recordRun(p *plan, run *Run, checked []bool) Report {
 			if errors.Is(o.Err, ErrAudit) {
 				reason = o.Diff
 			}
+			// A repeated failure is logged only once, and is reported again only if the agent tried to apply the resource again.
 			if p.lastReason[i] != reason {
 				p.lastReason[i] = reason
 				r.config.Logger.Error("resource failed", "resource", o.Resource, "drift", o.Drift, "error", o.Err)

@@ -53,6 +53,7 @@ type scheduleEntry struct {
 // touch records an event for resource i and schedules its check.
 func (s *schedule) touch(i int, now time.Time) {
 	p := &s.entries[i]
+	// The first event of a burst schedules the check. Later events do not postpone it.
 	if p.uncheckedEvent.IsZero() {
 		if now.Sub(p.lastEvent) > quietPeriod {
 			p.storm = 0
@@ -133,6 +134,7 @@ func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
 	switch {
 	case blocked:
 		p.uncheckedEvent, p.retry, p.backoff = time.Time{}, time.Time{}, 0
+	// TakenBack means that the agent rolled the change back. No retry is scheduled for that either.
 	case leftAlone, o.TakenBack():
 		p.retry, p.backoff = time.Time{}, 0
 	case errors.Is(o.Err, ErrPending):
@@ -143,6 +145,7 @@ func (s *schedule) reschedule(i int, o *Outcome, blocked bool, now time.Time) {
 	default:
 		p.retry, p.backoff = time.Time{}, 0
 	}
+	// The rest applies only to repaired drift: it slows down the checks of a resource that needs repair again and again.
 	if !o.Changed || !o.Drift {
 		return
 	}

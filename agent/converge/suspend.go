@@ -72,6 +72,7 @@ func (w *worker) checkDuringHold(ctx context.Context, s *pass, i int, o *Outcome
 	switch what, _ := describeInterruption(ctx, r); { // An error is treated as no interruption.
 	case what != "":
 		o.Interrupts, o.Err = what, fmt.Errorf("%w: %s", ErrTurn, what)
+	// The resource was already failing, or has drifted: it matched before, and the difference is not a routine one.
 	case failedBefore, s.matched[i] && !diff.Routine:
 		o.Err = ErrHeld
 	default:

@@ -53,6 +53,7 @@ func describeInterruptionOrReload(ctx context.Context, r Resource) (what string,
 // postpone applies the harmless part of a change and defers the rest if it would interrupt a service. It returns false if the caller
 // should apply the resource.
 func (w *worker) postpone(ctx context.Context, i int, r Resource, o *Outcome) (done bool) {
+	// A Divisible resource can apply the part of its change that interrupts nothing (ApplyRest) without a turn.
 	if part, ok := r.(Divisible); ok {
 		w.onApply(o.Resource)
 		if o.Err = callSafely(ctx, applyTimeout, part.ApplyRest); o.Err != nil {
@@ -86,6 +87,7 @@ func (s *pass) waitsWith(ctx context.Context, i int) int {
 	with := firstOf(s.graph.named[i], s.waits)
 	newcomer, ok := s.resources[i].(Newcomer)
 	first := firstOf(s.graph.needs[i], s.waits)
+	// Newcomer is implemented by services, which can report whether they are new. Other resources follow the normal rule.
 	if !ok || first < 0 {
 		return with
 	}
@@ -109,6 +111,7 @@ func (s *pass) waitIfMissing(i int, o *Outcome) {
 // pickWaitingPredecessors adds the waiting predecessors of the picked resources to the resources to check. The service that they would
 // interrupt may have stopped, in which case they need not wait any longer.
 func (s *pass) pickWaitingPredecessors() {
+	// Predecessors have lower indices, so going backwards also picks the predecessors of those just picked.
 	for i := len(s.picked) - 1; i >= 0; i-- {
 		if !s.picked[i] {
 			continue

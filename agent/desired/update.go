@@ -25,6 +25,7 @@ func (dec Decoder) Update(before *State, u *agentv1.Update) (*State, error) {
 	s := *before
 	s.PoolGeneration, s.Wait, s.Hold = u.PoolGeneration, u.Wait, u.Hold
 	s.rosters, s.settings = maps.Clone(s.rosters), slices.Clone(s.settings)
+	// An update without a hash leaves the configuration to apply unchanged.
 	if len(u.Hash) > 0 {
 		s.Hash = u.Hash
 	}

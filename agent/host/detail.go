@@ -98,6 +98,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	if job, _ := p["Job"].([]any); len(job) > 0 {
 		d.Queued = job[0] != uint32(0)
 	}
+	// A socket with Accept=yes starts a separate service for each connection.
 	if p["Accept"] != true {
 		d.Triggers = p.list("Triggers")
 	}

@@ -104,6 +104,7 @@ func (l *Link) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			break
 		}
+		// A session that lasted long enough resets the backoff.
 		if lasted >= stableAfter {
 			failures, lostAt = 0, time.Now()
 		}

@@ -88,6 +88,7 @@ func (p *Prover) reverse(ctx context.Context, s *desired.State, fqdn, address st
 	if err != nil || fqdn == "" {
 		return Unprovable("an address", "none is known yet", "wait until the machine has an address")
 	}
+	// Skip a source that reads /etc/hosts if it may rightly return aliases besides the name.
 	list := slices.DeleteFunc(p.sources(s), func(src source) bool { return src.readsHosts && p.mayHaveAliases(s, address) })
 	problems := p.checkSources(ctx, list, zone.ReverseName(addr), typePTR, strings.ToLower(fqdn))
 	if problem := p.checkSystemReverse(ctx, s, address, fqdn); problem != "" {
@@ -166,6 +167,7 @@ func (p *Prover) checkSource(ctx context.Context, src source, name string, kind 
 			data = withoutShort(data, want)
 		}
 		switch {
+		// SERVFAIL from the cluster's servers is tolerated like no answer.
 		case errors.Is(err, errSilent), src.mayBeSilent && errors.Is(err, errServerFailure):
 			silent[i] = true
 		case err != nil:
@@ -179,6 +181,7 @@ func (p *Prover) checkSource(ctx context.Context, src source, name string, kind 
 	if wrong := cmp.Or(answers...); wrong != "" {
 		return wrong
 	}
+	// Every server was silent, and this source must answer.
 	if !slices.Contains(silent, false) && !src.mayBeSilent {
 		return errSilent.Error()
 	}

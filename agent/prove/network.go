@@ -91,6 +91,7 @@ func (p *Prover) vpnPeer(ctx context.Context, s *desired.State, peer *agentv1.Me
 		return Proven(expected, expected+p.mtuWarning(ctx, address))
 	case errors.Is(err, os.ErrPermission):
 		return Unprovable(expected, "the agent may not send a ping", "grant the agent CAP_NET_RAW")
+	// The peer may still be booting, so its silence is not a failure.
 	case !p.mustAnswer(peer):
 		return Unprovable(expected, "no answer yet", "wait until the machine is up")
 	}
@@ -160,6 +161,7 @@ func ping(ctx context.Context, address netip.Addr, size int) error {
 				times.Sleep(ctx, pingEvery)
 				break
 			}
+			// Accept only an echo reply with this ping's ID.
 			if n >= 8 && buffer[0] == reply && binary.BigEndian.Uint16(buffer[4:]) == id {
 				return nil
 			}

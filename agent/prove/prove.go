@@ -153,6 +153,8 @@ func (p *Prover) Own(whole context.Context, s *desired.State) []*agentv1.Proof {
 			if q.Expiries != nil && v.Failure == nil {
 				v.Failure = round.expiryWarning(q, time.Now())
 			}
+			// In audit mode the agent changes nothing, so replace the remedy that promises a repair. OwnAudit means that only this
+			// machine is in audit mode, until an operator enforces it.
 			if s.OwnAudit {
 				v.Remedy = strings.ReplaceAll(v.Remedy, Repairs, "the machine only audits: run `provisionr machine enforce "+s.Machine.GetName()+"`")
 			} else if s.Pool.GetAudit() {

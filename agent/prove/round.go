@@ -75,8 +75,10 @@ func (p *Round) Resources(what string, kinds ...string) Verdict {
 			continue
 		}
 		switch f := o.Failure(); {
+		// A refused change leaves the resource as it was, so the cases below treat it as an ordinary difference.
 		case f != nil && !o.Refused():
 			v = FailedWith(expected, f)
+		// Keep the failure that was already found.
 		case v.Failure != nil:
 		case errors.Is(o.Err, converge.ErrHeld) && o.Diff != "":
 			v = Failed(expected, o.Resource+": "+FirstLine(o.Diff), "the agent repairs it when the hold ends")

@@ -37,6 +37,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 	denied, greeted := make(chan Reply, 1), make(chan Reply, 1)
 	cacheKey := "silence of " + peer.MachineId + " at " + peer.Address
 	_, wasSilent := Recall(ctx, cacheKey)
+	// Reuse a recent result that the canary port is blocked, because confirming silence takes a timeout.
 	if wasSilent {
 		denied <- Silent
 	} else {
@@ -57,6 +58,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 		defer time.AfterFunc(max(silenceFactor*took, minSilence)-took, cancel).Stop()
 	}
 	canary := <-denied
+	// The agent's port sent another machine's ID, so the answer on the rule's port did not come from the peer either.
 	if rulePort != 0 && <-greeted == NoGreeting {
 		allowed = NoGreeting
 	}
@@ -72,6 +74,7 @@ func (p *Prover) peerFirewall(ctx context.Context, s *desired.State, peer *agent
 		return Proven(expected, expected)
 	case allowed == NoGreeting:
 		return Failed(expected, fmt.Sprintf("port %d answers for another machine", ConfirmPort), "check whether another host has the machine's address")
+	// Nothing answered, although the peer is expected to be up.
 	case p.mustAnswer(peer):
 		return Failed(expected, fmt.Sprintf("port %d does not answer", port), "see whether the machine is up, and its firewall: nft list table inet provisionr")
 	}

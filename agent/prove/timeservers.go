@@ -106,6 +106,7 @@ func (s *timeServer) measure(ctx context.Context, query timeQuery, name string, 
 			s.next = time.Now().Add(pauseAfterRefusal)
 		}
 		if err != nil {
+			// After an earlier, inconclusive answer, keep the problem "answers too slowly".
 			if try == 0 {
 				s.problem = name + " " + describeTimeError(err)
 			}

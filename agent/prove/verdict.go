@@ -47,6 +47,7 @@ func Unprovable(expected, found, remedy string) Verdict {
 // been checked yet.
 func Both(resource, seen Verdict) Verdict {
 	switch {
+	// An empty Expected means that there was nothing to observe (see Nothing).
 	case resource.State == agentv1.ProofState_PROOF_STATE_FAILED, seen.Expected == "":
 		return resource
 	case seen.State == agentv1.ProofState_PROOF_STATE_PROVEN && seen.Found == "":

@@ -113,6 +113,7 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 		// A new undo record would replace the pending one, and would restore a half-changed machine.
 		return undoErr
 	}
+	// The same configuration was rolled back recently, so do not try it again yet.
 	if rejection := v.Rejected[r.Name()]; rejection.Fingerprint == guard.Fingerprint && rejection.inForce() {
 		return rolledBack(rejection.Why, rejection.Until)
 	}
@@ -140,6 +141,7 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 	}
 	if missing := c.awaitReachable(ctx, c.requiredPorts(r, before, guard.Opens), guard.Inbound); missing != "" {
 		rejection := &Rejected{Fingerprint: p.Fingerprint, Why: missing, Until: time.Now().Add(rejectedFor)}
+		// The wait was cancelled, which does not show that the change is bad, so record a different reason and retry time.
 		if ctx.Err() != nil {
 			missing = interruptedReason
 			rejection.Why, rejection.Until = missing, time.Now().Add(interruptedFor)
@@ -231,6 +233,7 @@ func (c *Confirmer) abort(ctx context.Context, p *Pending, rejection *Rejected) 
 	if err := revert(ctx, c.Host, p.Undo); err != nil {
 		return fmt.Errorf("cannot undo, the watchdog will try: %w", err)
 	}
+	// No change is pending, so the watchdog has already dealt with the undo record.
 	if now == nil {
 		return nil
 	}
@@ -290,6 +293,7 @@ func (c *Confirmer) requiredPorts(r converge.Guarded, before map[uint16][]*agent
 	admitter, filtersSources := r.(Admitter)
 	for port, list := range before {
 		for _, one := range list {
+			// Skip a source that the new rules block on purpose. The agent's own port must stay reachable whatever the rules are.
 			if source, err := netip.ParseAddr(one.Address); filtersSources && port != Port && err == nil && !admitter.Admits(port, source.Unmap()) {
 				continue
 			}
@@ -322,9 +326,11 @@ func (c *Confirmer) unreachable(ctx context.Context, required map[uint16]*agentv
 	}
 	for _, port := range slices.Sorted(maps.Keys(required)) {
 		switch by := required[port]; {
+		// The port is reachable.
 		case len(now[port]) > 0:
 		case by.Port == uint32(port):
 			return fmt.Sprintf("port %d could not be reached, which %s at %s did before", port, by.Observer, by.Address)
+		// The port is newly opened, so the earlier probe was of another SSH port.
 		default:
 			return fmt.Sprintf("port %d could not be reached, although %s at %s reaches port %d", port, by.Observer, by.Address, by.Port)
 		}

@@ -30,6 +30,7 @@ func (m *Monitor) Explain(ctx context.Context, unit string) *converge.Failure {
 	defer m.mu.Unlock()
 	one := member{name: unit, unitHistory: m.historyOf(unit)}
 	switch {
+	// There is no crash to explain, or the last run still used the unit's previous files.
 	case !one.endedByItself(true), one.Invocation == one.superseded:
 		return nil
 	case one.looping:
@@ -87,6 +88,7 @@ func (m *Monitor) describe(ctx context.Context, one member, kind agentv1.Failure
 // returns the previous failure, so that a repeated crash is not reported again.
 func (m *Monitor) lastCrash(ctx context.Context, one member) *converge.Failure {
 	run := one.crashed
+	// The explanation of this crash is cached.
 	if one.why != nil && one.explained == run.Invocation {
 		return one.why
 	}

@@ -120,6 +120,7 @@ func PartsOf(name string, d host.Detail) []string {
 
 // roleOf returns a unit's role. The owner is the member that it is a part of, and zero for the listed unit.
 func (m *Monitor) roleOf(name string, d host.Detail, owner member) role {
+	// This is the listed unit. It must run, unless it is a oneshot service that a listed timer or path starts.
 	if owner.unitHistory == nil {
 		if d.Oneshot && !d.Remains && m.scheduled(name) {
 			return job
@@ -128,14 +129,17 @@ func (m *Monitor) roleOf(name string, d host.Detail, owner member) role {
 	}
 	entry, triggered := m.listed[name], slices.Contains(owner.Triggers, name)
 	switch {
+	// The part is monitored under its own entry in the manifest, or systemd has not loaded it.
 	case entry.GetRunning(), d.Load != "loaded":
 		return optional
 	case triggered && path.Ext(owner.name) == ".socket":
 		return onDemand
 	case triggered:
 		return job
+	// The manifest lists the part without requiring it to run, or systemd skipped its start.
 	case entry != nil, d.Skipped:
 		return optional
+	// The owner pulls the part in, or the part is enabled and has not simply finished its work.
 	case slices.Contains(owner.Wants, name), d.File == "enabled" && !d.Ended():
 		return wanted
 	}
@@ -155,6 +159,7 @@ func (m *Monitor) familyStatus(ctx context.Context, family []member, now time.Ti
 	if root.daemonGone() {
 		s.Hollow, s.Crashes = true, root.streak
 	}
+	// The manifest lists the unit by an alias, so follow its real name too.
 	if root.ID != "" && root.ID != root.name {
 		s.parts = append(s.parts, root.ID)
 	}
@@ -177,10 +182,12 @@ func (m *Monitor) familyStatus(ctx context.Context, family []member, now time.Ti
 			s.Failure = m.describe(ctx, one, kind)
 		}
 		s.due = times.Earliest(s.due, until)
+		// The start command has exited and left processes behind. systemd sends no signal if they die, so poll.
 		if one.Populated && one.Sub == "exited" {
 			s.due = times.Earliest(s.due, now.Add(pollEvery))
 		}
 	}
+	// A definite failure overrides Shaky. A failed job does not, because the machine stays in service.
 	s.Shaky = s.Shaky && (s.Failure == nil || s.Failure.Kind == jobFailed)
 	return s
 }
@@ -208,14 +215,17 @@ func (m member) condition(now time.Time) (kind agentv1.FailureKind, until time.T
 	switch {
 	case m.role == job:
 		return m.jobCondition(now)
+	// The unit is up again, but the crash loop ends only when it has stayed up long enough.
 	case m.looping && m.runs():
 		return crashLoop, m.loopEndsAt()
 	case m.looping:
 		return crashLoop, time.Time{}
+	// The unit has only just come up, and either must keep running or has crashed recently.
 	case m.runs() && now.Before(m.upSince.Add(Steady)) && (m.role == wanted || m.streak > 0):
 		return fine, m.upSince.Add(Steady)
 	case m.runs(), m.isIdle(m.role == wanted), m.Working():
 		return fine, time.Time{}
+	// The unit has only just gone down and may be restarting.
 	case now.Before(m.downSince.Add(downGracePeriod)):
 		return fine, m.downSince.Add(downGracePeriod)
 	case m.endedByItself(m.role == wanted):

@@ -21,6 +21,7 @@ func (m member) jobCondition(now time.Time) (kind agentv1.FailureKind, until tim
 		return fine, time.Time{}
 	case !m.runs():
 		return jobFailed, time.Time{}
+	// The job is running again, but not yet for long enough to count as a long-running service.
 	case !m.Oneshot && now.Before(m.upSince.Add(longRun)):
 		return jobFailed, m.upSince.Add(longRun)
 	}
@@ -37,9 +38,11 @@ func (m *Monitor) checkOverrun(s *Status, one member, now time.Time) {
 	// Add a margin, because the run may appear to have started just before its scheduled time, which would then be taken for the next
 	// one.
 	switch next := m.nextStart(name, one.Changed.Add(downGracePeriod)); {
+	// The time of the next run is unknown.
 	case next.IsZero():
 	case now.Before(next):
 		s.due = times.Earliest(s.due, next)
+	// The next run is overdue. Report that, unless there is already another failure.
 	case s.Failure == nil:
 		s.Failure = &converge.Failure{
 			Kind:  jobFailed,

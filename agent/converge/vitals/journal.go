@@ -57,12 +57,14 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 	_, _ = m.host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: []string{"--sync"}, Timeout: journalTimeout})
 	starter, name := fmt.Sprint(run.Starter), strings.TrimSuffix(run.ID, ".service")
 	all := m.records(ctx, append(options, "_SYSTEMD_INVOCATION_ID="+run.Invocation, "+", "INVOCATION_ID="+run.Invocation, "+", "_PID="+starter)...)
+	// Drop lines that matched by process ID but belong to another unit.
 	all = slices.DeleteFunc(all, func(r record) bool { return r.PID == starter && cmp.Or(r.Unit, run.ID) != run.ID })
 	if len(all) == 0 {
 		return nil
 	}
 	since, until := journalTime(all[0].Realtime-strayMicros), journalTime(all[len(all)-1].Realtime+strayMicros)
 	for _, r := range m.records(ctx, "--since", since, "--until", until, "SYSLOG_IDENTIFIER="+name, "+", "_SYSTEMD_UNIT="+run.ID) {
+		// Add the unit's lines that the first query missed because they have neither an invocation ID nor the starter's process ID.
 		if r.Invocation == "" && r.PID != starter && cmp.Or(r.Unit, r.Name+".service") == run.ID {
 			all = append(all, r)
 		}

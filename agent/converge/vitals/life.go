@@ -68,6 +68,7 @@ func (l *unitHistory) observe(d host.Detail, mustRun bool, now time.Time) {
 	}
 	// systemd may have restarted the unit since the last observation.
 	for i := range d.Restarts - l.Restarts {
+		// Each restart implies a crash, but the first of them may already have been recorded.
 		if i > 0 || l.crashed.Invocation != l.Invocation {
 			l.recordCrash(l.Detail, now)
 		}
@@ -77,6 +78,7 @@ func (l *unitHistory) observe(d host.Detail, mustRun bool, now time.Time) {
 		l.daemon = d.Detached
 	}
 	switch {
+	// The run has not crashed, or its crash is already recorded.
 	case !l.endedByItself(mustRun), l.crashed.Invocation == d.Invocation:
 	case l.held && mustRun && !d.Restarting():
 		// During an operator's hold, assume that the exit was intended. Remember the run, so that it is not counted later either.
@@ -91,6 +93,7 @@ func (l *unitHistory) observe(d host.Detail, mustRun bool, now time.Time) {
 	case l.downSince.IsZero():
 		l.upSince, l.downSince = time.Time{}, now
 	}
+	// The unit is inactive as expected, which ends any streak or crash loop.
 	if l.isIdle(mustRun) {
 		l.downSince, l.looping, l.streak = now, false, 0
 	}
@@ -111,6 +114,7 @@ func (l *unitHistory) recordCrash(run host.Detail, now time.Time) {
 	}
 	cameUp := !l.upSince.IsZero() || run.Exited || run.Restarts > 0 || run.Restarting() || run.Runs()
 	l.crashed, l.upSince = run, time.Time{}
+	// A clean exit after a long enough run is a worker that recycles itself, and not a crash.
 	if run.Exited && run.Result == "success" && lived >= minRecycleRun && !l.looping {
 		l.streak = 0
 		return

@@ -87,6 +87,7 @@ func (m *Monitor) Set(machine string, services []*agentv1.Service) {
 		m.listed[want.GetName()] = want
 		m.Touch(want.GetName())
 	}
+	// Forget the units that are not followed any more, and their parts unless those are followed themselves.
 	for name, was := range m.last {
 		if Followed(m.listed[name]) {
 			continue
@@ -206,6 +207,7 @@ func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 		return current, nil
 	}
 	m.last[name] = current
+	// Announce any change other than the time of the next inspection.
 	if previous.due = current.due; !reflect.DeepEqual(current, previous) {
 		m.announce(name, previous.Failure != nil && !previous.Unstarted && current.Failure == nil)
 	}
@@ -230,6 +232,7 @@ func (m *Monitor) Starting(name string, files map[string]string, outdated bool) 
 	defer m.mu.Unlock()
 	changed = outdated
 	if tried, ok := m.tried[name]; ok {
+		// Restored sets tried to nil after a rollback.
 		changed = tried == nil || !maps.Equal(tried, files)
 	}
 	m.tried[name] = files

@@ -133,6 +133,7 @@ func (f *files) handle(b []byte) (names []string, lost bool) {
 		if d == nil {
 			continue
 		}
+		// The watched directory itself was deleted or moved, or the kernel dropped its watch, so every name in it is affected.
 		if mask&(unix.IN_DELETE_SELF|unix.IN_MOVE_SELF|unix.IN_IGNORED) != 0 {
 			for _, all := range d.entries {
 				add(all)
@@ -197,9 +198,11 @@ func (f *files) placeOnce() (more bool) {
 			more = more || errors.Is(err, fs.ErrNotExist) // gone meanwhile
 			continue
 		}
+		// The watch is new. A subdirectory may have appeared before it was placed, so another round is needed.
 		if f.dirs[wd] == nil && dirs[wd] == nil {
 			more = true
 		}
+		// Two paths lead to the same directory and share a watch descriptor, so merge their entries.
 		if other := dirs[wd]; other != nil {
 			for entry, names := range other.entries {
 				d.entries[entry] = append(d.entries[entry], names...)
@@ -242,11 +245,13 @@ func (f *files) locate(path, name string, at func(dir, entry, name string, step 
 		parent, entry, step = filepath.Dir(parent), filepath.Base(parent), true
 	}
 	at(parent, entry, name, step)
+	// The path's directory is missing, so only the ancestor can be watched.
 	if step {
 		return
 	}
 	info, err := os.Lstat(path)
 	switch {
+	// The path is missing or unreadable. The watch on its directory reports when it appears.
 	case err != nil:
 	case info.IsDir():
 		at(path, "", name, false)

@@ -181,6 +181,7 @@ func (u *units) propertyChanged(s *dbus.Signal) bool {
 	}
 	changed := false
 	for _, name := range watchedProperties {
+		// An invalidated property comes without its new value, so assume that it changed.
 		if slices.Contains(names, name) {
 			delete(before, name)
 			changed = true

@@ -266,6 +266,7 @@ func (c *Cache) Update(u *agentv1.Update) (*desired.State, error) {
 	if settingsChanged || permissionsChanged {
 		return c.commit(state, state.Desired())
 	}
+	// Only DNS answers changed, so leave the write to Flush. A shared cache never writes.
 	c.state, c.dirty = state, !c.shared
 	return new(*state), nil
 }
@@ -282,6 +283,7 @@ func (c *Cache) commit(state *desired.State, d *agentv1.Desired) (*desired.State
 	}
 	c.desired, c.state = d, state
 	c.dirty = !saved && !c.shared
+	// Here dirty means that the disk is full, and outdated that the previous state describes another configuration.
 	if c.dirty && outdated {
 		// Remove the outdated list, or a restarted agent would revert the machine to it.
 		if err := c.root.Remove(desiredFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -317,6 +319,7 @@ func (c *Cache) save(d *agentv1.Desired, state *desired.State) error {
 	for _, ref := range d.Components {
 		hash := string(ref.Hash)
 		body, ok := c.unsaved[hash]
+		// A member list that an update changed exists only in the decoded state.
 		if !c.have[hash] {
 			body, ok = memberBody(state, ref.Hash)
 		}

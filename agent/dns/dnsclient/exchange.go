@@ -55,6 +55,7 @@ func exchange(conn *dns.Conn, udp bool, query []byte, end int) ([]byte, error) {
 	}
 	for {
 		switch answer, err := conn.ReadMsgHeader(nil); {
+		// A message too short for a header (ErrShortRead) is handled by the next case, like any unrelated message.
 		case err != nil && !errors.Is(err, dns.ErrShortRead):
 			return nil, err
 		case !isResponseTo(answer, query, end):

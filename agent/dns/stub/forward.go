@@ -40,6 +40,7 @@ func (s *Stub) forward(ctx context.Context, query []byte, tcp bool) []byte {
 		return zone.Failure(nil, query, zone.FormatError)
 	}
 	w := s.snapshot.Load()
+	// The name may be of a peer that the replica does not have yet. Wait for the latest names, and try the replica again.
 	if s.awaitNames != nil && w.replica.mayLackPeer(query) {
 		s.awaitNames()
 		w = s.snapshot.Load()
@@ -66,6 +67,7 @@ func isReverse(query []byte) bool {
 // outside the cluster may share its reverse zones.
 func (s *Stub) askBoth(ctx context.Context, servers []netip.AddrPort, query []byte, key string, question int, tcp bool) []byte {
 	ours := zone.Failure(nil, query, zone.ServerFailure)
+	// While the servers are down, skip them unless askServers can answer from the cache.
 	if !s.serversDown() || s.stale.Contains(key) {
 		ours = s.askServers(ctx, servers, query, key, question, tcp)
 	}
@@ -115,6 +117,7 @@ func (s *Stub) askServers(ctx context.Context, servers []netip.AddrPort, query [
 		s.serversDownUntil.Store(0)
 		s.remember(key, answer)
 		return readdress(answer, query, question)
+	// No server answered. A query that was never sent, or was cancelled, does not show that they are down.
 	case answer == nil && asked && ctx.Err() == nil:
 		s.serversDownUntil.Store(time.Now().Add(holdDown).UnixNano())
 	}
@@ -202,6 +205,7 @@ type call struct {
 // do calls ask once for identical concurrent queries. If too many queries with the same question are in flight, it returns without asking,
 // which breaks forwarding loops. key comes from [zone.Key].
 func (c *calls) do(query []byte, key string, tcp bool, ask func() []byte) (answer []byte, asked bool) {
+	// Queries are identical if they differ only in the ID, their first two bytes.
 	alike, name := string(query[2:]), key[:len(key)-1]
 	if tcp {
 		alike += "tcp"

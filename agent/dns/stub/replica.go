@@ -120,9 +120,11 @@ func (r *replica) replace(removed, added names) error {
 	}
 	for _, c := range added {
 		earlier, known := records[c.Name]
+		// The name already has records from a member that has not changed.
 		if !known && r.has(c.Name) {
 			return errContested
 		}
+		// A second source claims the name. Addresses are merged, but only the first PTR record is used.
 		if len(earlier) > 0 {
 			r.contested[c.Name] = true
 			if c.Records[0].Type == zone.TypePTR {

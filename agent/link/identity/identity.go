@@ -107,6 +107,7 @@ func (i *Identity) loadState() error {
 	}
 	b := i.bootstrap
 	otherMachine := i.state.MachineID != b.MachineID || i.state.ClusterID != b.ClusterID
+	// A join token for another machine or cluster means that this disk was reused.
 	if i.state.MachineID != "" && b.Token != "" && otherMachine {
 		i.config.Logger.Warn("bootstrap file belongs to another machine: starting a new identity", "old", i.state.MachineID, "new", b.MachineID)
 		if err := os.RemoveAll(i.dir()); err != nil {
@@ -189,6 +190,7 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	defer i.mu.Unlock()
 	roots := r.Trust.GetRoots()
 	next := i.state
+	// Keep the current roots if the response has no trust bundle, or an older one.
 	if r.Trust == nil || r.Trust.Version < i.state.TrustVersion {
 		roots = pki.EncodeCerts(i.store.Roots()...)
 	} else if err := i.applyTrust(&next, r.Trust); err != nil {

@@ -162,6 +162,8 @@ func portsReachable(ctx context.Context, p *prove.Round, h *installation) prove.
 			continue
 		}
 		master := h.site.master(port.daemon)
+		// If the daemon's master is a known machine, probe that machine. Otherwise, if the daemon runs here, probe its port on the
+		// peers.
 		if i := slices.IndexFunc(members, func(m *agentv1.Member) bool { return strings.EqualFold(m.Fqdn, master) }); i >= 0 {
 			probes = append(probes, probe{port, members[i]})
 		} else if h.pids[port.daemon] != 0 {

@@ -93,6 +93,7 @@ func (x *Examiner) runWithRetries(ctx context.Context, address string, c *agentv
 	hurry, _ := ctx.Value(hurryKey{}).(func() bool)
 	for retries := c.GetRetries(); !passes() && retries > 0; retries-- {
 		retry := time.Now().Add(pause)
+		// Make the extra attempts of WithHurry while they fit before the next regular retry.
 		for hurry != nil && time.Until(retry) > gap && times.Sleep(ctx, gap) {
 			if hurry() && passes() {
 				return outcome

@@ -20,8 +20,10 @@ const maxOptionalRetries = 10
 // restore on a temporary machine that is isolated from the network.
 func (j *Job) whyOptional(c *agentv1.Check) string {
 	switch {
+	// A check with `on: one` or `on: any` is pool-wide, and need not pass on this machine.
 	case j.config().DrillLacksPeers, c.On == "one", c.On == "any", asksAnotherHost(c):
 		return "may need other machines"
+	// The pool has a drill.check script, whose result takes precedence.
 	case j.config().Check != "":
 		return "drill.check decides"
 	}

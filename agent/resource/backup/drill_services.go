@@ -91,12 +91,14 @@ func (w *serviceWatch) poll(ctx context.Context, name string, overdue bool) erro
 	// Ignore a failed job of a timer, because the job may need the network, from which the machine is isolated.
 	fails := s.Failure != nil && s.Failure.Kind != agentv1.FailureKind_FAILURE_KIND_JOB
 	switch {
+	// Waiting will not help: time is up, the service is in a crash loop, or systemd will not restart it.
 	case fails && (overdue || s.Loops() || len(s.Down) > 0):
 		for _, line := range s.Failure.Evidence {
 			w.printf("%s", line)
 		}
 		w.printf("if %s cannot run without other machines, let backups.drill.check stop it, reset its failure and test the data instead", name)
 		return fmt.Errorf("%s does not stay up with the restored data: %s", name, s.Failure.Cause)
+	// The service is steady and has not restarted since the last poll.
 	case !fails && !s.Shaky && s.Run == w.runs[name]:
 		return nil
 	case overdue:

@@ -25,8 +25,10 @@ func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
 		return nil, err
 	case j.State.Pool.GetAudit():
 		return nil, errors.New("in the mode audit, the agent would not start the services again: apply mode: enforce first")
+	// An earlier attempt has already downloaded the snapshot.
 	case existing.Stage > fetching && (id == latest || strings.HasPrefix(id, existing.Snapshot.ID)):
 		return existing, nil
+	// The restore of another snapshot has begun to replace the data.
 	case existing.Stage > fetched:
 		return nil, fmt.Errorf("the restore of snapshot %s has to end first", existing.Snapshot.ID)
 	}
@@ -38,6 +40,7 @@ func (j *Job) fetch(ctx context.Context, id string) (*journal, error) {
 	if s.ID == "" {
 		return nil, fmt.Errorf("%w %s: see `provisionr backup list %s`", errNoSnapshot, id, j.stateOfBackedUpMachine().Machine.Name)
 	}
+	// The latest snapshot has far less data than an earlier one, which suggests data loss. It must be named by ID or accepted first.
 	if id == latest && s.smallerThan != "" {
 		return nil, errors.New("the latest backup is not restored, because " + j.suspicion(s))
 	}
@@ -80,6 +83,7 @@ func (j *Job) newJournal(s snapshot) (*journal, error) {
 		}
 		n.Places = append(n.Places, place{path, filepath.Join(workParent(path), fmt.Sprint(name, "-", i+1))})
 	}
+	// A dump without paths is loaded into the running services, and needs only a work directory.
 	if n.isDump() && n.Places == nil {
 		n.Places = []place{{Work: filepath.Join(j.Host.Root, "/var/backups", name)}}
 	}

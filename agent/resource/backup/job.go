@@ -103,6 +103,7 @@ func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
 	default:
 		return errors.New("usage: provisionr-agent backup " + Usage)
 	}
+	// Retry every second while another job has the backup lock, and print the reason once.
 	for waited := false; ; waited = true {
 		if err := j.runExclusive(ctx, work); !errors.Is(err, errBusy) || !times.Sleep(ctx, time.Second) {
 			return err

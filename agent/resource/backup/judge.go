@@ -110,6 +110,7 @@ func (a *attempt) detectShrinkage(ctx context.Context, measured map[string]sizes
 		previous.shrankAfter, a.made.smallerThan = a.made.Time, previous.ID
 		verdicts = append(verdicts, verdict(shrankVerdict, previous.ID, fmt.Sprint(a.made.Time.Unix())))
 	}
+	// The previous snapshot was already suspect. The new one stays suspect if it is also far smaller than the large snapshot.
 	if large := a.find(previous.smallerThan); large != nil && time.Since(large.shrankAfter) < keptFor && shrunkSince(large) {
 		a.made.smallerThan = large.ID
 	}
@@ -125,6 +126,7 @@ func (a *attempt) previous() *snapshot {
 		return nil
 	}
 	last := &a.earlier[len(a.earlier)-1]
+	// Judged is the last snapshot that this machine verified. Use it unless another machine made the newest snapshot.
 	if judged := a.find(a.loadRecord().Judged); judged != nil && judged.maker() == last.maker() {
 		return judged
 	}

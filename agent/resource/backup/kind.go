@@ -66,6 +66,7 @@ func newSurvey(s *desired.State, h *host.Host) []converge.Resource {
 	if j.mayStartFromBackup() || j.lacksData() {
 		return []converge.Resource{barrier{j}, survey{j}}
 	}
+	// No restore is due, but services are still blocked, so the barrier resource is needed to unblock them.
 	if left, _ := j.blockedUnits(); len(left) > 0 { // The service resources report this error.
 		return []converge.Resource{barrier{j}}
 	}
@@ -185,6 +186,8 @@ func (r restorer) Apply(ctx context.Context) error {
 		return errors.New(r.whyIncomplete() + ": give the pool its backups again")
 	}
 	err := r.runExclusive(ctx, func(ctx context.Context) error {
+		// The agent only finishes a restore that has begun to replace data, or does the automatic first restore. Other incomplete data
+		// needs an operator.
 		if n, err := r.loadJournal(); err != nil || n.Stage <= fetched && !r.awaitsRestore() {
 			return errors.New(r.whyIncomplete())
 		}
@@ -192,9 +195,11 @@ func (r restorer) Apply(ctx context.Context) error {
 		switch err := r.restore(ctx, latest); {
 		case !errors.Is(err, errNoSnapshot):
 			return err
+		// No snapshot was found, but restic skipped unreadable ones, so it is not safe to start empty.
 		case r.unreadable != "":
 			return fmt.Errorf("cannot tell whether this slot has a snapshot (%s): run `provisionr backup restic %s -- check`",
 				r.unreadable, r.State.Machine.GetName())
+		// A snapshot should exist: the slot was backed up before, or startFrom names another pool.
 		case r.State.Machine.GetHadBackup() || r.config().StartFrom != r.State.Machine.GetPool():
 			return fmt.Errorf("the repository has no snapshot of pool %s for this slot: correct backups, or remove startFrom to start empty",
 				r.config().StartFrom)

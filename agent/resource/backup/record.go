@@ -62,6 +62,7 @@ func (j *Job) updateRecord(edit func(*record)) error {
 // example because they are on the root file system of another machine.
 func (j *Job) location(r record) string {
 	url := j.config().Repository
+	// A directory on the root file system is lost with the machine, so the machine's ID is part of its identity.
 	if filepath.IsAbs(url) && !onMount(url) && j.checkMounted(url) == nil {
 		url += " on " + j.State.Machine.GetMachineId()
 	}
@@ -79,6 +80,7 @@ func (j *Job) Report() *agentv1.BackupReport {
 	}
 	r := j.loadRecord()
 	report := &agentv1.BackupReport{Repository: j.location(r), Error: cmp.Or(r.OpenError, r.SaveError, r.PruneError)}
+	// Report the last snapshot only if it is in the current repository.
 	if r.In == report.Repository {
 		report.Snapshot, report.Time = r.Snapshot, timestamppb.New(r.Time)
 	}
@@ -96,6 +98,7 @@ func (j *Job) Tend(ctx context.Context) error {
 	}
 	err := j.runExclusive(ctx, func(ctx context.Context) error {
 		r := j.loadRecord()
+		// Begun is set although no job had the lock, so a backup was killed. Run its backups.after script and record the failure.
 		if r.Begun {
 			return j.recordResult(cmp.Or(errors.New("it was killed, or the machine went down"), j.resume(ctx, nil)))
 		}
@@ -108,6 +111,7 @@ func (j *Job) Tend(ctx context.Context) error {
 			return j.updateRecord(func(r *record) { r.OpenError, r.Tried = j.maskedText(err), "" })
 		case r.OpenError == "" && (!repo.mayCreate() || !resticInstalled()): // Leave it to the next backup.
 		case r.OpenError == "" && repo.isDirectory() && r.Known != repo.name(): // A new directory may not be mounted yet.
+		// The settings have changed since the last attempt, or a failed attempt is due for a retry.
 		case r.Tried != repo.settings(), r.OpenError != "" && time.Since(r.Opened) > reopenEvery:
 			_ = repo.open(ctx) // open stores its error in the record.
 		}

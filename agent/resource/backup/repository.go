@@ -153,6 +153,7 @@ func (r *repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer,
 		if attempt%12 == 1 { // about once a minute
 			r.printf("waiting: %v", e)
 		}
+		// The first retry is immediate, because the lock may only be stale.
 		if attempt > 0 && !times.Sleep(ctx, retryEvery) {
 			return e
 		}
@@ -179,7 +180,9 @@ func (r *repository) open(ctx context.Context) error {
 	err, name := r.checkAccess(ctx), r.name()
 	lost := stderrMatches(err, missingPattern) && r.loadRecord().Known == name
 	switch {
+	// The repository is accessible, or the error is not that it is missing.
 	case !stderrMatches(err, missingPattern):
+	// This machine has opened the repository before. Creating it again would hide the loss of its snapshots.
 	case lost:
 		err = fmt.Errorf("the repository is gone; if that is meant, run `provisionr backup restic %s -- init`", r.State.Machine.GetName())
 	case r.mayCreate():
@@ -206,6 +209,7 @@ func (r *repository) create(ctx context.Context) error {
 			return err
 		}
 		defer dirLock.Close()
+		// Check again, because the repository may have been created during the wait for the lock.
 		if err := r.checkAccess(ctx); !stderrMatches(err, missingPattern) {
 			return err
 		}

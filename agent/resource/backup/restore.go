@@ -95,6 +95,7 @@ func (j *Job) restore(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+	// No data has been replaced yet, so record the starting point for a rollback.
 	if n.Stage == fetched {
 		n.Run, n.HadNoData = j.runName, j.whyIncomplete() != ""
 	}
@@ -161,6 +162,7 @@ func (j *Job) step(ctx context.Context, n *journal) (stage, error) {
 			return cmp.Or(p.move(uncancelled, p.Path, p.rejected()), os.RemoveAll(p.rejected()))
 		})
 	}
+	// A rollback continues by putting the earlier data back. Otherwise the stage is filling, from a dump.
 	if err != nil || n.Stage == clearing {
 		return puttingBack, err
 	}
@@ -216,6 +218,7 @@ func (j *Job) loadLive(ctx context.Context, n *journal) error {
 	}
 	defer aside.Close()
 	err = cmp.Or(j.dump(ctx, aside), aside.Sync())
+	// A PathError means that the file could not be written, as opposed to a failure of the dump script.
 	if _, cannotWrite := errors.AsType[*fs.PathError](err); cannotWrite || ctx.Err() != nil {
 		return wrapError("cannot keep the present data, so nothing was replaced", cmp.Or(err, ctx.Err()))
 	} else if err != nil {
@@ -244,6 +247,7 @@ func (j *Job) loadOver(ctx context.Context, n *journal) error {
 		return cmp.Or(wrapError(warning, err), j.updateRecord(func(r *record) { r.SaveError = warning }))
 	}
 	return cmp.Or(note.Remove(), j.updateRecord(func(r *record) {
+		// Clear only the warning of an earlier failed load, which ends with the path.
 		if strings.HasSuffix(r.SaveError, note.Path) {
 			r.SaveError = ""
 		}
@@ -252,6 +256,7 @@ func (j *Job) loadOver(ctx context.Context, n *journal) error {
 
 // finish records that the restore has succeeded, removes its temporary files, and prints where the replaced data is.
 func (j *Job) finish(n *journal) (err error) {
+	// Until the machine makes a backup of its own, the restored snapshot is its last backup.
 	if j.loadRecord().Snapshot == "" {
 		err = j.recordSnapshot(n.Snapshot.ID, n.Snapshot.Time)
 	}

@@ -70,6 +70,7 @@ func (s snapshot) contains(path string) bool {
 // for how long.
 func (j *Job) protectedSnapshots(all []snapshot, now time.Time) map[string]string {
 	reasons := map[string]string{}
+	// Without backups.keep no snapshot is deleted, so none needs protection.
 	if len(j.config().Keep) == 0 {
 		return reasons
 	}
@@ -80,12 +81,14 @@ func (j *Job) protectedSnapshots(all []snapshot, now time.Time) map[string]strin
 	}
 	for _, ofSlot := range j.bySlot(all) {
 		for i, s := range ofSlot {
+			// Another machine made the next snapshot. The retention period starts at that machine's first snapshot.
 			if i+1 < len(ofSlot) && s.maker() != ofSlot[i+1].maker() {
 				_, since, _ := strings.Cut(ofSlot[i+1].maker(), "@")
 				keep(s, unixTime(since), "of an earlier machine")
 			}
 			keep(s, s.shrankAfter, "before the data shrank")
 		}
+		// For each path that the newest snapshot lacks, retain the last snapshot that has it.
 		for _, path := range ofSlot[len(ofSlot)-1].Lacks {
 			for _, s := range slices.Backward(ofSlot) {
 				if s.contains(path) {
@@ -141,6 +144,7 @@ func (r *repository) expire(ctx context.Context, listing []snapshot) error {
 			mayBeUnlisted := id != "" && !listed && time.Since(s.Time) < keptFor
 			return staying || mayBeUnlisted
 		}
+		// Delete a snapshot of this pool's verdicts once none of them applies any more.
 		if slices.Contains(s.Tags, verdictsTag+r.config().Uid) && !slices.ContainsFunc(s.Tags, stillApplies) {
 			ids = append(ids, s.ID)
 		}

@@ -124,6 +124,7 @@ func (a *attempt) backUp(ctx context.Context) (err error) {
 	case saved == nil:
 		return wrapError("no snapshot was made", cmp.Or(err, errors.New("restic names none")))
 	}
+	// restic may save a snapshot and still fail. Keep the snapshot only if unreadable or deleted files explain every error.
 	if a.made.ID = saved[1]; err != nil && !a.recordUnreadable(err) {
 		return a.reject(ctx, wrapError("it lacks files", err))
 	}
@@ -143,6 +144,7 @@ func (r *repository) withdraw(ctx context.Context, id string) error {
 // ignored. It reports whether those two causes explain all of restic's errors.
 func (a *attempt) recordUnreadable(err error) (explained bool) {
 	e, ok := errors.AsType[*resticError](err)
+	// If standard error was truncated, some errors are unknown.
 	if !ok || e.stderr.cut {
 		return false
 	}

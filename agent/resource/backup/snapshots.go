@@ -118,6 +118,7 @@ func (j *Job) prune(ctx context.Context) error {
 		return nil
 	}
 	var err error
+	// Prune only if the pool sets a retention, and the last attempt to open the repository succeeded.
 	if last := j.loadRecord(); len(j.config().Keep) > 0 && last.OpenError == "" && last.Known != "" {
 		err = wrapError("cannot remove old snapshots", j.forget(ctx, last))
 	}
@@ -141,10 +142,12 @@ func (j *Job) forget(ctx context.Context, last record) error {
 		order := cmp.Or(cmp.Compare(s.Hostname, j.State.Machine.GetName()), slices.Compare(s.Tags, j.tags()))
 		return order >= 0 || !slices.Contains(s.Tags, mayPruneTag) || time.Since(s.Time) > j.config().MaxAge.AsDuration()
 	})
+	// A preceding machine of the same pool deletes the pool's snapshots.
 	if err != nil || slices.ContainsFunc(ofPrecedingMachines, func(s snapshot) bool { return slices.Contains(s.Tags, j.uidTag()) }) {
 		return err
 	}
 	due := time.Since(last.Pruned) > pruneEvery || last.SaveError != ""
+	// A preceding machine of any pool prunes the repository.
 	if err := r.expire(ctx, all); err != nil || len(ofPrecedingMachines) > 0 || !due {
 		return err
 	}

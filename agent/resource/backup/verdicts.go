@@ -86,9 +86,11 @@ func annotate(listing []snapshot) []snapshot {
 			}
 			kind, id, value := parseVerdict(tag)
 			switch about := byID[id]; {
+			// The tag is not a verdict, or its snapshot is not in the listing.
 			case about == nil:
 			case kind == lacksVerdict:
 				about.Lacks = append(about.Lacks, value)
+			// A snapshot is suspect only while the larger one is still listed and no operator has accepted it.
 			case kind == suspectVerdict && byID[value] != nil && !accepted[id]:
 				about.smallerThan = value
 			case kind == acceptedVerdict:

@@ -131,6 +131,7 @@ func (c *command) evaluate(ctx context.Context) (finding, error) {
 	next, why := c.decide(j, satisfied, note)
 	testFails := !satisfied && c.want.Test != ""
 	mayBeTransient := testFails && (justStarted || inGrace)
+	// Do not run the script while a service that it needs is down, or while its test may fail only because a service is starting.
 	if next == stepRun && (down != "" || mayBeTransient) {
 		next = stepWait
 	}
@@ -146,16 +147,20 @@ func (c *command) decide(j *job, satisfied bool, note string) (step, string) {
 	}
 	unfinished := strings.HasPrefix(note, once.Unfinished)
 	switch {
+	// The same script has already succeeded without satisfying the guard, so running it again would not help.
 	case !satisfied && note == once.Misplaced+j.attempt:
 		return stepNoEffect, "the script has succeeded, but " + lack
 	case !satisfied:
 		return stepRun, lack + ", so the script runs"
+	// The guard is satisfied in this and all later cases. Here that happened only some time after the script succeeded.
 	case note == once.Misplaced+j.attempt:
 		return stepRecord, "its guard holds now"
 	case c.want.Reruns && !j.done(note):
 		return stepRun, "its inputs are new, so the script runs"
+	// The last run did not end well, but a passing test, or the script's earlier success, shows that the work is complete.
 	case unfinished && c.want.Test != "", strings.HasPrefix(note, once.Misplaced):
 		return stepRecord, "its guard holds now"
+	// Data in the Creates path does not show that the work is complete, because the unfinished run may have written only part of it.
 	case note == once.Unfinished+j.attempt:
 		return stepHalfDone, "the script failed or was interrupted, and left data in " + c.want.Creates
 	case unfinished:
@@ -176,6 +181,7 @@ func (c *command) checkServices(ctx context.Context) (down string, justStarted b
 		if err != nil {
 			return "", false, err
 		}
+		// The unit is neither running nor a finished oneshot, or it has parts that are down.
 		if !u.Runs() && !u.Ended() || len(status.Down) > 0 {
 			return unit, false, nil
 		}

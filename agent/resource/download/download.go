@@ -176,6 +176,7 @@ func (d *download) compare() (string, error) {
 		return d.want.Path + ": its replacement was interrupted", nil
 	case info.IsDir() && !d.want.Extract:
 		return "", errs.New(errs.Conflict, "cannot write %s: it is a directory", d.want.Path)
+	// Without an install record (n is nil), the directory was not created by this download and may be used only if it is empty.
 	case info.IsDir() && n == nil && d.want.Extract:
 		if empty, err := isEmpty(dir, base); err != nil || !empty {
 			return "", errors.Join(err, errs.New(errs.Conflict, "cannot replace %s: it is a directory that this download did not create", d.want.Path).
@@ -185,11 +186,14 @@ func (d *download) compare() (string, error) {
 	case d.want.Extract && info.Mode().IsRegular() && n == nil:
 		return "", errs.New(errs.Conflict, "cannot replace %s by a directory: it is a file that this download did not create", d.want.Path).
 			WithHint("remove it, or unpack elsewhere")
+	// The path has the wrong type: an archive needs a directory, and any other download a regular file.
 	case info.IsDir() != d.want.Extract || !info.IsDir() && !info.Mode().IsRegular():
 		return d.want.Path + ": another kind of file\n" + d.missingDiff(), nil
+	// A plain file needs no install record, because its content can be compared with the manifest's digest.
 	case !d.want.Extract && !d.want.Decompress:
 	case n == nil:
 		return d.missingDiff(), nil
+	// The record describes another version of the download.
 	case !d.installed(n):
 		return fmt.Sprintf("%s:\n-%s\n+%s", d.want.Path, desired.Labeled(n.Sha256), desired.Labeled(d.digest().Hex())), nil
 	case d.hasGuessedModes(n):
@@ -261,6 +265,7 @@ func (d *download) fetchAndInstall(ctx context.Context) error {
 	if err := d.checkExchange(dir); err != nil {
 		return err
 	}
+	// Nothing has to be fetched if only the modes were wrong.
 	if corrected, err := d.correctModes(dir, base); err != nil || corrected && d.intact() {
 		return err
 	}
@@ -353,6 +358,7 @@ func (d *download) installFile(dir *os.Root, base, part string, own host.Owner) 
 		return err
 	}
 	n, err := d.currentRecord()
+	// Without an install record, any file at the path was not written by this download, so save a copy before replacing it.
 	if err == nil && n == nil {
 		err = conffile.Keep(d.host, d.want.Path)
 	} else if err == nil {

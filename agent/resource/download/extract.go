@@ -61,6 +61,7 @@ type dirMode struct {
 // destination.
 func (t *tree) countEntry(raw, name string, isDir bool) bool {
 	switch {
+	// Directories are counted neither as files nor as dropped.
 	case isDir:
 	case name != "":
 		t.files++
@@ -102,6 +103,7 @@ func (t *tree) tar(r io.Reader) error {
 		switch {
 		case err == io.EOF:
 			return nil
+		// Even the first header is invalid, so the data is not a tar archive.
 		case t.entries == 0 && (errors.Is(err, tar.ErrHeader) || errors.Is(err, io.ErrUnexpectedEOF)):
 			return refused("it holds no tar").WithHint("for one compressed file, write decompress instead of extract")
 		case err != nil:
@@ -115,6 +117,7 @@ func (t *tree) tar(r io.Reader) error {
 
 func (t *tree) tarEntry(h *tar.Header, in io.Reader) error {
 	name, err := t.destination(h.Name)
+	// Skip pax global headers, which are only metadata, and the entries that strip removes.
 	if err != nil || h.Typeflag == tar.TypeXGlobalHeader || !t.countEntry(h.Name, name, h.Typeflag == tar.TypeDir) {
 		return err
 	}
@@ -204,6 +207,7 @@ func (t *tree) makeParents(name string) error {
 }
 
 func (t *tree) addDir(name string, mode fs.FileMode) error {
+	// The placeholder child "x" makes makeParents create name itself.
 	if err := t.makeParents(name + "/x"); err != nil {
 		return err
 	}
@@ -236,6 +240,7 @@ func (t *tree) addFile(name string, mode fs.FileMode, at time.Time, r io.Reader)
 	if err := errors.Join(f.Chown(t.owner.UID, t.owner.GID), f.Chmod(mode)); err != nil {
 		return err
 	}
+	// Use the archive's modification time unless it is unset or in the future.
 	if at.Unix() > 0 && at.Before(time.Now()) {
 		return t.root.Chtimes(name, at, at)
 	}

@@ -70,6 +70,7 @@ func (m *merge) disposable(e entry) bool {
 func (m *merge) removeObsolete(live []entry, wanted map[string]entry) {
 	for _, e := range slices.Backward(live) {
 		listed := e.directory() && m.nested.cover(e.Name)
+		// Leave an entry that the new archive also has, a directory that the manifest lists, and anything modified or being written.
 		if wanted[e.Name].kind() == e.kind() || listed || !m.disposable(e) {
 			continue
 		}

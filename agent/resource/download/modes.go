@@ -20,12 +20,14 @@ var tarURL = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`\
 // zips that store no Unix modes. n is the record of what was installed. It does not name the archive's format, and the archive may be
 // gone from its URLs, so the case is recognized by its symptom: all files have mode 0666, 0444 or 0, and not all 0444.
 func (d *download) hasGuessedModes(n *installRecord) bool {
+	// The bug affects only an unpacked archive (Tree) that an old agent installed (Modes is not set) and that is not a tar.
 	if !d.installed(n) || !n.Tree || n.Modes || slices.ContainsFunc(d.want.Urls, tarURL().MatchString) {
 		return false
 	}
 	wrong := false
 	for _, e := range n.Entries {
 		switch perm := e.Mode & 0o777; {
+		// These entries neither show the bug nor rule it out.
 		case e.directory(), e.regular() && perm == 0o444:
 		case e.regular() && (perm == 0o666 || perm == 0):
 			wrong = true

@@ -172,6 +172,7 @@ func (d *download) save(n *installRecord) error {
 	if err != nil {
 		return err
 	}
+	// The original is recorded only at the first installation, so later records inherit the flag.
 	n.Known = was == nil || was.Known
 	d.cache = recordCache{n, time.Now()}
 	return conffile.SaveJSON(d.host, recordPath(d.want.Path), n)
@@ -265,6 +266,7 @@ func (d *download) compareContent(dir *os.Root, base string, n *installRecord, o
 	for _, e := range entries {
 		size += e.Size
 	}
+	// A full comparison hashes the content. It is done without a record, and otherwise at an interval that grows with the size.
 	full := n == nil || time.Since(d.cache.at) >= rehashInterval*time.Duration(1+size/slowBytes)
 	if !d.want.Extract {
 		matchesRecord := d.installed(n) && len(n.Entries) == 1 && n.Entries[0].Size == top.Size && n.Entries[0].Time == top.Time

@@ -84,6 +84,7 @@ func (p *Prover) provePort(ctx context.Context, protocol string, published netip
 		proof.Remedy = "if this machine should serve it now, make the service's port and the one in spec.endpoints agree"
 		return proof
 	}
+	// Something listens on the port. Only a refusal shows that it listens on the wrong address.
 	if !errors.Is(err, syscall.ECONNREFUSED) {
 		proof.Found, proof.Remedy = published.String()+" does not answer", "see whether the service is overloaded"
 		return proof
@@ -128,6 +129,7 @@ func (p *Prover) reach(ctx context.Context, protocol string, published netip.Add
 			return nil
 		}
 	}
+	// The connection succeeded, so a socket on [::] is taken to accept IPv4 too, and is not tried again.
 	for _, s := range onPort {
 		p.dualStack[s] = s.Addr() == netip.IPv6Unspecified()
 	}

@@ -66,6 +66,7 @@ func (f *file) needsPackages() bool {
 			return true
 		}
 	}
+	// The file to edit or remove does not exist yet, and may come with a package.
 	if (f.spec.GetParts() != nil || f.spec.GetAbsent()) && !exists(f.spec.Path) {
 		return true
 	}

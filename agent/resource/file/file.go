@@ -187,6 +187,8 @@ func (f *file) compare(ctx context.Context) (converge.Diff, error) {
 		text, err := conffile.CheckAbsent(f.host, f.want.Path)
 		return converge.Diff{Text: text}, err
 	}
+	// A file with ifMissing is left alone once it has its own content. If the agent has managed it so far, report a difference so that
+	// Apply stops tracking it.
 	if alone, err := f.leftAlone(ctx); alone || err != nil {
 		if f.managed.has(f.want.Path) {
 			return converge.Diff{Text: f.want.Path + ": is left to its program from now on"}, err
@@ -281,6 +283,7 @@ func (f *file) writeWhole(ctx context.Context) error {
 	if err := f.makeParents(); err != nil {
 		return err
 	}
+	// A file with ifMissing only gets its initial content, and is not tracked afterwards.
 	if f.spec.IfMissing {
 		return errors.Join(f.managed.disown(f.want.Path), conffile.Apply(f.host, &f.want))
 	}

@@ -31,6 +31,7 @@ func (f *file) resolve() error {
 	if f.spec.GetDirectory() {
 		kind = syscall.S_IFDIR
 	}
+	// There is no original of the same type to take the owner and mode from.
 	if errors.Is(err, fs.ErrNotExist) || err == nil && uint32(was.Mode)&syscall.S_IFMT != kind {
 		return nil
 	}

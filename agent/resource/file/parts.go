@@ -63,6 +63,7 @@ func edit(h *host.Host, path, source string, wanted []parts.Part) (*plannedEdit,
 	case now.Absent && adds:
 		return nil, errs.New(errs.NotFound, "cannot edit %s: it does not exist", path).
 			WithHint("list the package that has the file, or give its whole content")
+	// There is nothing to edit: the file is missing and no part adds text, or it is a link and no parts are wanted.
 	case now.Absent, now.Link != "" && len(wanted) == 0:
 		e.file.Absent = true
 		return e, nil
@@ -78,6 +79,7 @@ func edit(h *host.Host, path, source string, wanted []parts.Part) (*plannedEdit,
 	}
 	e.newEdits.Changes, e.file.Content = changes, []byte(content)
 	e.file.Mode, e.file.Owner = conffile.Mode(now.Mode), &host.Owner{UID: now.UID, GID: now.GID}
+	// An earlier manifest overrode the mode or owner, so start from the original values.
 	if before := e.oldEdits.Before; before != nil {
 		e.file.Mode, e.file.Owner = before.Mode, before.Owner
 	}
@@ -156,6 +158,7 @@ func (f *file) compareParts() (string, error) {
 		return err.Error(), nil // An owner that does not exist yet is a difference, not an error.
 	}
 	text, err := conffile.Check(f.host, want)
+	// The agent has so far managed the whole file. Report a difference so that Apply updates its records.
 	if text == "" && f.managed.has(want.Path) {
 		text = want.Path + ": only parts of it are listed now"
 	}

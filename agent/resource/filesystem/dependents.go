@@ -82,6 +82,7 @@ func (s *search) add(ctx context.Context, unit string, listed bool) {
 	if d, s.err = s.units.Inspect(ctx, unit); s.err != nil || d.Load != "loaded" || d.File == "transient" {
 		return
 	}
+	// The name is an alias, so continue with the unit's real name.
 	if d.ID != "" && d.ID != unit {
 		s.add(ctx, d.ID, listed)
 		return

@@ -212,6 +212,7 @@ func partitions(root *os.Root, name string) ([]string, error) {
 func resolve(root *os.Root, device string) (string, error) {
 	for range maxDepth {
 		target, err := root.Readlink(strings.TrimPrefix(device, "/"))
+		// The path is not a link, so it is either the device itself or missing.
 		if err != nil {
 			_, err := root.Lstat(strings.TrimPrefix(device, "/"))
 			if errors.Is(err, fs.ErrNotExist) {

@@ -205,6 +205,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 	if p.missing != "" {
 		return errs.New(errs.NotFound, "cannot make file system %s: %s", f.want.Path, p.missing).WithHint("see lsblk on the machine, and hardware.disks in the manifest")
 	}
+	// Format the disk if it is blank. Otherwise it already has the wanted file system, which is only recorded.
 	if p.make {
 		if err := f.make(ctx, p); err != nil {
 			return err
@@ -240,6 +241,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 		// The options differ. Reloading a mount unit remounts it in place.
 		err = units.ReloadOrRestart(ctx, f.unit)
 	}
+	// During the final pass of a copy, the file system must stay read-only. At other times, Thaw makes it writable again.
 	if err != nil || f.mayBeFrozen {
 		return err
 	}

@@ -43,6 +43,7 @@ func diskByNumber(root *os.Root, list []disk, wanted []*agentv1.Filesystem, made
 		for n <= highestNumber && names[n] != "" {
 			n++
 		}
+		// A disk marked unnumbered is not taken for one of hardware.disks. assign skips the disks that already have a position.
 		if d.number != unnumbered {
 			assign(n, d.name)
 		}

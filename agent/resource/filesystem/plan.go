@@ -147,9 +147,11 @@ func (f *filesystem) inspect(root *os.Root, name, identity string, rec record) (
 			return nil, err
 		}
 		switch {
+		// The disk is blank, or has only the empty partition table of the interrupted attempt.
 		case len(parts) == 0 && (content.Type == "" || interrupted && content.Type == "partition table"):
 			p.make, p.partition = true, true
 			return p, nil
+		// Anything but a table with exactly one partition may be somebody's data.
 		case content.Type != "partition table" || len(parts) != 1:
 			return nil, f.notBlankError(name, content)
 		}

@@ -155,6 +155,7 @@ func (w *writer) management(e localInputs) error {
 		rules = append(rules, endpointRule("metadata", endpoint, "tcp"))
 	}
 	for i, r := range append(rules, copyRule(w.state)) {
+		// Skip a rule that does not apply or has an invalid endpoint (nil), and one whose pool has no name.
 		if r == nil || slices.Contains(r.Pools, "") {
 			continue
 		}

@@ -81,6 +81,7 @@ func (f *firewall) Undo(ctx context.Context) (converge.Undo, error) {
 		return converge.Undo{}, err
 	}
 	u := converge.Undo{Files: saved}
+	// The first saved file is rulesPath, so there was no earlier policy. Add the table first, because deleting a missing one fails.
 	if u.Files[0].Absent {
 		u.Commands = [][]string{{"nft", "add", "table", "inet", table}, {"nft", "delete", "table", "inet", table}}
 	} else {

@@ -66,6 +66,7 @@ func lockouts(_ context.Context, s *desired.State, h *host.Host) (lost []string,
 	names := programsOf(h, all)
 	for _, l := range all {
 		if program := names[l.socket]; program == "sshd" || program == "dropbear" {
+			// One SSH port that stays reachable is enough to prevent a lockout.
 			if f.describeRestriction(l) != closed {
 				return nil, nil
 			}

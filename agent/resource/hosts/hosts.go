@@ -93,6 +93,7 @@ func setKernelName(h *host.Host, name string) error {
 	}
 	defer root.Close()
 	err = root.WriteFile(strings.TrimPrefix(kernelName, "/"), []byte(name), 0o644)
+	// The system call affects the real machine, so use it only if the host's root is the real root.
 	if err != nil && h.Root == "/" {
 		err = linux.Sethostname([]byte(name))
 	}
@@ -185,10 +186,12 @@ func preservedLines(current, address, fqdn, name string) []string {
 			line = strings.TrimSpace(strings.Join(f, " ") + " " + line[len(mapping):])
 		}
 		switch {
+		// Blank lines and comments are kept only below the marker.
 		case len(f) == 0:
 			if !hasMarker {
 				continue
 			}
+		// In a file that was not managed yet, drop the lines that have only standard names.
 		case !hasMarker && !slices.ContainsFunc(f[1:], func(n string) bool { return !slices.Contains(standardNames, n) }):
 			continue
 		}

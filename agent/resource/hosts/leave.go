@@ -71,6 +71,7 @@ func leave(_ context.Context, _ *desired.State, h *host.Host) (string, error) {
 	}
 	switch {
 	case !strings.Contains(string(now), marker): // The file is not managed, or is already restored.
+	// The original was a symbolic link, so restore the link without merging edits.
 	case conffile.HasBackup(h, hostsPath) && conffile.IsLink(h, conffile.KeptPath(hostsPath)):
 		err = conffile.GiveBack(h, hostsPath)
 	default:

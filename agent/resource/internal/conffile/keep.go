@@ -48,6 +48,7 @@ func Keep(h *host.Host, name string) error {
 		if err != nil {
 			return err
 		}
+		// The agent wrote this file itself, so record that there is no original.
 		if string(head) == managedHeader {
 			info = nil
 		}
@@ -72,6 +73,7 @@ func writeBackup(h *host.Host, dir *os.Root, base string, info fs.FileInfo, back
 	if info == nil {
 		return to.Symlink(noOriginal, kept)
 	}
+	// Prefer a hard link. If that fails, for example across file systems, make a copy.
 	if err := link(dir, base, to, kept); err == nil {
 		return nil
 	}

@@ -41,6 +41,7 @@ func (p *partialDownload) fetchFrom(ctx context.Context, u string) error {
 	if have > 0 && errs.Is(err, errs.Denied) {
 		err = p.resume(ctx, u, 0)
 	}
+	// The bytes are wrong or too many, so do not resume from them. After other errors they are kept for the next attempt.
 	if errs.Is(err, errs.Denied) || errs.Is(err, errs.Exhausted) {
 		err = errors.Join(err, p.file.Truncate(0))
 	}
@@ -73,6 +74,7 @@ func (p *partialDownload) resume(ctx context.Context, u string, offset int64) er
 		switch {
 		case resp.StatusCode == http.StatusRequestedRangeNotSatisfiable && offset > 0:
 			return errs.New(errs.Denied, "the server has fewer bytes than were fetched")
+		// The server resumes at the requested offset.
 		case resp.StatusCode == http.StatusPartialContent && offset > 0 && startsAtOffset:
 		case resp.StatusCode == http.StatusOK:
 			offset = 0

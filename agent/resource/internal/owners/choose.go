@@ -64,6 +64,7 @@ func wantedNumbers(kind idKind, present, listed accounts.Numbers, disks []*disk)
 	for _, d := range disks {
 		recorded := kind.of(d.recorded)
 		for _, name := range recorded.Names() {
+			// Ignore a recorded account that is neither in the manifest nor on this machine.
 			if _, isListed := listed[name]; isListed || present[name] != 0 {
 				claims = append(claims, claim{name, recorded[name], d})
 			}
@@ -102,6 +103,7 @@ func changedNumbers(kind idKind, present, wanted accounts.Numbers, disks []*disk
 		return present.Has(id) || wanted.Has(id) || given[id] || slices.ContainsFunc(disks, func(d *disk) bool { return d.hasFiles(kind, id) })
 	}
 	for _, name := range present.Names() {
+		// This account has an ID that another one needs, and no required ID of its own, so move it to a free ID.
 		if id := present[name]; targets[id] == 0 && wanted.Has(id) {
 			free := accounts.FreeID(id < accounts.FirstRegularID, taken)
 			targets[id], given[free] = free, true

@@ -39,6 +39,7 @@ func PinDependencies(ctx context.Context, apt Apt, targets []string) ([]string, 
 			continue
 		}
 		name := step.Name
+		// Skip a package that the caller wants removed ("name-"), or that already has a version.
 		if slices.Contains(targets, name+"-") || s.version(name) != "" {
 			continue
 		}
@@ -127,6 +128,7 @@ func (s *pinSearch) resolveUnmet(ctx context.Context, unmet [][]versionLimit) (p
 		if slices.ContainsFunc(alternatives, outdated) {
 			continue // An earlier change in this loop may have satisfied this dependency.
 		}
+		// Try three fixes in order. Each call changes the request when it returns true, so only the first fix that works is applied.
 		if slices.ContainsFunc(alternatives, s.pinDependency) || slices.ContainsFunc(alternatives, s.repinOwner) ||
 			slices.ContainsFunc(alternatives, s.requestDependency) {
 			progress = true
@@ -151,6 +153,7 @@ func (s *pinSearch) repinOwner(l versionLimit) bool {
 	if l.operator == "=" && s.restrict(versionLimit{owner: l.name, name: l.owner, operator: "=", version: other}) {
 		return true
 	}
+	// Otherwise rule out the owner's current version, so that the next best one is tried.
 	return s.restrict(versionLimit{name: l.owner, operator: "=", version: cmp.Or(own, s.available[l.owner][0]), excludes: true})
 }
 
@@ -259,6 +262,7 @@ func unmetDependencies(output string) (unmet [][]versionLimit) {
 		if !excludes && !strings.HasSuffix(kind, "Depends") {
 			continue
 		}
+		// A line with a kind, such as "Depends:", starts a new dependency. Any other is an alternative to the last one.
 		if m[2] != "" {
 			unmet = append(unmet, nil)
 		}

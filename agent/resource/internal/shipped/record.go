@@ -69,6 +69,7 @@ func (db Database) installation(name string, earlier *installation) (*installati
 		was, known := before[f.Path]
 		untouched := known && was.Ctime == ctime
 		switch {
+		// Reinstalling did not touch the file, so keep its state. A missing file is examined again unless it is exempt from repair.
 		case untouched && (ctime != missing || was.Stays != ""):
 			f = was
 		case !isCode(f.Path, mode):
@@ -83,6 +84,7 @@ func (db Database) installation(name string, earlier *installation) (*installati
 				f.Stays = foundChanged
 			}
 		}
+		// Reinstalling the package has restored the file, which counts as a repair.
 		if was.Differs && !f.Differs {
 			was.Repairs++
 		}
@@ -114,6 +116,7 @@ func (r record) recheckAll(h *host.Host, why keepReason) error {
 // that they are not repaired.
 func Accepting(h *host.Host, run func() error) error {
 	r, err := load(h)
+	// Record earlier changes first, so that they are not attributed to the command.
 	if err == nil {
 		err = r.recheckAll(h, "")
 	}

@@ -91,6 +91,7 @@ func (w *Watch) Compare() (damage []Damage, err error) {
 			switch intent, err := readIntent(); {
 			case err != nil:
 				return nil, err
+			// The difference is intended: dpkg excludes or diverts the path, or the manifest manages it.
 			case intent.excluded(f.Path), intent.diverted(f.Path), intent.managed(f.Path):
 			case f.Stays == foundChanged:
 				unrepaired[f.Path] = d.String() + " before the agent watched it"
@@ -119,6 +120,7 @@ func (w *Watch) statRecord() [2]int64 {
 // refresh updates the record from dpkg's database and from this round's sample of files.
 func (w *Watch) refresh() error {
 	changed := false
+	// Reload if nothing is cached, or if the record's file or dpkg's database has changed.
 	if stored, database := w.statRecord(), Changed(w.host); w.record == nil || stored != w.recordStamp || !database.Equal(w.databaseTime) {
 		earlier, loadErr := load(w.host)
 		db, err := Read(w.host)
@@ -209,6 +211,7 @@ func (w *Watch) Spared(damage []Damage) (paths []string, err error) {
 			}
 			spared := f.Differs
 			switch {
+			// A damaged file is meant to be overwritten, and dpkg does not write to a diverted path.
 			case damaged[f.Path], intent.diverted(f.Path):
 				continue
 			case f.Ctime == missing:

@@ -58,6 +58,7 @@ func (t *text) outsideBlocks() iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		for i := 0; i < len(t.lines); i++ {
 			text := t.lines[i].text
+			// At a BEGIN mark, skip to the block's END mark. A mark without its partner is skipped alone.
 			if strings.Contains(text, " provisionr") && isMark.MatchString(text) {
 				i = max(i, t.index(strings.Replace(text, " BEGIN ", " END ", 1)))
 			} else if !yield(i, text) {
@@ -121,6 +122,7 @@ func (t *text) undo(c Change) error {
 		t.replace(from, to)
 		return err
 	case c.Put == "": // A line was removed.
+		// Put the line back only if the file still has fewer copies of it than before the removal.
 		if c.Took != nil && t.count(c.Took.Text) < c.Took.Count {
 			at := t.formerPlace(c.Took)
 			t.replace(at, at, c.Took.Text)
