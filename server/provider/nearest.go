@@ -74,8 +74,11 @@ func distance(name, candidate string) (int, bool) {
 	switch {
 	case edits == 0:
 		return -longer, true
+	// One name begins with the other, or contains it. A substring of fewer than three characters would match by chance.
 	case prefixLen == shorter, shorter >= 3 && (strings.Contains(candidate, name) || strings.Contains(name, candidate)):
 		return edits - prefixLen, true
+	// A weaker match, with half the bonus: the common prefix covers half of the shorter name, or at most half of the longer name
+	// differs.
 	case 2*prefixLen >= shorter, 2*edits <= longer:
 		return edits - prefixLen/2, true
 	}

@@ -276,6 +276,7 @@ func (r FirewallRule) String() string {
 		from = r.From.String()
 	}
 	switch {
+	// The rule has no ports, or covers all of them.
 	case r.First == 0 && r.Last == 0, r.First <= 1 && r.Last == math.MaxUint16:
 		return fmt.Sprintf("allow %s from %s", r.Protocol, from)
 	case r.First == r.Last:

@@ -18,6 +18,7 @@ import (
 // later proves that the call created no instance.
 func (p *planner) terminate(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	// No launch was ever committed, so there can be no instance.
 	if status.GetLaunch() == nil {
 		p.move(m, gone, status.GetReason(), time.Time{})
 		return
@@ -32,10 +33,12 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 	}
 	terminatedAt := p.memoryOf(id).Terminated
 	_, listed := listing.Instances[id]
+	// Call Terminate if no call has succeeded yet, or if a list that began after the last call still shows the instance.
 	if terminatedAt.IsZero() || listed && listing.Started.After(terminatedAt) {
 		p.add(Action{Op: Terminate, Machine: id, Provider: m.GetSpec().GetProvider(), ProviderID: status.GetProviderId()})
 		return
 	}
+	// The list predates the call and proves nothing. A later plan continues with a newer list.
 	if listed || !listing.Started.After(terminatedAt) {
 		return
 	}
@@ -59,6 +62,7 @@ func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
 	known := p.memoryOf(m.GetMetadata().GetName())
 	switch hasInstanceID := status.GetProviderId() != ""; {
+	// This leader saw the launch succeed, and no other server made a call.
 	case hasInstanceID && known.OwnLaunch:
 		return time.Time{}
 	case hasInstanceID && status.GetAttempt() <= 1:
@@ -70,6 +74,7 @@ func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 		// The calls of earlier attempts began before the last one was committed.
 		return status.GetLaunchedAt().AsTime().Add(LaunchTimeout)
 	}
+	// No instance is recorded, and a former leader may have begun a call until the machine entered its current phase.
 	return status.GetSince().AsTime().Add(LaunchTimeout)
 }
 
@@ -82,6 +87,8 @@ func (p *planner) planOrphans() {
 	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
 		name, id, _ := strings.Cut(key, "/")
 		instance, listed := p.Listings[name].Instances[id]
+		// Skip an instance that is not known to exist or that has a record after all. An instance that a restored state lacks is kept
+		// until an operator deletes it.
 		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) || p.Snapshot.KeepsInstance(id) {
 			continue
 		}

@@ -73,12 +73,15 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 	var pools []*poolState
 	var carries []Action
 	for name, ps := range t.pools {
+		// Rebuild the pool's cache if it was invalidated, or if the pool has changed by more than a resize.
 		if ps == nil || ps.outOfDate(v.Snapshot) && !ps.keepsConfiguration(v.Snapshot) {
 			ps = newPoolState(v.Snapshot, name)
 			t.pools[name] = ps
 		}
 		ps.view.Advance(v.Snapshot) // Even for an idle pool, so that it does not keep an old snapshot in memory.
 		ps.markDue(now)
+		// The cache is usable, but its copy of the pool's record is old. After a resize, leave the pool out of the plans until
+		// CarryProofs has recorded the unaffected machines as verified for the new generation, so that their slots need no planning.
 		if ps.outOfDate(v.Snapshot) {
 			if a, waits := newPlanner(v, now, t.firewalls).planCarry(ps); waits {
 				carries, out.Wake = append(carries, a), times.Earliest(out.Wake, ps.waitsUntil)
@@ -89,10 +92,14 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 		if anyHashMayDiffer {
 			ps.markRehashed(v)
 		}
+		// No slot must be planned again, the pool has no work of its own (active), and its timer has not expired. Keep only its wake-up
+		// times.
 		if len(ps.stale) == 0 && !ps.active && (ps.wake.IsZero() || ps.wake.After(now)) {
 			out.Wake = times.Earliest(out.Wake, times.Earliest(ps.wake, ps.slotsWake))
 			continue
 		}
+		// Load the stale slots. If they show that the rollout may have finished, that decision needs the idle slots too: mark those
+		// whose desired state has changed as stale, and load them in a second read.
 		if ps.read(v.Snapshot); !ps.needsAll && ps.mayEnd() {
 			ps.needsAll, ps.ending = true, true
 			ps.markRehashed(v)
@@ -106,6 +113,7 @@ func (t *Tracker) Plan(v View, now time.Time) (out Outcome) {
 	p := newPlanner(v, now, t.firewalls)
 	actions, wake := p.plan(pools)
 	for _, ps := range pools {
+		// The pool is deleted, and has no machine records left.
 		if ps.pool == nil && !slices.ContainsFunc(ps.ordered, func(s *slot) bool { return len(s.machines) > 0 }) {
 			delete(t.pools, ps.name)
 		}
@@ -133,6 +141,7 @@ func (t *Tracker) ObserveSessions(connected map[string]bool, complete bool) bool
 			t.touched[id], changed = true, true
 		}
 	}
+	// No agent has disconnected, so the second scan can be skipped.
 	if stillConnected == len(before.connected) {
 		return changed
 	}
@@ -229,6 +238,7 @@ func (t *Tracker) followWrite(w state.Write, before, after *state.Snapshot) bool
 		}
 	case state.TableMachines:
 		t.touched[w.Name()] = true
+		// A Progress write changes only the agent's status or the proven generation, neither of which followMachine compares.
 		if !w.Progress {
 			t.followMachine(before.Machine(w.Name()), after.Machine(w.Name()))
 		}
@@ -285,17 +295,19 @@ func (t *Tracker) markSlot(pool string, index uint32) {
 	if ps := t.pools[pool]; ps != nil {
 		ps.markIndex(index)
 	} else {
+		// A nil entry makes the next plan read the whole pool.
 		t.pools[pool] = nil
 	}
 }
 
 // markRehashed marks a slot stale if the hash of its desired state has changed and pool-wide decisions read the slot.
 func (ps *poolState) markRehashed(v View) {
-	matters := ps.unsettled
+	// Pool-wide decisions normally read only the slots that are not idle, which are called unsettled.
+	slotsToCheck := ps.unsettled
 	if ps.needsAll {
-		matters = ps.ordered
+		slotsToCheck = ps.ordered
 	}
-	for _, s := range matters {
+	for _, s := range slotsToCheck {
 		if !s.stale && s.hash != s.desiredHash(v) {
 			ps.markStale(s)
 		}
@@ -310,6 +322,7 @@ func (ps *poolState) markDue(now time.Time) {
 	ps.slotsWake = time.Time{}
 	for _, s := range ps.ordered {
 		switch {
+		// The slot will be planned anyway, or has no timer.
 		case s.stale, s.wake.IsZero():
 		case s.wake.After(now):
 			ps.slotsWake = times.Earliest(ps.slotsWake, s.wake)

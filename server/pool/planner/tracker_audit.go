@@ -37,6 +37,8 @@ func (t *Tracker) PlanChecked(v View, now time.Time) (out Outcome, differ []stri
 func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report func(subject, detail string)) {
 	mem.forgetMachines(v.Snapshot)
 	pools := readAll(v.Snapshot)
+	// CarryProofs actions come first and have no counterpart in a full plan. Check each separately, and leave its pool out of the
+	// comparison.
 	for len(got.Actions) > 0 && got.Actions[0].Op == CarryProofs {
 		carry := got.Actions[0]
 		t.auditCarry(v, mem.clone(), now, carry, report)
@@ -46,6 +48,7 @@ func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report f
 	if got, want := formatActions(got.Actions), formatActions(actions); !slices.Equal(got, want) {
 		report("actions", fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
 	}
+	// Waking earlier than the full plan is allowed. Waking later is a bug.
 	if !times.Earliest(got.Wake, wake).Equal(got.Wake) {
 		report("wake", fmt.Sprintf("the plan wakes at %s, and a whole plan at %s", got.Wake, wake))
 	}

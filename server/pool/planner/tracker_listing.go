@@ -24,6 +24,7 @@ func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before,
 	recheck, orphans := map[string]bool{}, len(t.Unexplained) > 0
 	for id := range t.lists[providerName].toCompare(s, before, l) {
 		m := s.Machine(id)
+		// The ID has no live record at this provider, so a listed instance may be an orphan.
 		if m.GetSpec().GetProvider() != providerName || m.GetStatus().GetPhase() == gone {
 			if _, listed := l.Instances[id]; listed {
 				recheck[id], orphans = true, true
@@ -49,6 +50,7 @@ func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before,
 func (c comparedList) toCompare(s *state.Snapshot, before, l Listing) map[string]bool {
 	ids := c.recheck
 	writes, known := s.Diff(c.mark)
+	// The writes since the last comparison are unknown, or this is the first comparison: compare everything.
 	if !known || ids == nil {
 		ids, before = map[string]bool{}, Listing{}
 		for m := range s.Machines() {
@@ -56,6 +58,7 @@ func (c comparedList) toCompare(s *state.Snapshot, before, l Listing) map[string
 		}
 	}
 	for _, w := range writes {
+		// A Progress write changes only the agent's status or the proven generation, which do not affect the comparison.
 		if w.Table == state.TableMachines && !w.Progress {
 			ids[w.Name()] = true
 		}
@@ -68,6 +71,7 @@ func (c comparedList) toCompare(s *state.Snapshot, before, l Listing) map[string
 			ids[id] = true
 		}
 	}
+	// No instance has disappeared from the list.
 	if unchanged == len(before.Instances) {
 		return ids
 	}

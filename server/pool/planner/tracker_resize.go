@@ -44,6 +44,7 @@ func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
 		return
 	}
 	clear(t.firewalls)
+	// There is no cached record to refresh, or the write may affect idle slots. A nil entry makes the next plan read the whole pool.
 	if ps == nil || ps.pool == nil || w.Table == state.TableRevisions && revisionMatters(w, before, after) {
 		t.pools[name] = nil
 		return
@@ -74,6 +75,7 @@ func (ps *poolState) outOfDate(s *state.Snapshot) bool {
 // keepsConfiguration reports whether the pool has at most been resized in a snapshot, with no rollout under way before or after that.
 func (ps *poolState) keepsConfiguration(s *state.Snapshot) bool {
 	is := s.Pool(ps.name)
+	// The shortcut needs both rollout records and servers that all support CarryProofs. It is not used for pools that run jobs.
 	if ps.pool.GetRollout() == nil || is.GetRollout() == nil || is.GetSpec().GetJobs() != nil || s.FeatureLevel() < state.LevelCarried {
 		return false
 	}
@@ -89,8 +91,10 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	last := p.Snapshot.LastCarry(ps.name)
 	ps.waitsUntil = cmp.Or(ps.waitsUntil, p.now.Add(carryWithin))
 	switch {
+	// There is no new generation, or its carry has already been attempted or committed.
 	case generation == from, generation == ps.attempted, last != nil && last.Generation == generation:
 		return Action{}, false
+	// The wait has timed out, or the state was restored from a snapshot and the cluster must not act yet.
 	case !ps.waitsUntil.After(p.now), p.Snapshot.Recovering():
 		return Action{}, false
 	case ps.peers <= 1: // A machine that has proven itself alone needs a peer's proof as soon as there is a peer.
@@ -109,6 +113,7 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 			carried++
 			continue
 		}
+		// The action lists the exceptions: the machines whose proofs are not carried.
 		for m := range p.Snapshot.MachinesAt(ps.name, s.index) {
 			if m.GetStatus().GetPhase() != gone {
 				a.Machines = append(a.Machines, m.GetMetadata().GetName())
@@ -151,6 +156,7 @@ func (ps *poolState) refreshPool(snapshot *state.Snapshot) {
 	clear(ps.agentLevels)
 	ps.members = 0
 	for _, s := range ps.ordered {
+		// Plan a slot again if it has pending work, if it restarted a service in the rollout, or if the carry could not cover it.
 		if s.unsettled || s.rollout.Restarted || resized && !s.idleAndProvenIn(pool) {
 			ps.markStale(s)
 		}

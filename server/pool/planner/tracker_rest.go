@@ -18,6 +18,7 @@ import (
 func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	for _, m := range s.machines {
 		status := m.GetStatus()
+		// Besides its current machine (the holder), the slot has another that is not gone. Or one of its machines was declared lost.
 		if status.GetPhase() != gone && m != s.holder || status.GetLost() {
 			return true
 		}
@@ -27,6 +28,7 @@ func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	}
 	m := s.holder
 	if m == nil {
+		// A slot that has a stored record but no machine is planned every time.
 		return s.row != nil
 	}
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
@@ -34,10 +36,12 @@ func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	switch pruned := p.memoryOf(id).Pruned; {
 	case !slices.Contains([]provisionrv1.Phase{booting, joining, converging, ready, degraded}, status.GetPhase()):
 	case known && !seen.Connected && (!seen.BacksOff || status.GetPhase() != ready):
-		// Outage detection depends on other agents. If a ready machine's agent is backing off, they can only postpone its timer, which
-		// is safe.
+		// An interruption is under way or pending: a reboot, an announced or unapproved replacement, the reclaiming of spot capacity,
+		// or an agent upgrade. Or the machine is being watched as a canary.
 	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed, !ps.watched[id].IsZero(), ps.agentUpgradeReason(p, m) != "":
+	// The machine stays only because its successor could not install the pool's packages.
 	case s.uninstallable != nil:
+	// Duplicate instances were deleted (pruned), and no newer list has shown the result yet.
 	case !pruned.IsZero() && !p.Listings[m.GetSpec().GetProvider()].Started.After(pruned):
 	case TakesJobs(ps.pool, m) && s.rollout.Want.Kind != rollout.Nothing: // It waits for a survey.
 	default:
@@ -72,7 +76,9 @@ func (p *planner) isIdle(ps *poolState, s *slot) bool {
 	switch {
 	case status.GetPhase() < converging && status.GetAgent() == nil:
 		return !r.Needed && r.Hold == nil && s.outdated == "" // Nothing depends on the slot yet.
+	// The machine is behind, out of service or failing, needs something from the rollout, or is to be replaced.
 	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returnsToSpot:
+	// The machine differs from its desired state, or its last maintenance ended (Released) less than the rollout's deadline ago.
 	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(poolview.Deadline(ps.rollout.Policy))):
 	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // An older agent does not report when its proofs are complete.
 	case status.GetFacts().GetRebootRequired() != "" && ps.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":

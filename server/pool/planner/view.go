@@ -75,10 +75,10 @@ type Presence struct {
 	BacksOff bool
 	// Back is when it last connected, and Returned when it last did so after its machine was unreachable.
 	Back, Returned time.Time
-	// CutOff is how much of the silence fell into an outage, when many agents were silent at once. cutOff is set while such an
+	// CutOff is how much of the silence fell into an outage, when many agents were silent at once. inOutage is set while such an
 	// outage lasts.
-	CutOff time.Duration
-	cutOff bool
+	CutOff   time.Duration
+	inOutage bool
 }
 
 // Times that are the same for all pools.

@@ -70,6 +70,7 @@ func (t *term) paceOf(p population, c provider.Capabilities) pace {
 		pages = time.Duration((p.machines + c.ListPage - 1) / c.ListPage)
 	}
 	out := pace{interval: max(t.ListInterval, pages*steadyPage), rest: max(listRest, pages*changingPage), timeout: listTimeout}
+	// Instances without a machine record (Unexplained) also call for frequent lists.
 	changing := p.changing > 0 || len(t.Unexplained) > 0
 	if changing {
 		out.interval = max(t.ChangingInterval, pages*changingPage)
@@ -93,6 +94,7 @@ func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 		}
 		if wanted := t.paceOf(all[name], a.listing.Capabilities); wanted != a.pace {
 			a.pace = wanted
+			// Discard a pace that the lister has not read yet, so that the send cannot block.
 			select {
 			case <-a.pacing:
 			default:
@@ -208,6 +210,7 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time, tim
 	if err := ctx.Err(); err != nil {
 		return unknown, err
 	}
+	// If the cloud account differs before and after the list, it is unknown which account was listed.
 	if again, err := provider.AccountOf(ctx, p); accountErr == nil && again != account {
 		accountErr = cmp.Or(err, errors.New("the credentials changed during the list"))
 	}
@@ -244,6 +247,7 @@ func (t *term) recordListing(l *listResult, err error) {
 // trackAuthorization tracks which operations the provider rejects as unauthorized, and records one event for each.
 func (t *term) trackAuthorization(a *providerAccount, op planner.Op, err error) {
 	if provider.KindOf(err) != provider.Unauthorized {
+		// Only a success shows that the credentials work again. Other errors say nothing about them.
 		if err == nil {
 			delete(a.refused, op)
 		}

@@ -43,9 +43,10 @@ func (c executor) reboot(ctx context.Context, a planner.Action) result {
 		return result{err: err}
 	}
 	m := c.Store.Read().Machine(a.Machine)
-	present := m.GetStatus().GetReboot()
+	recorded := m.GetStatus().GetReboot()
 	switch {
-	case present == nil && !a.Deadline.IsZero():
+	// The action asks for a new reboot, which has a deadline, and none is recorded yet.
+	case recorded == nil && !a.Deadline.IsZero():
 		c.Hook("reboot.before")
 		err := c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
 			Id: a.Machine, BootId: a.BootID, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline),
@@ -54,16 +55,19 @@ func (c executor) reboot(ctx context.Context, a planner.Action) result {
 			return result{err: err}
 		}
 		c.Hook("reboot.committed")
+		// The machine must drain first. A later action sends the request to the agent.
 		if a.Later {
 			return result{}
 		}
-	case present.GetBootId() != a.BootID || m.GetStatus().GetAgent().GetBootId() != a.BootID:
+	// The plan is outdated: the record has no reboot for this boot, or the machine has already booted again.
+	case recorded.GetBootId() != a.BootID || m.GetStatus().GetAgent().GetBootId() != a.BootID:
 		return result{err: errMachineChanged}
 	}
 	askCtx, cancelAsk := context.WithTimeout(ctx, askTimeout)
 	defer cancelAsk()
 	_, err := c.Agents.Ask(askCtx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: a.Reason, BootId: a.BootID}}})
 	c.Hook("reboot.called")
+	// Canceled means that the session ended before the answer, which the reboot itself can cause.
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return result{err: err, event: &provisionrv1.Event{
 			Reason: "RebootDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: a.Machine, Slot: m.GetSpec().GetSlot(),
@@ -101,6 +105,7 @@ func (c executor) runBeforeLeaving(ctx context.Context, a planner.Action, comman
 		task := &agentv1.Task{Id: state.LeavingKey(a.Machine, a.Since.AsTime()), Command: command, Timeout: remaining, Wait: remaining}
 		answer, err := c.Agents.Ask(ctx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: task}})
 		switch r := answer.GetTask(); {
+		// There is no result yet. Ask again with the same task ID, which does not run the command twice.
 		case err != nil, r.GetState() == runstate.Running:
 		case r.GetError() == "" && r.GetExit() != 0:
 			return fmt.Sprintf("exit %d: %s", r.GetExit(), text.Clip(text.LastLine(string(r.GetOutput())), maxLeaveOutput))

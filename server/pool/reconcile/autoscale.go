@@ -31,6 +31,7 @@ func (c executor) autoscale(ctx context.Context, a planner.Action) result {
 	in.Ceiling = s.Ceiling(a.Pool)
 	for slot := range s.SlotsOf(a.Pool) {
 		switch m := s.Machine(slot.GetHolder()); {
+		// The slot is already being removed from the pool, so its job is not counted.
 		case !state.Stays(pool, slot.GetIndex()):
 		case m.GetStatus().GetJob().GetState() == state.JobBusy:
 			in.Busy++
@@ -54,6 +55,7 @@ func (c executor) autoscale(ctx context.Context, a planner.Action) result {
 			Pool: a.Pool, Uid: pool.GetMetadata().GetUid(), Generation: pool.GetMetadata().GetGeneration(), Size: d.Size, Status: d.Status,
 		}}})
 	}
+	// Warn only if the pool's record is unchanged. Otherwise the commit may merely have lost a race with that change.
 	if r.err != nil && c.Store.Read().Pool(a.Pool) == pool {
 		r.event = &provisionrv1.Event{Reason: "ScalingFailed", Warning: true, Pool: a.Pool, Message: fmt.Sprintf("cannot scale pool %s to %d: %v", a.Pool, d.Size, r.err)}
 	}
@@ -85,6 +87,7 @@ func (c executor) askDemand(ctx context.Context, s *state.Snapshot, pool string,
 		switch outcome, err := c.runCommand(ctx, m, command); {
 		case err != nil:
 			failure = fmt.Errorf("cannot run the command on %s: %w", m.GetSpec().GetSlot(), err)
+		// The outcome has the form of a check's result: Holds means that the command succeeded, and Found is its output.
 		case !outcome.GetHolds():
 			failure = fmt.Errorf("the command failed on %s: %s", m.GetSpec().GetSlot(), outcome.GetFound())
 		default:

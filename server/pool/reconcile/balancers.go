@@ -43,6 +43,7 @@ func (t *term) balance(ctx context.Context) {
 			}
 		})
 	}
+	// Machines may still have to leave groups that their pool does not name any more.
 	for m := range t.Store.Read().Machines() {
 		if len(m.GetStatus().GetLoadBalancers()) > 0 {
 			start(m.GetSpec().GetPool())
@@ -101,6 +102,7 @@ func (c executor) balancePace(seat poolview.Seat) (pace time.Duration) {
 	switch is := seat.State; {
 	case seat.Error != "", seat.Wanted && is == provisionrv1.Membership_STATE_UNHEALTHY:
 		return pace + balanceFailing
+	// No change is expected: the group does not exist, or the membership is as wanted.
 	case is == provisionrv1.Membership_STATE_NO_GROUP, seat.Wanted && is == provisionrv1.Membership_STATE_HEALTHY,
 		!seat.Wanted && is == provisionrv1.Membership_STATE_OUT:
 		return pace + balanceResting
@@ -127,6 +129,7 @@ func (c executor) balanceGroups(ctx context.Context, seats []poolview.Seat) {
 		calls.Go(func() {
 			p, err := c.providerAsLeader(ctx, k.provider)
 			if err != nil {
+				// Substitute a provider whose calls all fail with err, so that the error is recorded in the memberships.
 				p = provider.Broken(err, provider.Capabilities{})
 			}
 			driver.Balance(ctx, provider.BalancerOf(p), members[0].Group, members)

@@ -49,6 +49,7 @@ func (c *census) count(m *provisionrv1.Machine, n int) {
 	switch m.GetStatus().GetPhase() {
 	case provisionrv1.Phase_PHASE_UNSPECIFIED, provisionrv1.Phase_PHASE_GONE:
 		return
+	// In this case and the next, the machine is counted but is neither starting nor stopping.
 	case provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_FAILED:
 	case provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED:
 	default:

@@ -27,6 +27,7 @@ func (c executor) grow(ctx context.Context, a planner.Action) error {
 	}
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
+	// The plan is outdated if the current state does not call for this enlargement.
 	if m == nil || !slices.Contains(replace.Of(s, m, time.Now()).Growths, a.Growth) {
 		return errMachineChanged
 	}

@@ -24,10 +24,13 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 		key := a.Key()
 		planned[retryKey(a)] = true
 		admitted := t.admit(a) // Count launches in backoff too, so that only a few machines retry sold-out capacity.
+		// Actions with the same key run one at a time, and an earlier one is already queued.
 		if queued[key] {
 			continue
 		}
 		if w, busy := t.inFlight[key]; busy {
+			// Cancel a launch that the plan has replaced with another action, or a beforeLeaving command (Leave) that the new action
+			// cuts short.
 			unwanted := w.action.Op == planner.Launch && a.Op != planner.Launch
 			if unwanted || w.action.Op == planner.Leave && a.EndsLeave {
 				w.cancel() // The next action has to wait for it.
@@ -38,10 +41,12 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			wake = times.Earliest(wake, at)
 			continue
 		}
+		// Too many actions that cannot be queued are running. Leave this one to a fresh plan.
 		if !mayWait(a) && t.unqueued >= maxInFlight {
 			t.queue.needsPlan = true
 			continue
 		}
+		// Successive plans return the same event while its cause lasts, so suppress repeats for repeatEventAfter.
 		if a.Op == planner.RecordEvent {
 			if at, ok := t.recorded[key]; ok && now.Before(at.Add(repeatEventAfter)) {
 				continue
@@ -57,6 +62,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			continue
 		}
 		switch {
+		// The condition itself has started the action.
 		case admitted && t.start(ctx, a, semaphore):
 		case mayWait(a):
 			t.queue.add(a)
@@ -65,6 +71,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			t.queue.needsPlan = true
 		}
 	}
+	// Forget the failures of actions that are not planned any more, once their backoff has expired.
 	for key, r := range t.retries {
 		if !planned[key] && !r.at.After(now) {
 			delete(t.retries, key)

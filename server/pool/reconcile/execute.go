@@ -285,6 +285,7 @@ func (c executor) restart(ctx context.Context, a planner.Action) error {
 		return err
 	}
 	status := c.Store.Read().Machine(a.Machine).GetStatus()
+	// Another restart has been recorded since the action was planned.
 	if !status.GetRestart().GetSince().AsTime().Equal(a.Since.AsTime()) {
 		return errMachineChanged
 	}

@@ -128,6 +128,7 @@ func (c executor) ensureFirewall(ctx context.Context, a planner.Action) result {
 		return result{err: err}
 	}
 	pool := c.Store.Read().Pool(a.Pool)
+	// The pool was recreated, changed or deleted after the rules were planned.
 	if pool.GetMetadata().GetUid() != a.Ensured.UID || pool.GetMetadata().GetGeneration() != a.Generation || pool.GetMetadata().GetDeleted() != nil {
 		return result{err: errs.New(errs.Canceled, "the pool has changed: %w", context.Canceled)}
 	}

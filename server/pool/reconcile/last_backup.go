@@ -65,7 +65,7 @@ func (c executor) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (f
 		}}})
 		return answer.GetTask(), err
 	}
-	for heard := time.Now(); ; {
+	for lastAnswer := time.Now(); ; {
 		current := c.Store.Read().Machine(id)
 		canceled := !state.LastBackupRuns(current) || !proto.Equal(current.GetStatus().GetLastBackup(), attempt)
 		late := time.Now().After(attempt.GetDeadline().AsTime())
@@ -75,15 +75,17 @@ func (c executor) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (f
 			return "", ctx.Err()
 		case canceled:
 			return "", errMachineChanged
+		// Success is accepted even after the deadline. In the Unknown state, the exit code proves nothing.
 		case ended && r.GetState() != runstate.Unknown && r.GetError() == "" && r.GetExit() == 0:
 			return "", nil
 		case late:
 			return "it was not done within backups.timeout", nil
 		case ended:
 			return cmp.Or(r.GetError(), text.LastLine(string(r.GetOutput())), fmt.Sprintf("exit %d", r.GetExit())), nil
+		// The agent answered, and the backup is still running.
 		case err == nil:
-			heard = time.Now()
-		case time.Since(heard) > backupSilence:
+			lastAnswer = time.Now()
+		case time.Since(lastAnswer) > backupSilence:
 			return "the agent does not answer: " + err.Error(), nil
 		}
 		times.Sleep(ctx, time.Second)

@@ -104,6 +104,7 @@ func (c executor) launch(ctx context.Context, a planner.Action) result {
 	m := c.Store.Read().Machine(a.Machine)
 	deadline := m.GetStatus().GetDeadline()
 	wanted := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_LAUNCHING && m.GetStatus().GetAttempt() == a.Attempt
+	// The attempt is obsolete or has run out of time. The next plan decides what follows.
 	if !wanted || deadline == nil || !time.Now().Before(deadline.AsTime()) {
 		return result{}
 	}
@@ -128,12 +129,15 @@ func (c executor) launch(ctx context.Context, a planner.Action) result {
 		return c.launchFailed(ctx, m, err)
 	}
 	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", time.Now().Add(timeToBoot))
+	// This provider creates nothing: an operator must adopt an existing machine, so there is no boot deadline.
 	if c.capabilities.Adopted {
 		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
 		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
 	}
+	// In a managed network, Provisionr has assigned the address, and the instance must have it. Elsewhere the provider chooses it.
 	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
 	switch address := instance.Address.Unmap(); {
+	// The provider has not reported an address.
 	case !address.IsValid():
 	case assigned && address.String() != m.GetStatus().GetAddress():
 		set = planner.FailedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())

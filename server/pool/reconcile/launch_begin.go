@@ -34,6 +34,7 @@ func (c executor) begin(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
 	pool := s.Pool(m.GetSpec().GetPool())
+	// The plan is outdated: the pool is gone, another attempt has begun, or an earlier attempt's instance has contacted the servers.
 	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || planner.HasContacted(m) {
 		return result{err: errMachineChanged}
 	}
@@ -51,11 +52,13 @@ func (c executor) begin(ctx context.Context, a planner.Action) result {
 	var choice *provisionrv1.Choice
 	if err == nil {
 		choices := offer.GetChoices()
+		// To spread the pool over zones, the machine's number determines which zone is tried first.
 		if state.Spreads(m.GetSpec().GetPlacement()) {
 			choices = state.RotateZones(choices, state.NumberAtProvider(s.PoolOf(m), m.GetSpec().GetIndex()))
 		}
 		choice, err = c.market.chooseFor(a, choices)
 	}
+	// The machine was only meant to replace a running on-demand machine with spot capacity, so it need not wait for capacity.
 	if a.SpotOnly && soldOut(err) {
 		return c.giveUpReturn(ctx, m, err)
 	}
@@ -66,9 +69,11 @@ func (c executor) begin(ctx context.Context, a planner.Action) result {
 	if err != nil {
 		return result{err: err}
 	}
-	if stranded := state.CheckServersReachable(m.GetSpec().GetNetwork(), seed); stranded != nil && !c.capabilities.HostBound {
-		c.recordWaitReason(context.WithoutCancel(ctx), m, state.Sentence(stranded))
-		return result{err: stranded}
+	// Do not launch a machine that could not reach any server. A provider whose machines run on a server's own host (HostBound) is
+	// exempt.
+	if unreachableErr := state.CheckServersReachable(m.GetSpec().GetNetwork(), seed); unreachableErr != nil && !c.capabilities.HostBound {
+		c.recordWaitReason(context.WithoutCancel(ctx), m, state.Sentence(unreachableErr))
+		return result{err: unreachableErr}
 	}
 	request, err := launchRequest(s, m, seed, choice)
 	if err != nil {
@@ -165,6 +170,7 @@ func forKeptDisks(m *provisionrv1.Machine, set uint32, disks []*provisionrv1.Kep
 	}
 	choices, seen := offer.GetChoices(), map[uint32]bool{}
 	for _, d := range disks {
+		// The machine will not attach this disk: it belongs to another of the slot's disk sets, or the spec does not keep its number.
 		if d.GetSet() != set || !slices.Contains(kept, d.GetNumber()) {
 			continue
 		}

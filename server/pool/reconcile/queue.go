@@ -100,6 +100,7 @@ func (q *queue) record(r result) {
 	switch {
 	case r.err != nil && r.listing != nil:
 		q.drop(r.listing.provider)
+	// Results of actions that are never queued, and successful lists, do not affect the queue.
 	case !mayWait(a):
 	case r.err != nil, r.refused:
 		q.drop(a.Provider)
@@ -140,9 +141,11 @@ func (t *term) startQueued(ctx context.Context) {
 		clear(q.lanes)
 	}
 	for l, actions := range q.lanes {
-		bound, pausedUntil := t.semaphoreFor(actions[0])
+		semaphore, pausedUntil := t.semaphoreFor(actions[0])
 		for ; len(actions) > 0 && !pausedUntil.After(now); actions = actions[1:] {
-			if a := actions[0]; q.stillValid(a, s) && !(t.admit(a) && t.start(ctx, a, bound)) {
+			// Skip an outdated action, and start a valid one. Stop at the first that a limit rejects, which stays at the head of its
+			// lane.
+			if a := actions[0]; q.stillValid(a, s) && !(t.admit(a) && t.start(ctx, a, semaphore)) {
 				break
 			}
 		}

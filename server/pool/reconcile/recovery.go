@@ -57,6 +57,8 @@ func (t *term) updateRecovery(ctx context.Context, s *state.Snapshot) (wake time
 		Incarnation: s.Cluster().GetIncarnation(), Compared: compared, Differences: listed, Omitted: uint32(len(all) - len(listed)),
 	}
 	command := &raftlogv1.Command{}
+	// Each call commits at most one command: first the current differences, and in a later call, if the comparison is complete and
+	// found none, the end of the recovery.
 	switch {
 	case !isRecorded(s.Cluster().GetRecovery(), record):
 		command.Kind = &raftlogv1.Command_RecordRecovery{RecordRecovery: record}
@@ -84,6 +86,7 @@ func unfinishedRollouts(s *state.Snapshot) (all []*provisionrv1.RecoveryDifferen
 		var behind []string
 		for slot := range s.SlotsOf(name) {
 			m := s.Machine(slot.GetHolder())
+			// Ignore machines that never served, are leaving, or have a newer configuration than the restored state (Ahead).
 			if state.Served(m) && !findings.Leaves(m) && !s.Ahead(m) && m.GetStatus().GetProvenGeneration() != pool.GetMetadata().GetGeneration() {
 				behind = append(behind, slot.GetMetadata().GetName())
 			}
@@ -116,6 +119,7 @@ func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 // retired. Other entries, such as runs that the snapshot lacks, are always returned.
 func stillRevived(s *state.Snapshot) []*provisionrv1.RecoveryDifference {
 	deletedOrApplied := func(m *provisionrv1.Metadata) bool {
+		// Each restore begins a new incarnation, so a version of the current incarnation was written after the restore.
 		return m == nil || m.GetVersion().GetIncarnation() == s.Cluster().GetIncarnation()
 	}
 	return slices.DeleteFunc(slices.Clone(s.Cluster().GetRecovery().GetRevived()), func(d *provisionrv1.RecoveryDifference) bool {

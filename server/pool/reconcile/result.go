@@ -222,6 +222,8 @@ func (t *term) recordObstacle(a planner.Action, err error) {
 	switch {
 	case err == nil, a.Op == planner.Begin && isDefiniteError(err): // beginFailed has already set the machine's reason.
 		delete(t.Blocked, key)
+	// Change nothing if the action was canceled, if a transient error would replace a stored one, or if a Begin has not failed often
+	// enough to show.
 	case errors.Is(err, context.Canceled), known && !isDefiniteError(err), a.Op == planner.Begin && t.retries[retryKey(a)].failures < showAfterFailures:
 	default:
 		t.Blocked[key] = err.Error()

@@ -53,6 +53,8 @@ func (c executor) proveRoutes(ctx context.Context, a planner.Action) result {
 	var old *provisionrv1.Machine
 	for _, at := range s.OccupiedPlaces(name) {
 		peer := t.working(name, at)
+		// In the place that the slot leaves, prefer the machine that is being replaced. It also serves as the baseline for
+		// compareWithOld.
 		if at == state.PlaceOf(holder) {
 			if works(holder) {
 				peer = holder
@@ -65,6 +67,7 @@ func (c executor) proveRoutes(ctx context.Context, a planner.Action) result {
 				func() *provisionrv1.Failure { return t.checkAgentPort(ctx, peer, t.replacement) })
 		}
 	}
+	// No machine of the pool works in the new place yet, so the routes to related pools are untested too.
 	if old != nil && t.working(name, here) == nil {
 		for _, other := range t.related() {
 			proofs = append(proofs, func() *provisionrv1.Failure { return t.compareWithOld(ctx, old, other) })
@@ -160,6 +163,8 @@ func (t routeCheck) compareWithOld(ctx context.Context, old, other *provisionrv1
 	}
 	for _, n := range toOld {
 		builtIn := n == port.Greeting || n == uint32(t.s.SSHPort(t.replacement))
+		// Losing an application's port is always a failure. Losing the agent's or the SSH port is one only if no connection at all is
+		// possible with the replacement.
 		if !slices.Contains(toReplacement, n) && (!builtIn || len(toReplacement)+len(fromReplacement) == 0) {
 			return t.unreached(other, t.replacement, fmt.Sprintf("port %d does not answer, as it does on %s", n, t.name(old)))
 		}

@@ -95,6 +95,7 @@ func (t *term) run(ctx context.Context) error {
 	defer cancel()
 	t.Logger.Info("reconcile begins", "member", t.Member)
 	began := t.Store.Read().Cluster()
+	// Load balancers are left alone during the recovery from a restored snapshot. A new term starts when the recovery ends.
 	if began.GetRecovery() == nil {
 		t.workers.Go(func() { t.balance(ctx) })
 	}
@@ -190,6 +191,7 @@ func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outco
 		}
 		t.checked = s.Mark()
 	}
+	// checks.Do runs check only if one is due, and check then sets plan. Otherwise plan without checking.
 	if t.Differs == nil || t.checked == s.Mark() || !t.checks.Do(check) {
 		plan = t.Plan(t.view(s), now)
 	}

@@ -91,6 +91,7 @@ func movesForLateness(s *state.Snapshot, m *provisionrv1.Machine, to provisionrv
 	silent := status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE
 	passed := func(deadline *timestamppb.Timestamp) bool { return deadline != nil && !deadline.AsTime().After(now) }
 	switch to {
+	// The phase does not change.
 	case status.GetPhase():
 		return false
 	case provisionrv1.Phase_PHASE_UNREACHABLE:
@@ -99,6 +100,7 @@ func movesForLateness(s *state.Snapshot, m *provisionrv1.Machine, to provisionrv
 		return !silent && (passed(status.GetDeadline()) || passed(status.GetReboot().GetDeadline()))
 	case provisionrv1.Phase_PHASE_TERMINATING:
 		replacement := s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName()
+		// An unreachable replacement is being given up, although nobody has deleted it.
 		return silent && replacement && m.GetMetadata().GetDeleted() == nil
 	}
 	return false

@@ -49,7 +49,9 @@ func (w *planner) haltOnFailure() bool {
 	for _, s := range w.Slots {
 		why, failure := "", s.Failure
 		switch {
+		// The slot has never been in service, or has not been given the newest generation.
 		case !s.Served || s.Wanted != w.Generation:
+		// The generation is not to blame: the machine is in maintenance or audit mode, or its replacement is not permitted yet.
 		case w.inMaintenance(s), findings.Audits(s.Failure), s.Unapproved != nil:
 		case s.Proven != w.Generation:
 			if why = w.failsToProve(s); why == "" && s.Move != nil {
@@ -58,6 +60,7 @@ func (w *planner) haltOnFailure() bool {
 		case w.balancerRejects(s):
 			why = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, poolview.Deadline(w.Policy), findings.Line(s.Unbalanced))
 			failure = s.Unbalanced
+		// The machine passed and then went down. A halt helps only while other machines have yet to finish the change.
 		case othersToCome && w.failsSoonAfter(s):
 			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
 		}
@@ -105,6 +108,8 @@ func (w *planner) inMaintenance(s Slot) bool {
 // recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.
 func (w *planner) recovered() bool {
 	i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed })
+	// The slot that caused the halt is not in the pool any more. Resume only if the cause was a disconnected agent, which may be
+	// unrelated to the generation.
 	if i < 0 {
 		return w.FellSilent
 	}
@@ -141,6 +146,7 @@ func (s Slot) blamesGeneration() bool {
 	switch s.Failure.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		return false
+	// A disconnected agent is attributed to the generation only while the machine has a turn.
 	case silent:
 		return s.Turn != nil
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
@@ -163,11 +169,14 @@ func (w *planner) isPersistent(f *provisionrv1.Failure) bool {
 func (w *planner) overdue(s Slot) bool {
 	deadline := poolview.Deadline(w.Policy)
 	switch {
+	// No deadline applies while the package lock is unresolved, the machine is watched as a canary, or it is still leaving service.
 	case w.Unresolved != nil, !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
 		return false
 	case s.Turn != nil && !s.AtRest:
 		return w.due(poolview.TurnEnds(s.Turn, w.Policy, w.Since))
 	}
+	// A machine that waits for a turn (Want) is not late. Any other is timed from when it fell behind, or from the rollout's start if
+	// that is later.
 	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
 }
 

@@ -32,6 +32,7 @@ type Move struct {
 func (w *planner) failsToMove(s Slot) string {
 	m, fails := s.Move, false
 	switch m.Failure.GetKind() {
+	// The replacement has no failure or is only blocked, so just the deadline below applies.
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 	case provisionrv1.FailureKind_FAILURE_KIND_BOOT:
 		fails = m.Failed >= failedReplacements && m.Failure.GetSince().AsTime().After(w.Since)
@@ -78,6 +79,7 @@ func (w *planner) grantMoves(slots []Slot) {
 		room := budget.MayInterrupt() || s.Want.Kind == HandOver && budget.MayHandOver()
 		switch {
 		case w.Halted != "" && w.Failed != s.Name:
+		// Stop if this machine must go last (rollout.last) while others are still moving, or if no further turn may begin.
 		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(room):
 			return
 		default:

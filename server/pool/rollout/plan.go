@@ -126,6 +126,8 @@ func (w *planner) endTurns() {
 		if !s.WatchedUntil.IsZero() {
 			w.recordWait(forWatch, s.Name, "%s is watched for %s after it started a service", s.Name, Watch(w.Policy)).Until = timestamppb.New(s.WatchedUntil)
 		}
+		// The machine has nothing pending, and is ready (AtRest) or degraded but serving (Finished). The checks must have begun after
+		// its latest report.
 		if s.Turn != nil && (s.AtRest || s.Finished) && w.healthy(s.Reported) {
 			w.step(Step{Op: End, Machine: s.Machine})
 		}
@@ -159,17 +161,24 @@ func (w *planner) grantTurns() {
 		case s.Turn != nil && !s.away() && (s.Want.Kind == Replace || s.Want.Kind == Reboot || s.Want.Kind == HandOver):
 			// It already counts as unavailable.
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
+		// The machine needs no turn, has one, or is about to stop serving anyway.
 		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
 		case s.CannotDrain != nil:
 			w.recordWait(forMachine, s.Name, "%s gets no turn while it cannot be drained: %s", s.Name, findings.Line(s.CannotDrain))
+		// A working machine is to be replaced at another provider or network, which grantMoves decides.
 		case s.Works() && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
 			moving = append(moving, s)
+		// Only a replacement may begin while a job runs, because its drain waits for the job.
 		case s.Busy && s.Want.Kind != Replace && s.Want.Kind != HandOver:
 			w.recordWait(forMachine, s.Name, "%s must finish its job first", s.Name)
+		// During a halt, only a workflow run that is exempt from it (PassesHalt) may interrupt a ready machine.
 		case s.Ready && w.Halted != "" && !s.Want.PassesHalt:
 		case s.Ready:
 			ready = append(ready, s)
+		// From here on, the machine is not ready. Its repair waits if it would apply a paused or halted change. A workflow run can be
+		// exempt from a halt, but not from a pause.
 		case w.Withholds(s.Slot) && (w.Paused != "" || !s.Want.PassesHalt):
+		// The machine is degraded but still serving, so it needs room in the budget like a ready one.
 		case s.Mismatched:
 			ready = append(ready, s)
 		case w.budget.MayRepair():
@@ -177,6 +186,8 @@ func (w *planner) grantTurns() {
 		}
 	}
 	w.grantMoves(moving)
+	// Before sorting, test whether any turn may begin. Prefer a machine with a load balancer problem for that test, because such
+	// machines go first.
 	first := max(0, slices.IndexFunc(ready, func(s Slot) bool { return s.Unbalanced != nil }))
 	if len(ready) == 0 || !w.mayInterrupt(ready[first]) {
 		return
@@ -200,6 +211,7 @@ func (w *planner) mayYetGoFirst(s Slot) bool {
 func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
 	deadline := w.now.Add(poolview.Deadline(w.Policy))
 	w.budget.Remove(s.Slot)
+	// A placeholder on this copy of the slot makes the budget count the turn for the rest of the plan.
 	s.Turn = &provisionrv1.Turn{}
 	w.budget.Add(s.Slot)
 	w.step(Step{Op: Begin, Machine: s.Machine, Kind: kind, Reason: reason, Deadline: deadline})
@@ -219,6 +231,7 @@ func (w *planner) mayBegin(room bool) bool {
 	case !room:
 		w.explainBudget()
 	case !open:
+		// Called only to schedule a plan for when the window opens.
 		w.due(next)
 		w.recordWait(forWindow, "", "the next maintenance window opens at %s", next.Format(time.RFC3339)).Until = timestamppb.New(next)
 	default:
@@ -303,6 +316,7 @@ func (w *planner) resize() {
 
 // markDone notes that the newest generation has reached all machines.
 func (w *planner) markDone() {
+	// The rollout is already done, or has waves or resize steps left, or the pool is empty.
 	if w.Done || w.Settled != w.Generation || w.Members != w.Size || len(w.Slots) == 0 {
 		return
 	}
@@ -310,6 +324,7 @@ func (w *planner) markDone() {
 		return // The pool is not up to date while it is halted, or while the last turn waits for its checks.
 	}
 	for _, s := range w.Slots {
+		// The machine has pending work, has not passed the generation's checks, or has a load balancer problem.
 		if !s.AtRest || s.Proven != w.Generation || s.Unbalanced != nil {
 			return
 		}

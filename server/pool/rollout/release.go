@@ -32,13 +32,17 @@ func (w *planner) release() {
 		}
 	}
 	switch {
+	// No slot has been in service, so waves would protect nothing. A Release without machines covers the whole pool.
 	case !serving && !w.blocksReleaseToEmptyPool():
 		w.step(Step{Op: Release})
+	// Release nothing during a halt, to an empty pool that is blocked, or for a move before rollout.last has determined the order.
 	case w.Halted != "", !serving, w.Moves && !w.KnowsLast():
+	// The generation's package lock has not been resolved yet.
 	case w.Unresolved != nil:
 		w.awaitLock(released, others)
 	case w.Paused != "":
 		w.releaseCorrection(others)
+	// The condition itself has released the generation to failing machines. The next wave is left to a later plan.
 	case w.releaseToFailing(len(released), others):
 	case len(released) == 0 || w.firstWaveIncomplete(len(released)) || w.wavePassed(released):
 		w.releaseWave(len(released), others)
@@ -64,6 +68,8 @@ func (w *planner) releaseCorrection(others []Slot) {
 		case !w.failedBefore(s) || !w.brokenByRollout(s):
 		case s.Turn != nil || !s.Down:
 			machines = append(machines, s.Machine)
+		// A degraded machine that still serves (Mismatched) needs budget for an interruption, and any other for a repair. A later plan
+		// sees the turn and releases the generation.
 		case s.Mismatched && w.budget.For(s.Slot).MayInterrupt(), !s.Mismatched && w.budget.MayRepair():
 			w.beginTurn(s, InPlace, fmt.Sprintf("generation %d may correct it", w.Generation))
 		}
@@ -158,12 +164,15 @@ func (w *planner) releaseWave(released int, others []Slot) {
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Hold != nil })
 	next := others[:min(len(others), waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), released)-released)]
 	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
+	// This wave covers all remaining machines, so release to the whole pool. Old agents that ignore turns prevent that: they apply a
+	// change immediately, so each needs room in the budget first.
 	if len(next) == left && !slices.ContainsFunc(others, ignoresTurns) {
 		w.step(Step{Op: Release})
 		return
 	}
 	var machines []string
 	for _, s := range next {
+		// The slot has no machine with an agent.
 		if s.Machine == "" {
 			continue
 		}

@@ -16,6 +16,7 @@ import (
 func HaltBlocksWorkflow(s *state.Snapshot, m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) bool {
 	pool, status := s.Pool(m.GetSpec().GetPool()), m.GetStatus()
 	r, wanted := pool.GetRollout(), state.Wanted(pool, m)
+	// Nothing is blocked without a halt, or if m caused the halt, may already be interrupted, or has already completed its change.
 	if r.GetHalted() == "" || r.GetFailed() == m.GetSpec().GetSlot() || status.GetTurn() != nil || status.GetProvenGeneration() == wanted {
 		return false
 	}

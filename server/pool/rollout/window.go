@@ -23,6 +23,7 @@ func Within(windows []*provisionrv1.Window, now time.Time) (open bool, next time
 		for day := -1; day <= 7; day++ {
 			from, to := windowOn(w, now.In(zone), day)
 			switch {
+			// No window opens on that day, or it has already closed.
 			case from.IsZero(), !now.Before(to):
 			case !now.Before(from):
 				return true, time.Time{}
@@ -43,6 +44,7 @@ func windowOn(w *provisionrv1.Window, now time.Time, day int) (from, to time.Tim
 		return time.Time{}, time.Time{}
 	}
 	opens, closes := date.Add(sinceMidnight(w.GetFrom())), date.Add(sinceMidnight(w.GetTo()))
+	// The window spans midnight.
 	if !closes.After(opens) {
 		closes = closes.AddDate(0, 0, 1)
 	}

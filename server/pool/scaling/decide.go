@@ -54,6 +54,7 @@ func Decide(in Input, history History, now time.Time) Decision {
 		// The leader is new, or someone else resized the pool.
 		history = History{{in.Size, now}}
 	}
+	// Drop the samples that cannot be the maximum again: those no larger than the current need, and the expired ones.
 	history = slices.DeleteFunc(history, func(s sample) bool { return s.size <= status.Needed || now.Sub(s.at) >= delay })
 	history = append(history, sample{status.Needed, now})
 	if len(history) > 1 {
@@ -94,6 +95,7 @@ func (in Input) need(now time.Time) *provisionrv1.ScalingStatus {
 		status.Needed = in.Policy.GetMax()
 		status.Reason += ", limited by scaling.max"
 	}
+	// A grant's limit stops growth, but does not shrink a pool that is already larger.
 	if in.Ceiling != nil && status.Needed > max(*in.Ceiling, in.Size) {
 		status.Needed = max(*in.Ceiling, in.Size)
 		status.Reason += ", limited by maxMachines in a grant"

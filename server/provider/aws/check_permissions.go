@@ -51,6 +51,7 @@ func (c *accountCheck) checkPermissions(ctx context.Context) {
 	} else {
 		probes = append(probes, c.writeProbes(ctx)...)
 	}
+	// Send all probes before judging any, because one probe's response may deny the action of another.
 	results := make([]error, len(probes))
 	refusals := map[string]bool{}
 	for i, p := range probes {
@@ -102,6 +103,7 @@ func (c *accountCheck) recordProbeResult(ctx context.Context, p probe, result er
 		c.findings.Warn(provider.Permission, p.action, "refused; it is needed only for "+feature.Use, remedy)
 	case refused:
 		c.findings.Missing(provider.Permission, p.action, "refused", remedy)
+	// The dry run would have succeeded, or the request was authorized and only found no such parameter or quota.
 	case result == nil, hasCode(result, "DryRunOperation", "ParameterNotFound", "NoSuchResourceException"):
 		c.findings.OK(provider.Permission, p.action, "allowed")
 	case p.usesPlaceholder && slices.Contains([]provider.ErrorKind{provider.NotFound, provider.Invalid}, kindOfCode(codeOf(result))):

@@ -83,6 +83,8 @@ func (p *connected) createGroup(ctx context.Context, n network, pool string, tag
 		switch {
 		case awssdk.ToString(g.GroupName) != name || awssdk.ToString(g.VpcId) != n.id:
 			continue
+		// The name is taken by a group of another cluster or pool, or by an overflow group where the primary one is wanted, or vice
+		// versa.
 		case !p.ownsTagged(g.Tags, "") || poolOf(g) != pool || tag(g.Tags, provider.TagPool) != tags[provider.TagPool]:
 			return types.SecurityGroup{}, provider.Errorf(provider.Invalid,
 				"there is a security group %s that does not have this cluster's tags: delete or rename it", name)

@@ -128,6 +128,7 @@ func (p *connected) slotDisks(ctx context.Context, r *provisionrv1.LaunchRequest
 func (p *connected) numberLegacyDisk(ctx context.Context, r *provisionrv1.LaunchRequest, all []keptDisk) error {
 	var unnumbered []int
 	for i, d := range all {
+		// The set already has a numbered disk, so no number is inferred.
 		if d.Number != 0 {
 			return nil
 		}
@@ -177,6 +178,7 @@ func (p *connected) tagLegacyDisks(ctx context.Context, i types.Instance) error 
 		return err
 	}
 	for _, d := range all {
+		// Tag only this instance's volumes whose number is known from the device name alone.
 		if d.Holder != awssdk.ToString(i.InstanceId) || d.Number == 0 || tag(d.Raw.Tags, provider.TagDisk) != "" {
 			continue
 		}

@@ -64,6 +64,8 @@ func (p *connected) ensureInstance(ctx context.Context, request *provisionrv1.La
 		if at := slices.IndexFunc(existing, alive); at >= 0 {
 			return existing[at], nil
 		}
+		// All of the machine's instances are terminated. On the first attempt they can only come from this same attempt, which must not
+		// create a second one.
 		if firstAttempt && len(existing) > 0 {
 			return types.Instance{}, terminatedError(id, existing[0])
 		}
@@ -199,6 +201,7 @@ func instanceOf(i types.Instance, machineID string) provider.Instance {
 	instance.Address, _ = netip.ParseAddr(awssdk.ToString(i.PrivateIpAddress)) // the zero Addr if there is no address
 	instance.Public, _ = netip.ParseAddr(awssdk.ToString(i.PublicIpAddress))
 	for _, n := range i.NetworkInterfaces {
+		// Only the primary interface supplies the IPv6 address.
 		if n.Attachment != nil && awssdk.ToInt32(n.Attachment.DeviceIndex) != 0 {
 			continue
 		}

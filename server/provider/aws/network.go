@@ -156,6 +156,7 @@ func (p *connected) findVPC(ctx context.Context, name string) (types.Vpc, error)
 		return types.Vpc{}, provider.Errorf(provider.Invalid,
 			"the account has no default network in region %s: give the id of one", p.config.Spec.GetRegion())
 	}
+	// No VPC matches. List the others only to suggest a name.
 	all, err := p.ec2.DescribeVpcs(ctx, &ec2.DescribeVpcsInput{MaxResults: awssdk.Int32(pageSize)}) // one page is enough for a hint
 	if err != nil {
 		return types.Vpc{}, p.classify(ctx, "list networks", err)

@@ -96,6 +96,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 	}
 	for i, t := range machineTypes {
 		for _, sub := range subnets {
+			// If the server reports no offerings, every type is assumed to be available in every zone.
 			if len(offered) == 0 || offered[sub.zone][t.Name] {
 				machineTypes[i].Places = append(machineTypes[i].Places, driver.Place{Zone: sub.zone, Subnet: sub.id})
 			}
@@ -220,6 +221,7 @@ func (p *connected) checkPlacementGroup(ctx context.Context, placement *provisio
 		// Only spread and partition groups can span zones ("Placement strategies", EC2 User Guide).
 		spansZones := g.Strategy == types.PlacementStrategySpread || g.Strategy == types.PlacementStrategyPartition
 		switch name := awssdk.ToString(g.GroupName); {
+		// A group that is not available can neither be used nor suggested.
 		case g.State != types.PlacementGroupStateAvailable:
 		case name != placement.GetGroup():
 			known = append(known, name)

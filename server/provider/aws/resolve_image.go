@@ -79,6 +79,7 @@ func (p *connected) imageByParameter(ctx context.Context, name, goarch string) (
 
 func (p *connected) imageByID(ctx context.Context, id, goarch string) (image, error) {
 	out, err := p.ec2.DescribeImages(ctx, &ec2.DescribeImagesInput{ImageIds: []string{id}})
+	// These codes mean that there is no such image, which is reported below.
 	if err != nil && !hasCode(err, "InvalidAMIID.NotFound", "InvalidAMIID.Malformed", "InvalidAMIID.Unavailable", "InvalidParameterValue") {
 		return image{}, p.classify(ctx, "find image "+id, err)
 	}

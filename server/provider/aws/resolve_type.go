@@ -89,7 +89,9 @@ func typeOf(info types.InstanceTypeInfo, w *provisionrv1.Wish) driver.Type {
 		unavailable = t.NoSpot
 	}
 	tooSmall := t.MemoryMiB < cmp.Or(h.GetMemoryMib(), defaultMinMemoryMiB)
+	// A Special type is chosen only if the pool names it.
 	t.Special = isSpecialPurpose(info) || unavailable || tooSmall
+	// The pool needs IPv6 and the type lacks it, so offer the type neither as spot nor on demand.
 	if w.GetPlacement().GetIpv6() && info.NetworkInfo != nil && !awssdk.ToBool(info.NetworkInfo.Ipv6Supported) {
 		t.NoSpot, t.NoOnDemand = true, true
 	}

@@ -83,6 +83,8 @@ func (p *connected) defaultRoutes(ctx context.Context, vpc string) (map[string]r
 func defaultRouteOf(table types.RouteTable) routeTarget {
 	for _, r := range table.Routes {
 		switch {
+		// Skip routes that are not the default route, whose target is gone, or that lead to a peered VPC, whose gateways cannot be
+		// used.
 		case awssdk.ToString(r.DestinationCidrBlock) != "0.0.0.0/0", r.State == types.RouteStateBlackhole, r.VpcPeeringConnectionId != nil:
 		case strings.HasPrefix(awssdk.ToString(r.GatewayId), "igw-"):
 			return routeInternet
@@ -124,6 +126,7 @@ func (s subnet) findProblem(wish *provisionrv1.Wish) routingProblem {
 			"the machines' public addresses are useless without a route to an internet gateway",
 			"add that route, name other subnets in the Network, or use no public addresses",
 		}
+	// Machines can reach the mirrors through their public addresses or the proxy.
 	case public, wish.GetNetwork().GetSpec().GetHttpProxy() != "":
 	case s.defaultRoute == routeInternet, s.defaultRoute == routeUnknown && s.public:
 		return routingProblem{

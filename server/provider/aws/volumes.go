@@ -78,6 +78,7 @@ func checkVolume(field string, d *provisionrv1.Disk, gib uint32, root bool) erro
 		return refuse("iops", "a volume of type %s does not support this setting: remove it, or use gp3 or io2", kind)
 	case iops > 0 && !rule.iops.contains(iops):
 		return refuse("iops", "a volume of type %s has %d to %d, not %d", kind, rule.iops.min, rule.iops.max, iops)
+	// The type's minimum IOPS are allowed however small the volume is.
 	case iops > max(rule.maxIOPSPerGiB*gib, rule.iops.min):
 		return refuse("iops", "a volume of type %s has up to %d for each GiB, which makes %d for %d GiB, not %d",
 			kind, rule.maxIOPSPerGiB, rule.maxIOPSPerGiB*gib, gib, iops)

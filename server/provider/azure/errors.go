@@ -116,6 +116,7 @@ func errorFromResponse(what string, status int, code, message string) *provider.
 		kind = provider.RateLimited
 	case status >= http.StatusInternalServerError:
 		kind = provider.Unknown
+	// Keep the kind from kindByCode.
 	case known:
 	case code == "OperationNotAllowed" && strings.Contains(lower, "quota"):
 		kind = provider.QuotaExceeded

@@ -27,6 +27,8 @@ func (p *Provider) Launch(ctx context.Context, launch provider.LaunchRequest) (p
 		return provider.Instance{}, err
 	}
 	disks, err := diskAPI{p}.slotDisks(ctx, r)
+	// A VM exists, so the error must not have a kind, such as Invalid, that promises that there is no instance. Uncertain changes such
+	// kinds to Unknown.
 	if err != nil && vm != nil {
 		err = provider.Uncertain(err)
 	}
@@ -60,6 +62,7 @@ func (p *Provider) readVM(ctx context.Context, machineID string) (*armcompute.Vi
 		return nil, err
 	case got.ID == nil:
 		return nil, provider.Errorf(provider.Unknown, "azure: cannot read the VM of machine %s: the answer is empty", machineID)
+	// A VM has the name, but its tags or region show that it is not this machine's.
 	case p.machineOf(got.Location, got.Tags) != machineID:
 		return nil, nil
 	}
@@ -96,6 +99,8 @@ func startError(vm *armcompute.VirtualMachine) error {
 // reuseOrDeleteVM returns the VM that an earlier call created for the same launch attempt, or nil. It deletes a VM that cannot be used,
 // because it failed to start or has the join token of an earlier attempt. If this attempt's VM failed, it returns that failure.
 func (p *Provider) reuseOrDeleteVM(ctx context.Context, r *provisionrv1.LaunchRequest) (*armcompute.VirtualMachine, error) {
+	// The loop runs at most twice. If the first pass finds an unusable VM, it waits. The second pass deletes the VM if it is still
+	// unusable.
 	for waited := false; ; waited = true {
 		vm, err := p.awaitProvisioning(ctx, r.GetMachineId())
 		switch {
@@ -134,6 +139,8 @@ func (p *Provider) createVM(ctx context.Context, launch provider.LaunchRequest) 
 	_, err = awaitResult(ctx, what, poller, err)
 	kind := provider.KindOf(err)
 	switch {
+	// Looking for a VM would not help: Azure throttles or rejects the credentials, or the request failed for an unknown reason other
+	// than a conflict with a concurrent call.
 	case kind == provider.RateLimited, kind == provider.Unauthorized, kind == provider.Unknown && !accepted && !raced:
 		return nil, err
 	case !accepted:
@@ -141,11 +148,13 @@ func (p *Provider) createVM(ctx context.Context, launch provider.LaunchRequest) 
 		if vm, reuseErr := p.reuseOrDeleteVM(ctx, r); vm != nil || reuseErr != nil {
 			return vm, reuseErr
 		}
+		// A missing image makes the request invalid. Any other missing resource is reported as Unknown, so that the launch is retried.
 		if notFound(err) && strings.Contains(strings.ToLower(err.Error()), strings.ToLower(imageType)) {
 			return nil, provider.InvalidIfMissing(err)
 		}
 		return nil, provider.Reclassify(err, provider.Unknown, provider.NotFound)
 	}
+	// Azure accepted the request, so the VM's own state decides the outcome, even if the operation reported an error.
 	vm, waitErr := p.awaitProvisioning(ctx, r.GetMachineId())
 	switch {
 	case waitErr != nil:

@@ -34,6 +34,7 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 		for _, nic := range nics {
 			id := p.machineOf(nic.Location, nic.Tags)
 			switch i, hasVM := all[id]; {
+			// The interface is not this cluster's, or has a machine's tags without having its name.
 			case id == "" || !strings.EqualFold(deref(nic.Name), nameOf(id)):
 			case hasVM:
 				i.Address = addressOf(nic)
@@ -184,6 +185,7 @@ func (p *Provider) unusedResources(ctx context.Context, stale func(machineID str
 // names a VM's disks after the VM, which distinguishes them from a user's copies with the same tags.
 func (p *Provider) leftoverDiskOwner(d armcompute.Disk) string {
 	id := p.machineOf(d.Location, d.Tags)
+	// ManagedBy names the VM that the disk is attached to.
 	if id == "" || deref(d.ManagedBy) != "" || !strings.HasPrefix(strings.ToLower(deref(d.Name)), nameOf(id)+"_") {
 		return ""
 	}

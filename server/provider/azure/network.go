@@ -61,6 +61,7 @@ func (p *Provider) findNetwork(ctx context.Context, id string) (n armnetwork.Vir
 		if err == nil && !p.inRegion(n.Location) {
 			return n, invalid("virtual network %s is in %s, not in %s", id, deref(n.Location), p.region)
 		}
+		// If the network does not exist, continue only to build a helpful error.
 		if !notFound(err) {
 			return n, err
 		}

@@ -135,6 +135,7 @@ func checkDisks(h *provisionrv1.Hardware) error {
 		switch {
 		case !slices.Contains(known, diskType(d)):
 			return invalid("there is no disk type %q%s", diskType(d), provider.SuggestOrList(diskType(d), known))
+		// Disk 0 is the root disk.
 		case adjustable && n == 0:
 			return invalid("machines cannot boot from %s: choose another rootDisk.type", diskType(d))
 		case !adjustable && d.GetIops()+d.GetThroughputMibps() > 0:
@@ -224,6 +225,7 @@ func (m offerInputs) offer(count int64) (*provisionrv1.Offer, error) {
 	}
 	fellBackToOnDemand := w.GetSpot() != nil && !offer.Choices[0].GetSpot()
 	switch {
+	// Warn about the quota only if the pool names its types, or gets on-demand machines instead of the spot machines that it wants.
 	case firstShortage != "" && (len(h.GetTypes()) > 0 || fellBackToOnDemand):
 		offer.Warnings = append(offer.Warnings, "the region's quota does not allow every choice: "+firstShortage)
 	case len(h.GetTypes()) == 0:

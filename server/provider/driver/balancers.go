@@ -41,6 +41,7 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 		case provider.KindOf(readErr) == provider.NotFound:
 			m.setState(provisionrv1.Membership_STATE_NO_GROUP)
 			m.Detail, err = "", nil
+		// The group could not be read. Keep the state, and record the error below.
 		case readErr != nil:
 		case m.Wanted:
 			err = m.join(ctx, api, report)
@@ -84,13 +85,16 @@ func (m Member) join(ctx context.Context, api provider.Balancer, report *provisi
 	reported := report.GetTargets()[m.Target.GetMachineId()]
 	m.Detail = reported.GetDetail()
 	switch {
+	// The machine is not stored as a member. Only mark it as joining; the next call adds it, after that state has been stored.
 	case !provider.InGroup(m.Membership):
 		m.setState(provisionrv1.Membership_STATE_JOINING)
+	// The balancer does not list the machine, or is draining it.
 	case reported == nil, reported.GetState() == provisionrv1.Membership_STATE_DRAINING:
 		m.setState(provisionrv1.Membership_STATE_JOINING)
 		return api.ChangeTarget(ctx, m.Group, m.Target, provisionrv1.TargetChange_TARGET_CHANGE_ADD)
 	case reported.GetState() == provisionrv1.Membership_STATE_HEALTHY:
 		m.setState(provisionrv1.Membership_STATE_HEALTHY)
+	// The target is not healthy. Only a machine that is still joining gets joinTimeout to pass the health check.
 	case m.State != provisionrv1.Membership_STATE_JOINING:
 		m.setState(provisionrv1.Membership_STATE_UNHEALTHY)
 	case time.Since(m.Since.AsTime()) >= joinTimeout:
@@ -113,12 +117,16 @@ func (m Member) leave(ctx context.Context, api provider.Balancer, report *provis
 			return err
 		}
 		m.setState(provisionrv1.Membership_STATE_OUT)
+	// Begin draining if the stored state or the report shows the machine in the group. Repeat the request if the balancer still reports
+	// a draining machine as healthy.
 	case provider.InGroup(m.Membership), // A report may not show a new target yet.
 		reported != nil && !draining, reported.GetState() == provisionrv1.Membership_STATE_HEALTHY:
 		if err := api.ChangeTarget(ctx, m.Group, m.Target, provisionrv1.TargetChange_TARGET_CHANGE_DRAIN); err != nil {
 			return err
 		}
 		m.setState(provisionrv1.Membership_STATE_DRAINING)
+	// There is nothing left to wait for. Absence from the report ends a drain early only if this balancer lists draining targets
+	// (ShowsDraining).
 	case !draining, timedOut, reported == nil && report.GetShowsDraining():
 		m.setState(provisionrv1.Membership_STATE_OUT)
 	}

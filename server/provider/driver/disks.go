@@ -221,6 +221,7 @@ func SupersedeDisks[V any](all []Disk[V]) {
 		}
 		return cmp.Or(byIdentity(a, b), attachedFirst, b.LastUse.Compare(a.LastUse), cmp.Compare(a.ID, b.ID))
 	})
+	// Go backwards, so that each disk is compared with a predecessor whose number has not been cleared yet.
 	for n, d := range slices.Backward(all) {
 		if n > 0 && d.Legacy && byIdentity(all[n-1], d) == 0 {
 			all[n].Number = 0

@@ -55,11 +55,13 @@ func (p connected) checkEgress(ctx context.Context, w *provisionrv1.Wish, n *net
 	}
 	// If the routes cannot be read, assume the default internet route that every new network has.
 	switch route, err := p.defaultRoute(ctx, w, n); {
+	// The IPv4 default route is unknown, or irrelevant to an IPv6-only subnetwork.
 	case err != nil, ipv6Only(subnets[0]):
 	case route == nil:
 		f.Missing(provider.Route, egressSubject, "network "+n.Name+" has no static default route, so machines may not reach the package mirrors",
 			"unless a peer or a Cloud Router supplies one, add a route to 0.0.0.0/0, or set the Network's httpProxy")
 		return f
+	// The next hop is not the internet gateway but, for example, an appliance or a VPN, which is assumed to lead out.
 	case route.NextHopGateway == "":
 		f.OK(provider.Route, egressSubject, "through route "+route.Name)
 		return f
@@ -127,6 +129,7 @@ func natCoversSubnet(nat *compute.RouterNat, s *compute.Subnetwork) bool {
 		return nat.SourceSubnetworkIpRangesToNat64 == "ALL_IPV6_SUBNETWORKS" || slices.ContainsFunc(nat.Nat64Subnetworks, listed)
 	}
 	listed := func(x *compute.RouterNatSubnetworkToNat) bool {
+		// A gateway that serves only secondary ranges does not cover the machines' own addresses.
 		return baseName(x.Name) == s.Name && !slices.Equal(x.SourceIpRangesToNat, []string{"LIST_OF_SECONDARY_IP_RANGES"})
 	}
 	return strings.HasPrefix(nat.SourceSubnetworkIpRangesToNat, "ALL_SUBNETWORKS_") || slices.ContainsFunc(nat.Subnetworks, listed)

@@ -73,6 +73,7 @@ func (p *Provider) classifyResponse(verb string, e *googleapi.Error) error {
 		return provider.Errorf(provider.NotFound, "gce: cannot %s: %s", verb, message)
 	case e.Code == http.StatusPreconditionFailed && strings.Contains(e.Message, "constraints/"):
 		return provider.Errorf(provider.Invalid, "gce: cannot %s: an organisation policy forbids it: %s", verb, message)
+	// The resource is busy or was changed concurrently, so a retry may succeed, even if the status is 400.
 	case reason == "resourceNotReady", reason == "resourceInUseByAnotherResource",
 		e.Code == http.StatusConflict, e.Code == http.StatusPreconditionFailed:
 		return &provider.Error{Kind: provider.Unknown, Message: fmt.Sprintf("gce: cannot %s: %s", verb, message), Err: e}

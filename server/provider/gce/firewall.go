@@ -54,6 +54,7 @@ func (p *Provider) EnsureFirewall(ctx context.Context, f provider.Firewall) erro
 	if err = cloud.apply(ctx, project, ruleBatch{patch: d.patch}); err == nil {
 		err = cloud.apply(ctx, project, ruleBatch{patch: d.narrow, remove: c.Remove})
 	}
+	// Clean up only after a complete success, and only if the pool is not in other networks too.
 	if addErr == nil && err == nil && !f.OtherNetworks {
 		cloud.deleteRulesInOldNetworks(ctx, project, f.Pool, elsewhere)
 	}
@@ -103,6 +104,7 @@ func (p connected) deleteRulesInOldNetworks(ctx context.Context, project, pool s
 
 // sourceDenials returns the deny rules of the source pools that have no group yet.
 func (p *Provider) sourceDenials(f provider.Firewall, all []*compute.Firewall) (missing []*compute.Firewall) {
+	// The first of f.Pools is the firewall's own pool.
 	for _, source := range f.Pools()[1:] {
 		if len(p.groupOf(source, all)) == 0 {
 			missing = append(missing, p.denyRules(source, p.networkLink(f.Network))...)
@@ -202,6 +204,7 @@ func (p *Provider) deletePoolRules(ctx context.Context, project, pool string) er
 			c.remove = append(c.remove, x)
 		}
 	}
+	// The pool has no group here that instances could use. Only other pools' rules that name it as a source remain.
 	if len(group) == 0 {
 		return cloud.apply(ctx, project, c)
 	}

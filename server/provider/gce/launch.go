@@ -88,6 +88,7 @@ func (p connected) insert(ctx context.Context, r *provisionrv1.LaunchRequest, bo
 		return provider.Instance{}, provider.InvalidIfMissing(p.classify(verb, err))
 	}
 	shouldExist := err == nil || isConflict(err) || alreadyExists(o)
+	// Whether the insert succeeded, conflicted or failed, the lookup decides the result.
 	found, findErr := p.getInstance(ctx, zone, name)
 	switch {
 	case findErr != nil:
@@ -97,8 +98,10 @@ func (p connected) insert(ctx context.Context, r *provisionrv1.LaunchRequest, bo
 			"gce: cannot %s: an instance %s that is not ours exists in %s", verb, name, zone)
 	case found != nil && shouldExist:
 		return instanceOf(found), nil
+	// The operation failed but left an instance. Report Unknown, because the original kind may promise that none exists.
 	case found != nil:
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "%v, but the instance exists", err)
+	// The API has replayed an earlier success for the same request ID, whose instance is gone.
 	case err == nil:
 		return provider.Instance{}, provider.Errorf(provider.Unknown, "gce: cannot %s: it was launched before and was terminated", verb)
 	case isConflict(err):
@@ -221,6 +224,7 @@ func newDisk(r *provisionrv1.LaunchRequest, d *provisionrv1.Disk, n int) *comput
 	if kind := cmp.Or(d.GetType(), c.GetExtra()[diskExtra]); kind != "" {
 		init.DiskType = "zones/" + c.GetZone() + "/diskTypes/" + kind
 	}
+	// Without the machine label, a disk that outlives its machine is never deleted as an orphan.
 	if d.GetKeep() {
 		init.Labels[keptLabel] = init.Labels[machineLabel]
 		delete(init.Labels, machineLabel)

@@ -38,6 +38,7 @@ func (p connected) zoneTypes(ctx context.Context, zone string) (typesByName, err
 		}
 		types := typesByName{}
 		for _, t := range all {
+			// A DEPRECATED type can still be used, unlike an OBSOLETE or DELETED one.
 			if t.Deprecated == nil || t.Deprecated.State == "DEPRECATED" || t.Deprecated.State == "" {
 				types[t.Name] = t
 			}

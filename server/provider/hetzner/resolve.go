@@ -82,6 +82,7 @@ func checkSupported(w *provisionrv1.Wish) error {
 		return invalid("a server takes %d volumes, and hardware.disks has %d", maxVolumes, len(h.GetDisks()))
 	}
 	for i, d := range h.GetDisks() {
+		// The comparison detects any field that is set besides the size and keep.
 		if !proto.Equal(d, &provisionrv1.Disk{SizeGib: d.GetSizeGib(), Keep: d.GetKeep()}) || d.GetSizeGib() > largestVolume {
 			return invalid("disk %d can only have keep and a sizeGib up to %d: volumes have no types and no encryption", i+1, largestVolume)
 		}
@@ -221,6 +222,7 @@ func (p *Provider) resolvePlacement(ctx context.Context, w *provisionrv1.Wish, n
 		return p.addFirewalls(ctx, w.GetPool(), extraFirewalls, c)
 	case len(extraFirewalls) > 0:
 		return invalid("firewalls filter only public addresses: set placement.publicAddress, or remove placement.firewallGroups")
+	// Machines without a public address send outbound traffic through the private network's gateway.
 	case n.gateway() != "":
 		c.Extra[extraGateway] = n.gateway()
 	}
@@ -314,6 +316,7 @@ func sitesOf(t schema.ServerType, zones []string) (sites []schema.ServerTypeLoca
 func machineType(t schema.ServerType, sites []schema.ServerTypeLocation, minRootGiB int) driver.Type {
 	m := driver.Type{RootGiB: t.Disk, MachineType: provider.MachineType{
 		Name: t.Name, CPUs: uint32(t.Cores), MemoryMiB: uint32(t.Memory * 1024), Architecture: t.Architecture, Cost: 2 * soldOutPenalty,
+		// A type that is deprecated in all of these locations is chosen only if the pool names it.
 		Special: !slices.ContainsFunc(sites, func(l schema.ServerTypeLocation) bool { return l.Deprecation == nil }),
 	}}
 	for _, site := range sites {

@@ -71,6 +71,7 @@ func supportedRules(rules []provider.FirewallRule) (set ruleSet, notes []string)
 			}
 		case protocols[r.Protocol] != "":
 			set.add(r)
+		// Hetzner cannot express the protocol. That matters only for a public source, because private traffic is not filtered.
 		case !private:
 			notes = append(notes, fmt.Sprintf("%q holds only in the private network: Hetzner's firewalls pass only tcp, udp, icmp, gre and esp", r))
 		}

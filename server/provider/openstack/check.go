@@ -34,6 +34,7 @@ func (p *Provider) Check(ctx context.Context, wish *provisionrv1.Wish, choice *p
 	}
 	reportService := func(name string, err error) {
 		switch provider.KindOf(err) {
+		// The kind is empty if err is nil.
 		case "":
 			f.OK(provider.Permission, name, "it answers")
 		case provider.Unauthorized:
@@ -134,6 +135,7 @@ func (s *session) checkEgress(ctx context.Context, wish *provisionrv1.Wish) (f p
 		f.Unknown(provider.Route, egressSubject, err.Error())
 	case net.external:
 		f.OK(provider.Route, egressSubject, "network "+net.name+" is external")
+	// A gateway may exist outside this project's view: some port has its address, or another project owns the network.
 	case router == nil && (hasGatewayPort || net.owner != s.project):
 		f.Unknown(provider.Route, egressSubject, "the gateway of network "+net.name+" is no router that this project can see")
 	case router == nil:

@@ -82,6 +82,7 @@ func (s *session) findNetwork(ctx context.Context, spec *provisionrv1.NetworkSpe
 	if tagged, ok, err := withTag("network", wanted, all, func(n neutronNetwork) []string { return n.Tags }); err != nil {
 		return resolvedNetwork{}, err
 	} else if ok {
+		// With an empty name, choose requires exactly one of the tagged networks to be internal.
 		all, wanted = tagged, ""
 	}
 	chosen, err := choose("network", wanted, all,

@@ -137,6 +137,7 @@ func unfitFlavor(f flavors.Flavor, h *provisionrv1.Hardware, image *images.Image
 	switch {
 	case f.RAM < image.MinRAMMegabytes:
 		return fmt.Sprintf("it has %d MiB of memory, less than the %d that image %s needs", f.RAM, image.MinRAMMegabytes, image.Name)
+	// The root disk is a volume, so the size of the flavor's own disk does not matter.
 	case needsVolume(h, f):
 		return ""
 	case f.Disk < int(h.GetDiskGib()):

@@ -165,12 +165,14 @@ func (s *session) negotiateMicroversion(ctx context.Context) error {
 	if err != nil {
 		failure := classify(cause, "asking for the versions of the compute API")
 		_, unanswered := errors.AsType[net.Error](cause)
+		// Fail the login on a transient error. Otherwise the session, which is cached, would never use microversions.
 		if unanswered || statusCode(cause) >= http.StatusInternalServerError || provider.KindOf(failure) == provider.RateLimited {
 			return failure
 		}
 		return nil // an API without microversions
 	}
 	minor := min(supported.MaxMinor, wantedMinor)
+	// The cloud supports no microversion that this provider can use, so request none.
 	if supported.MaxMajor != 2 || minor < supported.MinMinor {
 		return nil
 	}

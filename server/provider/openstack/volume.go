@@ -95,6 +95,7 @@ func (s *session) markVolumes(ctx context.Context, server *servers.Server, delet
 		if temporary {
 			metadata[keyMachine] = machineID
 		} else {
+			// The server is a surplus copy or never booted.
 			if duplicate || server.LaunchedAt.IsZero() {
 				number = 0 // Disk 0 is never attached again; the slot does not need this data.
 			}
@@ -130,6 +131,7 @@ func diskNumbers(server *servers.Server, all []*volumes.Volume) map[string]int {
 		case v.Name == server.ID+"-blank-vol":
 			found[v.ID] = next
 			next++
+		// A server without an image has booted from a volume, which is its first device.
 		case n == 0 && len(server.Image) == 0:
 			found[v.ID] = 0
 		}
