@@ -35,6 +35,8 @@ func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	seen, known := p.Presence[id]
 	switch pruned := p.memoryOf(id).Pruned; {
 	case !slices.Contains([]provisionrv1.Phase{booting, joining, converging, ready, degraded}, status.GetPhase()):
+	// Outage detection depends on other agents. If a ready machine's agent is backing off, they can only postpone its timer, which
+	// is safe.
 	case known && !seen.Connected && (!seen.BacksOff || status.GetPhase() != ready):
 		// An interruption is under way or pending: a reboot, an announced or unapproved replacement, the reclaiming of spot capacity,
 		// or an agent upgrade. Or the machine is being watched as a canary.
