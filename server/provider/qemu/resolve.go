@@ -55,6 +55,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 	if accelerator == tcg {
 		c.PriceClass = "this host, emulated"
 	}
+	// Record the accelerator only if the choice is final. KVM is provisional until a test boot has shown that it works on this host.
 	if final {
 		c.Extra = map[string]string{provider.AcceleratorKey: accelerator}
 	}
@@ -84,6 +85,7 @@ func (p *Provider) Resolve(ctx context.Context, w *provisionrv1.Wish) (*provisio
 		offer.Warnings = append(offer.Warnings,
 			"this host's processor has no virtualization that QEMU can use: machines are emulated, and take a minute to boot")
 	}
+	// The warning about a missing boot loader concerns only images that this host builds, not downloaded ones.
 	if warning := image.NoLoader(); warning != "" && w.GetImage().GetUrl() == "" {
 		offer.Warnings = append(offer.Warnings, warning)
 	}
@@ -195,6 +197,7 @@ func (p *Provider) validate(launch provider.LaunchRequest) (*launchOptions, erro
 	}
 	h := request.GetHardware()
 	o := &launchOptions{network: network, seed: seed, cpus: cpus(h), memoryMiB: memory(h), disk: int64(h.GetDiskGib()) << 30}
+	// The default size is for built images only, not for an image that is downloaded from a URL.
 	if o.disk == 0 && request.GetImage().GetUrl() == "" {
 		o.disk = defaultDiskGiB << 30
 	}

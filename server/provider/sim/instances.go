@@ -73,6 +73,7 @@ func (c *Cloud) add(key machineKey, r provider.LaunchRequest, address netip.Addr
 	c.instances[i.ProviderID] = i
 	c.byMachine[key] = append(c.byMachine[key], i.ProviderID)
 	c.launches[key.machine]++
+	// Give a spot machine a random lifetime, after which the cloud reclaims it.
 	if r.Request.GetChoice().GetSpot() && c.ReclaimPerHour > 0 {
 		lifetime := time.Duration(c.random("reclaim", key.machine).ExpFloat64() / c.ReclaimPerHour * float64(time.Hour))
 		lifetime = min(lifetime, 1000*time.Hour) + c.noticePeriod()
@@ -118,6 +119,7 @@ func (c *Cloud) runMachine(ctx context.Context, i *Instance, m Machine) {
 
 // remove deletes an instance. If terminate is set, the machine cannot be launched again.
 func (c *Cloud) remove(i *Instance, terminate bool) {
+	// The instance has already been removed.
 	if c.instances[i.ProviderID] != i {
 		return
 	}
@@ -129,6 +131,7 @@ func (c *Cloud) remove(i *Instance, terminate bool) {
 		delete(c.byMachine, key)
 	}
 	delete(c.usedAddresses, i.Address)
+	// Simulate eventual consistency: lists keep showing the deleted instance for a while.
 	if lag := c.lag(i, "hidden"); lag > 0 {
 		i.hidden = time.Now().Add(lag)
 		c.stillListed = append(c.stillListed, i)
@@ -170,6 +173,7 @@ func (c *Cloud) page(cluster, after string, size int) (page []provider.Instance,
 		}
 		listed := i.Instance
 		noticeDue := !i.Reclaimed.IsZero() && !now.Before(i.Reclaimed.Add(-defaultNoticePeriod))
+		// If UnlistedNotice is set, only the machine itself gets the notice, as on Azure.
 		if noticeDue && listed.Notice == nil && c.UnlistedNotice == 0 {
 			listed.Notice = &provisionrv1.Notice{Kind: "spot", At: timestamppb.New(i.Reclaimed), Message: "the capacity is reclaimed"}
 		}

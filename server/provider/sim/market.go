@@ -199,6 +199,7 @@ func (c *Cloud) imageFor(w *provisionrv1.Wish, architecture string) (string, err
 		if slices.Contains(builds, id) {
 			return id, nil
 		}
+		// An ID must match a build exactly. Only a name is matched as a pattern, against the images that have a build.
 		if id != "" || len(builds) == 0 {
 			continue
 		}

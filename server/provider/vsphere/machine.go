@@ -109,6 +109,7 @@ func (m *machine) instance() provider.Instance {
 	switch {
 	case m.poweredOn():
 		i.State = provider.Running
+	// A reachable VM without tags is still being cloned.
 	case !m.tagged && m.whyUnreachable() == "":
 		i.State = provider.Starting
 	}
@@ -195,6 +196,7 @@ func (p vmAPI) FindInstances(ctx context.Context, machineID, _ string) (all []dr
 		all = append(all, driver.Instance[*machine]{ID: m.ref.Value, Raw: m})
 	}
 	found, err := p.findByUUID(ctx, s, p.uuidOf(machineID))
+	// There is nothing to add if the search failed, found no VM, or found a VM that is already listed.
 	if err != nil || found == nil || slices.ContainsFunc(listed, func(m *machine) bool { return m.ref == *found }) {
 		return all, err
 	}
