@@ -16,6 +16,7 @@ type Range struct {
 // RangeOf parses and validates a network's range.
 func RangeOf(n *provisionrv1.Network) (Range, *errs.Error) {
 	name, spec := n.GetMetadata().GetName(), n.GetSpec()
+	// The provider has not reported the range of this unmanaged network yet.
 	if spec.GetCidr() == "" && !spec.GetManaged() && spec.GetProvider() != "" {
 		return Range{}, nil
 	}
@@ -98,6 +99,7 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 		}
 	}
 	for next = next.Next(); r.Prefix.Contains(next); next = next.Next() {
+		// An unknown instance runs at a provider but has no record, because the state was restored from an older snapshot.
 		if r.Usable(next) && s.HolderElsewhere(name, next.String(), "") == "" && !s.usedByUnknownInstance(next.String()) {
 			return next, nil
 		}

@@ -51,6 +51,7 @@ func (tx *Tx) CarryProofs(pool string, c *Carry, chosen func(*provisionrv1.Machi
 			next = &carriedMachine{stored: stored, carry: c}
 		}
 		switch index := int(stored.GetSpec().GetIndex()); {
+		// The machine is not chosen and has no earlier carry, so it needs no entry.
 		case next == nil:
 		case index >= len(machines):
 			machines = append(machines, make([]*carriedMachine, index+1-len(machines))...)

@@ -121,6 +121,7 @@ func (c *dnsChangeLog) publish(publication uint64) {
 		left -= c.sizes[drop]
 	}
 	if drop > 0 {
+		// Drop whole publications only: extend the cut to the last row of the publication that it falls in.
 		c.since = c.number[drop-1]
 		drop, _ = slices.BinarySearch(c.number, c.since+1)
 		c.size -= sum(c.sizes[:drop])

@@ -29,6 +29,7 @@ func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machin
 		wasOnOtherKeptDisk := func(was *provisionrv1.Filesystem) bool {
 			return was.GetPath() == f.GetPath() && was.GetDisk() != f.GetDisk() && slices.Contains(KeptDisks(hardware), was.GetDisk())
 		}
+		// Disk 0 means that the file system names a device instead of one of hardware.disks.
 		movesOffKeptDisk := f.GetDisk() != 0 && slices.ContainsFunc(proven.GetFilesystems(), wasOnOtherKeptDisk)
 		if lacksDisk || movesOffKeptDisk {
 			return true

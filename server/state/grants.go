@@ -24,6 +24,7 @@ func GrantBeyond(grant, other *provisionrv1.Grant) (rights []string) {
 	compare("network", (*provisionrv1.Grant).GetNetworks)
 	compare("name", (*provisionrv1.Grant).GetNames)
 	compare("demand URL", (*provisionrv1.Grant).GetDemandUrls)
+	// A grant that lists no networks allows its providers' default networks. A grant that lists networks allows only the listed ones.
 	if len(grant.GetProviders()) > 0 && len(grant.GetNetworks()) == 0 && len(other.GetNetworks()) > 0 {
 		rights = append(rights, "the default networks")
 	}

@@ -69,6 +69,7 @@ func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
 	}
 	start, _ := slices.BinarySearchFunc(s.meta.events, s.Version().GetIncarnation(), func(e *provisionrv1.Event, incarnation uint64) int {
 		v := e.GetVersion()
+		// The final -1 sorts the events at index after before the target, so that they are skipped too.
 		return cmp.Or(cmp.Compare(v.GetIncarnation(), incarnation), cmp.Compare(v.GetIndex(), after), -1)
 	})
 	return slices.Values(s.meta.events[start:])

@@ -94,7 +94,9 @@ func (w Work) holdsUntil(m *provisionrv1.Machine) (time.Time, bool) {
 	switch state := part.GetState(); {
 	case w.Running():
 		return part.GetDeadline().AsTime().Add(holdSlack), w.needsHold(m)
+	// No hold: the run has not started on this machine, or the run is paused.
 	case part.GetStarted() == nil, w.Run.GetState() == runstate.Paused:
+	// A failed machine stays held only if undo steps are going to run on it.
 	case state == runstate.Failed:
 		return part.GetEnded().AsTime().Add(undoWithin), w.undoFollows()
 	case state == runstate.Pending, state == runstate.Waiting:
@@ -112,14 +114,20 @@ func (w Work) needsHold(m *provisionrv1.Machine) bool {
 	if at >= len(steps) {
 		return false // All steps are done, and the agent must prove the machine again.
 	}
+	// Walk back from the current step, looking for a command with no step after it that ends the hold.
 	for i, step := range slices.Backward(steps[:at+1]) {
 		switch action := step.GetAction(); {
+		// A step that is neither a wait nor an action is a command.
 		case step.GetWait() == nil && action == "":
 			return true
+		// Waiting for a duration or for a check does not end the hold, so keep looking.
 		case step.GetWait().GetFor() != nil, step.GetWait().GetCheck() != nil:
+		// Any other step that has already finished has ended the hold.
 		case i < at:
 			return false
+		// The current step disposes of the machine, so an earlier command's hold continues.
 		case action == "replace", action == "remove":
+		// Any other current step ends the hold, except a reboot that has not happened yet (the boot ID is unchanged).
 		case !NeedsReboot(step, m), w.Machine.GetBootId() != m.GetStatus().GetAgent().GetBootId():
 			return false
 		}
@@ -133,6 +141,7 @@ func (w Work) undoFollows() bool {
 	if w.Step.GetUndoes() || len(spec.GetMachines().GetUndo()) == 0 {
 		return false
 	}
+	// Outcome is the state in which the run will end after its undo steps. If it is set, the undo is already decided.
 	if w.Run.GetOutcome() != "" {
 		return true
 	}

@@ -50,7 +50,9 @@ func (s *Snapshot) joinsByAdoption(m *provisionrv1.Machine) bool {
 func (s *Snapshot) UnusedJoinTokens(now time.Time) (unused []*provisionrv1.UnusedJoinToken) {
 	for t := range s.JoinTokens() {
 		m := s.Machine(t.GetId())
+		// A server's token works until it expires or the server that used it has become a member.
 		admitsServer := t.GetExpires().AsTime().After(now) && s.Member(t.GetUsedBy()) == nil
+		// An adoption token works until the machine's agent has connected for the first time.
 		admitsMachine := s.AdoptionToken(t.GetId()) != nil && !m.GetStatus().GetSessionSeen()
 		if admitsServer || admitsMachine {
 			unused = append(unused, &provisionrv1.UnusedJoinToken{
@@ -106,6 +108,7 @@ func (s *Snapshot) tokensOfLaunches() (tokens []*raftlogv1.JoinToken) {
 			}
 		}
 	}
+	// The temporary machines that bake images join with tokens too.
 	for b := range s.Bakes() {
 		if b.GetLaunch() != nil {
 			keep(b.GetId(), b.GetLaunch().GetAttempt(), false)

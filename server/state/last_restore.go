@@ -40,6 +40,7 @@ func (s *Snapshot) KeepsConfiguration(m *provisionrv1.Machine) bool {
 // launched after the snapshot was taken. That is so if the state has no such machine, or has it as gone although nobody deleted it or
 // declared it lost.
 func (s *Snapshot) Unaccounted(id string) bool {
+	// Nothing was lost if there has been no restore. A machine that bakes an image is accounted for by its bake's record.
 	if s.RestoreID() == 0 || s.Bake(id) != nil {
 		return false
 	}

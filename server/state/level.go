@@ -136,6 +136,7 @@ func Lower(m proto.Message, level uint32) (cleared bool) {
 		case proto.GetExtension(f.Options(), provisionrv1.E_SinceLevel).(uint32) > level:
 			r.Clear(f)
 			cleared = true
+		// Scalars have no nested fields, and maps are not searched.
 		case f.Kind() != protoreflect.MessageKind || f.IsMap():
 		case f.IsList():
 			for i := range v.List().Len() {

@@ -52,6 +52,7 @@ func (s *Snapshot) LockPending(p *provisionrv1.Pool) bool {
 func (s *Snapshot) PreviousLock(p *provisionrv1.Pool) *provisionrv1.PackageLock {
 	for _, r := range slices.Backward(slices.Collect(s.Revisions(p.GetMetadata().GetName()))) {
 		switch {
+		// Skip the pending generation itself, and later ones.
 		case r.GetGeneration() >= p.GetMetadata().GetGeneration():
 		case !Locked(r.GetSpec()):
 			return nil

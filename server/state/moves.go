@@ -46,6 +46,7 @@ func (s *Snapshot) switchedToDefaultNetwork(p *provisionrv1.Pool, at Place) bool
 	var next *provisionrv1.Revision
 	for _, r := range slices.Backward(slices.Collect(s.Revisions(p.GetMetadata().GetName()))) {
 		if spec.At(r.GetSpec(), at.Provider).GetNetwork() == at.Network {
+			// next is the revision that removed the network's name, or nil if that change is not stored yet.
 			return next == nil || !defaultNetwork.GetCreated().AsTime().After(next.GetAt().AsTime())
 		}
 		next = r
@@ -63,6 +64,7 @@ func (s *Snapshot) GenerationOn(wanted *provisionrv1.Pool, m *provisionrv1.Machi
 	}
 	packagesFit := !Locked(wanted.GetSpec()) || SamePlatform(wanted.GetSpec(), m.GetSpec())
 	suits := s.Misplaced(wanted, m) == "" && !s.MountsOtherDisks(wanted, m) && packagesFit
+	// A machine cannot stay on its proven generation if that revision is no longer stored.
 	if suits || s.Revision(m.GetSpec().GetPool(), proven) == nil {
 		return generation
 	}

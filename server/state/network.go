@@ -34,6 +34,7 @@ func copyProviderValues(present *provisionrv1.Network, newSpec *provisionrv1.Net
 	if !sameProvider || !sameNetwork {
 		return
 	}
+	// From here on, a field that is set in oldSpec but empty in written, the user's own version, was filled in by the provider.
 	unmanaged := !newSpec.GetManaged() && !oldSpec.GetManaged()
 	if newSpec.GetCidr() == "" && written.GetCidr() == "" && unmanaged {
 		newSpec.Cidr = oldSpec.GetCidr()

@@ -23,6 +23,7 @@ func ChangedLocationField(before, after *provisionrv1.Provider) string {
 			moved = "spec." + kind + "." + f.JSONName()
 		}
 	}
+	// A provider that keeps its machines in memory loses them with any change of its spec.
 	if moved == "" && spec.Traits(after).GetInMemory() && !proto.Equal(before.GetSpec(), after.GetSpec()) {
 		return "spec." + kind
 	}
@@ -72,6 +73,7 @@ func StatusAfter(p *provisionrv1.Provider, reached string, hasMachines bool) *pr
 		return &provisionrv1.ProviderStatus{Account: reached}
 	case recorded == "":
 		return nil
+	// The credentials lead to another account. Keep the recorded account, and store the mismatch for [AccountFault].
 	default:
 		return &provisionrv1.ProviderStatus{Account: recorded, OtherAccount: reached}
 	}

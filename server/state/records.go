@@ -127,6 +127,7 @@ func (r *Records) Changed(after *Records) iter.Seq[string] {
 		if r == after {
 			return
 		}
+		// Walk both sorted lists together. order is negative for a name that only r has, and positive for a name that only after has.
 		var i, j int
 		for i < r.Len() || j < after.Len() {
 			var order int

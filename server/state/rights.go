@@ -39,6 +39,7 @@ func (r *Rights) add(g *provisionrv1.Grant, limit provisionrv1.Role) {
 	if g.GetRole() > limit {
 		g = &provisionrv1.Grant{Pool: g.Pool, Role: limit}
 	}
+	// Ignore a grant that names no pool, or that does not raise the role on its pool.
 	if g.GetPool() == "" || g.Role <= r.RoleOn(g.Pool) {
 		return
 	}

@@ -76,6 +76,7 @@ func sharesFields(a, b proto.Message, except ...string) bool {
 	for i := range one.NumField() {
 		x, y, same := one.Field(i), other.Field(i), true
 		switch {
+		// Skip unexported fields, which are protobuf's internal state.
 		case !x.CanSet():
 		case x.Kind() == reflect.Slice, x.Kind() == reflect.Map:
 			same = x.Len() == y.Len() && x.Pointer() == y.Pointer()

@@ -181,6 +181,7 @@ func (tx *Tx) write(t Table, id string, row any) {
 	tx.meta.rowsWritten++
 	indexes := tx.indexes[t.number()]
 	before := tx.set(indexes[0].tree, id, row)
+	// Record the write for [Snapshot.Diff], unless the table is excluded from it. Writes of proofs have a list of their own.
 	if t&undiffed == 0 {
 		tx.meta.writes = tx.meta.writes.prepend(Write{
 			Table:    t,

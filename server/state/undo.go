@@ -18,6 +18,7 @@ func (s *Snapshot) undoneGenerations(pool string) map[uint64]bool {
 	var undo *provisionrv1.Revision
 	var rejected []*provisionrv1.Revision
 	for _, r := range slices.Backward(slices.Collect(s.Revisions(pool))) {
+		// The loop runs newest first. This revision lies between the undo that was seen last and its target.
 		if undo != nil && r.GetGeneration() > undo.GetUndo().GetTo() {
 			undone[r.GetGeneration()] = true
 			if r.GetUndo() == nil && !SameOnMachines(r, undo) {
@@ -56,9 +57,12 @@ func (s *Snapshot) undoTarget(p *provisionrv1.Pool, undone map[uint64]bool) *pro
 		differs := s.Differs(current, r)
 		changedSince = changedSince || differs
 		switch {
+		// Only a revision that was proven on all machines and not undone can be a target.
 		case !r.GetProven(), undone[r.GetGeneration()]:
+		// This revision has the current configuration, which has therefore been proven. Look further back.
 		case !changedSince:
 			currentIsProven = true
+		// An older revision with the current configuration is the target only while the pool has yet to finish returning to it.
 		case differs || !currentIsProven:
 			return r
 		}

@@ -79,6 +79,7 @@ func (s *Snapshot) VpnAllocator(v *provisionrv1.Vpn) (*VpnAllocator, *errs.Error
 // Allocate takes the next address. It fails with kind Exhausted if there is none.
 func (r *VpnAllocator) Allocate() (string, *errs.Error) {
 	free := r.next
+	// Jump to the next gap, which is the first free address after this run of used addresses.
 	if r.state.inUse(free) {
 		free = vpnAddress{}
 		r.state.tree(tableVpnGaps, idIndex).AscendGreaterOrEqual(newEntry(string(r.next.key()), nil), takeOne(&free, string(key(r.next.vpn))))

@@ -130,6 +130,7 @@ func (s *Snapshot) Works() map[string]Work {
 			if !w.Running() && !w.Settles && !waits {
 				continue
 			}
+			// A step without waves needs the reconciler only for a reboot or a replacement.
 			if w.Action = s.disruption(w); w.Action == "" && !InTurns(r, step) {
 				continue
 			}

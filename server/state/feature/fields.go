@@ -20,6 +20,7 @@ func sinceLevel(m protoreflect.Message) (level uint32) {
 		since, gated := gates[f.Number()]
 		level = max(level, since)
 		switch {
+		// Nothing below this field has a since_level.
 		case !gated, messageOf(f) == nil:
 		case f.IsMap():
 			for _, v := range v.Map().Range {

@@ -26,6 +26,7 @@ func WrittenFor(s *state.Snapshot, w *provisionrv1.Workflow) meaning.Release {
 func RunWrittenFor(s *state.Snapshot, run *provisionrv1.WorkflowRun) meaning.Release {
 	w := s.Workflow(run.GetWorkflow())
 	switch {
+	// The run has not started, or the cluster is still at the level of release 0.2.0, so the workflow alone decides.
 	case run.GetStarted() == nil, s.FeatureLevel() < valuesLevel:
 		return WrittenFor(s, w)
 	case s.FeatureLevel() >= state.LevelMeanings:

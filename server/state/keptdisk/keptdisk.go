@@ -70,12 +70,14 @@ func (d Disk) Content(s *state.Snapshot) Content {
 		return d.inSet(s, c.GetProvider(), c.GetSet()) && c.GetNumber() == d.GetNumber() && isCurrent(data, c.GetOnto())
 	}
 	switch {
+	// The records say nothing about this disk (number 0 is a root disk), so it is current only if it is attached to a machine.
 	case unrecorded && d.GetMachine() != "":
 		return Current
 	case unrecorded:
 		return NotCopied
 	case d.inSet(s, data.GetProvider(), data.GetSet()) && isCurrent(data, d.GetNumber()):
 		return Current
+	// Set numbers grow with each move, and the slot has not switched to this set.
 	case d.GetSet() > data.GetSet():
 		return Unfinished
 	case !d.HasTwin && slices.ContainsFunc(data.GetCopied(), isCopied):
@@ -137,6 +139,7 @@ func (d Disk) CheckUnused(s *state.Snapshot) *errs.Error {
 	switch {
 	case hasCurrentData && Blocked(s, slot):
 		return inUse("it has the current data, for which the slot is waiting").WithHint("%s", next.Block.Remedy)
+	// If the slot has no record of its data, assume that the disk that its next machine would attach is current.
 	case hasCurrentData, forNextMachine && replace.Data(s, slot) == nil:
 		return inUse("the slot is between two machines, and this disk has its current data")
 	case forNextMachine && next.Copies:
@@ -163,6 +166,7 @@ func nextMachine(s *state.Snapshot, slot string) (replace.Decision, bool) {
 		return replace.Decision{}, false
 	}
 	holder := s.Machine(row.GetHolder())
+	// The slot's machine has not been launched yet, so it is itself the next machine.
 	if holder != nil && holder.GetStatus().GetLaunch() == nil {
 		return replace.By(s, holder), true
 	}

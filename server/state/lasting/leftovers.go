@@ -25,6 +25,7 @@ func Leftovers(s *state.Snapshot, user string, now time.Time) (all []*provisionr
 		}
 	}
 	for _, k := range kinds {
+		// This kind ends when the user loses the necessary right, so it is never a leftover.
 		if k.howItEnds != "" {
 			continue
 		}

@@ -22,6 +22,7 @@ const None = provisionrv1.Permission_PERMISSION_UNSPECIFIED
 func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permission {
 	pool, status := s.Pool(l.Pool), l.Machine.GetStatus()
 	switch poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil; {
+	// The machine has never been ready, so no clients or data depend on it.
 	case !state.Served(l.Machine) && status.GetPhase() != provisionrv1.Phase_PHASE_READY:
 		return provisionrv1.Permission_PERMISSION_UNUSED
 	case poolDeleted && pool.GetFleet().GetExpired():
@@ -39,6 +40,7 @@ func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permissi
 // from the newest generation and from the machine's target generation.
 func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission provisionrv1.Permission) {
 	newest, reached := s.CurrentRevision(pool), s.CurrentRevision(s.PoolAt(pool, state.Wanted(pool, l.Machine)))
+	// The machine is beyond the pool's size. safety.protect forbids its deletion even if that was approved.
 	if l.Surplus {
 		if state.Protected(pool) {
 			return None
@@ -81,11 +83,13 @@ func (l Loss) automaticPermission(s *state.Snapshot, pool *provisionrv1.Pool, no
 // reports, or "" if the instance is running.
 func PlannedEnd(pool *provisionrv1.Pool, m *provisionrv1.Machine, instanceState string, now time.Time) provisionrv1.Permission {
 	switch notice := m.GetStatus().GetNotice(); {
+	// The instance is still running.
 	case instanceState == "":
 	case provider.TakesAway(notice) && !notice.GetAt().AsTime().After(now):
 		return provisionrv1.Permission_PERMISSION_NOTICE
 	case m.GetStatus().GetLaunch().GetChoice().GetSpot() && instanceState == findings.InstanceUnlisted:
 		return provisionrv1.Permission_PERMISSION_NOTICE // A spot instance has vanished, and its notice may have been missed.
+	// The pool's machines exist for one job each, and the pool does not ask to start stopped machines again.
 	case len(pool.GetSpec().GetJobs().GetDone()) > 0 && pool.GetSpec().GetSafety().GetWhenStopped() != "start":
 		return provisionrv1.Permission_PERMISSION_JOB
 	}

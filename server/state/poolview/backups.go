@@ -75,6 +75,7 @@ func BackupWarning(s *state.Snapshot, p *provisionrv1.Pool, m *provisionrv1.Mach
 		w.Subject = BackupOverdue
 		w.Cause = strings.TrimSuffix("none is younger than "+spec.FormatDuration(maxAge)+": "+w.Cause, ": ")
 	}
+	// The backup has neither failed nor is overdue, but the agent may have found it suspect.
 	if w.Cause == "" {
 		w.Subject, w.Cause = BackupSuspect, m.GetStatus().GetFacts().GetBackup().GetSuspect()
 		w.Next, w.Command = "no new machine and no drill starts from it", "provisionr backup list "+slot.GetMetadata().GetName()
@@ -217,5 +218,6 @@ func LastSafeBackup(s *state.Snapshot, slot string) *timestamppb.Timestamp {
 func OnOwnDisk(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	dir := repository.Backups(s, p).GetRepository()
 	elsewhere := func(provider string) bool { return s.Provider(provider).GetSpec().GetLocal() == nil }
+	// The default repository is outside the machines only if all of them run at local providers.
 	return strings.HasPrefix(dir, "/") && (dir != spec.LocalRepository || slices.ContainsFunc(spec.Providers(p.GetSpec()), elsewhere))
 }

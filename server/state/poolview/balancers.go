@@ -73,10 +73,12 @@ func BalancerWait(s *state.Snapshot, m *provisionrv1.Machine) string {
 	for _, record := range m.GetStatus().GetLoadBalancers() {
 		name, description := record.GetGroup().GetName(), findings.Membership(record)
 		switch {
+		// The machine has been replaced, but may keep serving for a limited time.
 		case record.GetState() == healthy && !overlapsUntil(s, m).IsZero():
 			return fmt.Sprintf("it stays in load balancer %s until its replacement is healthy, for %s at most", name, maxOverlap)
 		case record.GetState() == drainingOut && record.GetError() == "":
 			return fmt.Sprintf("it drains from load balancer %s, for %s at most", name, provider.DrainTimeout(record.GetGroup()))
+		// Withdrawn means that the machine is being interrupted or removed, and Drained that the group sends it no requests.
 		case Withdrawn(m) && !Drained(record):
 			return strings.TrimSuffix(fmt.Sprintf("it leaves load balancer %s: %s", name, cmp.Or(record.GetError(), record.GetDetail())), ": ")
 		case !Withdrawn(m) && Serves(m) && record.GetState() != healthy && record.GetState() != noGroup:

@@ -71,6 +71,7 @@ func (s *survey) conditions(now time.Time) ([]*provisionrv1.Condition, *provisio
 	unavailable := cmp.Or(deleting, s.shortage(), s.failingCheck)
 	outdated := cmp.Or(deleting, s.recovery(), halt, s.failingLock(), s.unfinishedRollout(), s.restart, s.failingCheck)
 	goalLooksAvailable := s.goal.Condition == Available && unavailable == nil
+	// Before reporting success, check that the agents of the ready machines are really connected.
 	if outdated == nil || goalLooksAvailable {
 		silence := s.disconnectedAgent() // Checked last, because listing the connected agents is expensive.
 		outdated = cmp.Or(outdated, silence)
@@ -147,6 +148,7 @@ func (s *survey) shortage() *obstacle {
 
 // unfinishedRollout returns nil once enough machines have proven the generation, and none is behind.
 func (s *survey) unfinishedRollout() *obstacle {
+	// The rollout is behind if a machine lacks the generation, or if the generation has not been released to the whole pool.
 	behind := s.behind > 0 || state.Wanted(s.pool, nil) < s.goal.Generation
 	if !behind && s.enoughProven() && !s.awaitsLock() {
 		return nil
@@ -158,8 +160,10 @@ func (s *survey) unfinishedRollout() *obstacle {
 	}
 	o := newObstacle(machinesBehind, "%s", join(progress, cmp.Or(s.census.down, delay, r.GetWait().GetMessage())))
 	switch {
+	// The package lock has yet to be resolved. If a pause also blocks the rollout, the pause is reported instead.
 	case s.awaitsLock() && !(behind && s.view.snapshot.Paused(s.pool)):
 		o = newObstacle(lockPending, "%s", join(progress, cmp.Or(s.census.down, delay, "the packages have yet to be resolved")))
+	// No machine is out of date, but too few are ready.
 	case !behind:
 		o.reason = tooFewMachines
 	case s.view.snapshot.Cluster().GetPaused() != "":
@@ -187,6 +191,7 @@ func (s *survey) unrecordedProof(now time.Time) *obstacle {
 	current := s.view.snapshot.Revision(s.pool.GetMetadata().GetName(), s.pool.GetMetadata().GetGeneration())
 	justFinished := len(s.census.records) == 0 && s.census.settledRecently(now)
 	awaitsRecord := current.GetGeneration() == s.goal.Generation && !current.GetProven()
+	// Started is zero unless a caller is waiting for the pool.
 	if s.goal.Started.IsZero() || !justFinished || !awaitsRecord {
 		return nil
 	}
@@ -203,6 +208,7 @@ func (s *survey) disconnectedAgent() *obstacle {
 		if m.GetStatus().GetPhase() != ready || s.goal.Connected(m.GetMetadata().GetName()) {
 			continue
 		}
+		// A single-use machine may disconnect because its job is done, so it is enough that it was proven during the wait.
 		mayHaveFinishedJob := len(s.pool.GetSpec().GetJobs().GetDone()) > 0 && s.provedDuringWait(m)
 		if !mayHaveFinishedJob {
 			return newObstacle(agentSilent, "%s", NotConnected(m))

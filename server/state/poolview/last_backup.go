@@ -67,6 +67,7 @@ func StaysForLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 		return !LastBackupSuffices(s, m) && !passesDataOn(s, pool, m)
 	}
 	deleted, started := pool.GetMetadata().GetDeleted(), m.GetStatus().GetLastBackup().GetStarted()
+	// A machine of a deleted pool needs a backup that began after the deletion.
 	return deleted != nil && (started.AsTime().Before(deleted.AsTime()) || !LastBackupSuffices(s, m))
 }
 

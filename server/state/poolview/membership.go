@@ -71,17 +71,23 @@ func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
 			switch {
 			case seat.Named:
 				seat.Wanted = wanted
+				// A replaced machine stays in the group for a limited time, until its replacement is healthy.
 				if !wanted && seat.State == healthy {
 					seat.Wanted = now.Before(overlapsUntil(s, m)) && !healthyInAllGroups(s, successor(s, m))
 				}
+			// The remaining cases concern an old group, which the spec does not name. The machine leaves it at once if the machine is
+			// out of service or has no new groups to wait for.
 			case !wanted, !hasNamedGroups:
 				seat.Returns = hasNamedGroups
+			// Stay in the old group until healthy in the new groups, but do not reverse a drain that has begun.
 			case !healthyInAllGroups(s, m):
 				seat.Wanted = seat.State != drainingOut
+			// The machine is healthy in the new groups. It leaves the old group unless too many machines are already in transition.
 			case provider.InGroup(seat.Membership):
 				seat.Wanted = departuresLeft <= 0
 				departuresLeft--
 			}
+			// Since is nil if the membership has no stored record yet. Create a record only for a group that the machine should join.
 			if seat.Since == nil && !seat.Wanted {
 				continue
 			}
@@ -125,6 +131,7 @@ func healthyInAllGroups(s *state.Snapshot, m *provisionrv1.Machine) bool {
 // Withdrawn reports whether a machine may not join a load balancer, because it is being interrupted or removed.
 func Withdrawn(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
+	// A machine that has a turn stays out of its load balancers until the turn reaches the stage in which it rejoins them.
 	if turn := status.GetTurn(); turn != nil && turn.GetStage() != provisionrv1.Turn_STAGE_RETURNING {
 		return true
 	}
@@ -195,6 +202,7 @@ func drainDeadline(s *state.Snapshot, m *provisionrv1.Machine, record *provision
 		return record.GetSince().AsTime().Add(DrainLimit(m))
 	}
 	since = cmp.Or(overlapsUntil(s, m), since)
+	// The calls to the load balancer are failing, so allow no extra time for the drain to start.
 	if record.GetError() != "" {
 		return since.Add(DrainLimit(m))
 	}

@@ -103,6 +103,7 @@ func (v *Pool) RefuseInterruption(m *provisionrv1.Machine) *errs.Error {
 	if !Works(m) || m.GetStatus().GetTurn() != nil {
 		return nil
 	}
+	// Evaluate the budget without the machine's own slot.
 	others := v.Budget
 	if own := v.Slot(m.GetSpec().GetIndex()); own.Holder.GetMetadata().GetName() == m.GetMetadata().GetName() {
 		others.Remove(own)

@@ -21,6 +21,7 @@ func Objection(proof *provisionrv1.Proof, unprovable []string) *provisionrv1.Fai
 		return nil
 	case state != provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
 		cause = fmt.Sprintf("expected %s, found %s", proof.GetExpected(), proof.GetFound())
+	// The assumption could not be checked, and the pool accepts that.
 	case slices.Contains(unprovable, proof.GetAssumption()):
 		return nil
 	default:
@@ -64,6 +65,7 @@ func Proofs(s *state.Snapshot, machineID string, absent func(observer *provision
 			all[i].State = provisionrv1.ProofState_PROOF_STATE_UNSPECIFIED
 		}
 	}
+	// Add the proofs that are derived instead of stored, but only if the machine has stored proofs.
 	if m := s.Machine(machineID); len(all) > 0 && spec.Balanced(s.Pool(m.GetSpec().GetPool()).GetSpec()) {
 		all = append(all, balancerProof(s, m))
 	}

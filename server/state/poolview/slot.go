@@ -99,6 +99,7 @@ func slotWith(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot, 
 		Leaving:      phase == draining || phase == terminating,
 	}
 	out.Hold = s.HoldOf(m)
+	// Below LevelProven, the state does not record which slots have served, so assume that all have.
 	out.Served = slot.GetServed() || out.Ready || !recordsProofs
 	out.Needed = out.Served || p.GetSpec().GetRollout().GetMembersAtOnce() > 0
 	out.Down = phase == degraded || phase == unreachable || phase == failed

@@ -69,6 +69,7 @@ func (s *survey) lastingFailure(now time.Time) *obstacle {
 	}
 	watched := s.census.records
 	churnsConstantly := replacesRoutinely(s.pool) || autoscales(s.pool)
+	// If the pool replaces machines all the time and every blocking slot fails, look for progress only in the blocking slots.
 	if churnsConstantly && !slices.ContainsFunc(slots, func(r *slotRecord) bool { return !fails(r) }) {
 		watched = slots // Routine activity in other slots is not progress.
 	} else if s.census.settledRecently(now) {
@@ -147,6 +148,7 @@ func (s Slot) StartsUntil(p *provisionrv1.Pool, now time.Time) *timestamppb.Time
 		return nil
 	}
 	deadline := TurnDeadline(p, s.Turn)
+	// A machine without a turn has a deadline only if it began starting during this rollout and has yet to prove its target generation.
 	if deadline == nil && s.Proven != s.Wanted && since.After(r.GetSince().AsTime()) {
 		deadline = timestamppb.New(since.Add(Deadline(p.GetSpec().GetRollout())))
 	}

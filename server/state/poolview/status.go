@@ -56,6 +56,7 @@ func (v *Pool) status(s *survey) *provisionrv1.PoolStatus {
 		status.State, status.Message = StateDegraded, s.failingLock().message
 	case unfinished && c.down != "":
 		status.State, status.Message = StateDegraded, join(c.down, c.delay)
+	// All ready machines have the current generation, but some have left a change unapplied, and a pool-wide check fails.
 	case v.UpToDate < v.OnGeneration && v.OnGeneration == v.Available && v.Health() != "":
 		status.State, status.Message = StateDegraded, v.Health() // A change may wait for days, and must not hide a failing check.
 	case unfinished:
@@ -214,7 +215,9 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 	switch agent := status.GetAgent(); {
 	case slot.Down && c.down == "":
 		c.down = slot.Name + ": " + status.GetReason() + findings.Countdown(slot.Failure)
+	// The cases below explain why a ready member of the pool is out of date, so skip all other slots.
 	case !slot.Ready || !slot.Member || slot.UpToDate:
+	// The rollout has not reached this machine yet.
 	case slot.Wanted != generation:
 		c.deferred++
 	case c.delay == "" && slot.Unbalanced != nil && !Withdrawn(slot.Holder):

@@ -217,6 +217,7 @@ func (l *poolCache) recompute(s *state.Snapshot, e *entry, machines []*provision
 	}
 	e.messages.blocked = c.delay != ""
 	e.messages.unconfirmed = c.unconfirmed != ""
+	// Clear delay, so that a delay from countSlot can be told apart from the machines' delay above.
 	c.delay = ""
 	var slot Slot
 	if e.row != nil {

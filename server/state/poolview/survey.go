@@ -33,6 +33,7 @@ func (c *census) addRecord(p *provisionrv1.Pool, slot Slot, machines []*provisio
 	case idle && slot.UpToDate:
 		c.resting++
 		c.restingSince = max(c.restingSince, slot.ProvenAt.Unix(), slot.Holder.GetStatus().GetSince().GetSeconds())
+	// An index that has no slot is recorded only while it still has a machine.
 	case slot.Name != "" || !alone:
 		c.records = append(c.records, &slotRecord{stays, idle, slot, machines})
 	}
@@ -112,7 +113,10 @@ func autoscales(p *provisionrv1.Pool) bool { return p.GetSpec().GetScaling() != 
 func firstWithSameContent(s *state.Snapshot, p *provisionrv1.Pool, generation uint64) (first *provisionrv1.Revision) {
 	for _, r := range slices.Backward(s.RevisionsOf(p)) {
 		switch {
+		// Skip the revisions after the requested generation.
 		case r.GetGeneration() > generation:
+		// Start at the requested generation, and step back while the history has no gap and the machines' configuration is the same. A
+		// revision also covers the resizes that followed it.
 		case first == nil, r.GetGeneration()+r.GetResizes()+1 == first.GetGeneration() && state.SameOnMachines(r, first):
 			first = r
 		default:
@@ -124,6 +128,7 @@ func firstWithSameContent(s *state.Snapshot, p *provisionrv1.Pool, generation ui
 
 // enoughProven reports whether minSize machines have proven the generation.
 func (s *survey) enoughProven() bool {
+	// Slots in routine replacement (renewing) count too, but at least one proven machine must be ready.
 	return s.proven+s.renewing >= s.minReady && s.proven >= min(1, s.minReady)
 }
 
@@ -162,10 +167,14 @@ func (s *survey) addLeftovers(r *slotRecord) {
 
 // addMachine counts a slot whose machine is or was in service, and reports whether the pool waits for it.
 func (s *survey) addMachine(r *slotRecord) bool {
+	// The pool may have a newer generation than the goal. A machine that has proven the goal then suffices, although it is not up to
+	// date.
 	provedGoal := r.Ready && r.Proven >= s.goal.Generation && r.Proven < s.pool.GetMetadata().GetGeneration()
 	switch {
 	case r.UpToDate, provedGoal && r.Unbalanced == nil && !awaitsMove(s.pool, r.Holder):
 		s.proven++
+	// A machine that is not ready is behind only if it has never proven the change. Otherwise it is counted as neither proven nor
+	// behind.
 	case r.Ready, r.Proven < s.change().GetGeneration():
 		s.behind++
 		return true
@@ -260,13 +269,17 @@ func (s *survey) mustGo(r *slotRecord, m *provisionrv1.Machine) bool {
 	switch {
 	case m.GetStatus().GetPhase() == gone:
 		return false
+	// The slot's current machine stays, unless a user has asked to replace or delete it.
 	case r.stays && m == r.Holder && !r.Leaving:
 		return removalRequested(m)
+	// The pool has moved away from this machine's provider or network.
 	case m.GetSpec().GetPoolGeneration() != s.pool.GetMetadata().GetGeneration() && s.view.snapshot.Misplaced(s.pool, m) != "":
 		return true
 	case !r.stays:
 		// An autoscaler may always have a machine draining. Only those beyond its maximum are part of a change.
 		return removalRequested(m) || m.GetSpec().GetIndex() > s.pool.GetSpec().GetScaling().GetMax()
 	}
+	// Any other machine is leaving, or is not the slot's current machine. Wait for it only if it has served and its replacement is not
+	// routine.
 	return state.Served(m) && !s.isRoutineReplacement(m)
 }

@@ -86,6 +86,7 @@ func (d *decision) launchBlock(data *raftlogv1.DiskHome) *Block {
 	case data == nil && d.s.DiskHomesFull():
 		why := fmt.Sprintf("%d slots have kept disks, which is the limit", state.MaxDiskHomes)
 		return &Block{Obstacle: Unsupported, Why: why, Remedy: "delete unused ones with `provisionr delete disk`"}
+	// The data is at another provider and cannot be copied, and the pool has not chosen to move without its data.
 	case elsewhere && !d.Copies && !state.SkipsCopy(d.newest):
 		d.From = data.GetProvider()
 		why := fmt.Sprintf("the data of %s is on kept disks at provider %s, and no machine is there to copy it from", d.name, d.From)

@@ -40,6 +40,7 @@ func (d *decision) decideCause() {
 		d.Cause, d.Why = Asked, asked
 	case hasLifetime && !d.s.Paused(d.newest) && d.due(end):
 		d.Cause, d.Why = Aged, "it is older than machineTtl"
+	// The machine is misplaced, but must first become ready so that the slot's data can be copied from it.
 	case d.Recovers:
 	case d.Misplaced:
 		d.Cause, d.Why = Moved, d.Differs
@@ -115,11 +116,13 @@ func (d *decision) keepsOtherDisks() bool {
 	switch {
 	case state.Served(d.Old):
 		return false
+	// The machine does not occupy the slot, so compare it with the pool alone and not with the slot's recorded disks.
 	case !d.isHolder():
 		return !slices.Equal(state.KeptDisks(oldSpec.GetHardware()), wanted)
 	case oldSpec.GetPoolGeneration() == d.row.GetDisksWith().GetPoolGeneration():
 		return false // A replacement would have the same disks.
 	}
+	// Look for a disk that the slot still uses and the pool still keeps, but that the machine would not attach.
 	all := d.s.DiskHome(d.name).GetDisks()
 	return slices.ContainsFunc(all, func(disk *raftlogv1.Mount) bool {
 		entry, displaced := filesystemFor(d.Pool, disk, all)

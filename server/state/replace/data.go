@@ -43,12 +43,15 @@ func dataAfter(s *state.Snapshot, before *raftlogv1.DiskHome, m *provisionrv1.Ma
 	switch {
 	case s.FeatureLevel() < state.LevelMounts:
 		return cmp.Or(after, before)
+	// The machine was launched with kept disks, which become the slot's current set.
 	case after != nil:
 		after.Disks = mountsOf(s, m)
 		after.Machine = m.GetSpec()
 		after.PoolUid = s.Pool(m.GetSpec().GetPool()).GetMetadata().GetUid()
+	// The machine has no kept disks. Nothing changes if the slot had none either, or if the machine has never been ready.
 	case before == nil, !state.Served(m):
 		return before
+	// The machine has served without kept disks, so the slot has given up its set.
 	default:
 		after = &raftlogv1.DiskHome{Slot: before.GetSlot(), Provider: before.GetProvider(), Set: before.GetSet(), Released: true}
 	}
@@ -129,6 +132,7 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 // decideSet chooses the next machine's set of kept disks. At another provider it chooses a new set, so that no disk with an earlier
 // copy of the slot's data is overwritten or mistaken for current. An unfinished set is reused only for the same disks and copied paths.
 func (d *decision) decideSet(data *raftlogv1.DiskHome) {
+	// The data, if any, stays at its provider, so the slot keeps its set.
 	if (data == nil || data.GetProvider() == d.To.GetProvider()) && !d.Copies {
 		d.Set = data.GetSet()
 		return
@@ -154,6 +158,8 @@ func setAfter(used uint32, copied bool) uint32 {
 // MovedFrom returns the machine at another provider from which the data of m's slot was copied, as long as no machine has served from
 // the copy yet. Otherwise it returns nil.
 func MovedFrom(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Machine {
+	// DisksWith is the spec of the last machine that had the slot's kept disks. It is set only until the next machine is ready, and
+	// names m's provider if the data has moved there.
 	if s.Slot(m.GetSpec().GetSlot()).GetDisksWith().GetProvider() != m.GetSpec().GetProvider() {
 		return nil
 	}

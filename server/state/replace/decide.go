@@ -137,5 +137,6 @@ func (d *decision) handsOver() bool {
 	case phase == provisionrv1.Phase_PHASE_READY, phase == provisionrv1.Phase_PHASE_DEGRADED:
 		return true
 	}
+	// In any other phase, the machine stays if it has ever been ready, or if it is starting so that its data can be copied.
 	return state.Served(d.Old) || d.Recovers
 }

@@ -139,9 +139,11 @@ func Copies(s *state.Snapshot, from, to *provisionrv1.MachineSpec) bool {
 func (d *decision) decideDisks() {
 	oldSpec, data := d.Old.GetSpec(), Data(d.s, d.name)
 	d.Adopted = d.s.Provider(oldSpec.GetProvider()).GetSpec().GetStatic() != nil
+	// The old machine is hypothetical, so compute the disks that the slot would have once that machine has served.
 	if isPredicted(d.Old) {
 		data = dataAfter(d.s, data, d.Old)
 	}
+	// No old machine will be there to copy from, so a move may need a temporary machine (Via) that attaches the disks.
 	if d.New == nil && !d.handsOver() {
 		d.Via = d.via()
 	}
@@ -175,6 +177,7 @@ func (d *decision) decideDisks() {
 func (d *decision) listOwnDisks() {
 	hardware := d.Old.GetSpec().GetHardware()
 	switch {
+	// A kept root disk survives its machine, but is never attached to the next machine.
 	case hardware.GetRootDisk().GetKeep():
 		d.Disks = []Disk{{Fate: LeftBehind}}
 	case d.Old != nil:
@@ -196,7 +199,9 @@ func (d *decision) listOtherDisks(data *raftlogv1.DiskHome) {
 			return disk.Onto == mount.Number || (disk.Fate == Reattached && disk.Number == mount.Number)
 		}
 		switch earlier := mountByNumber(data.GetDisks(), mount.Number); {
+		// The disk gets current data, by being copied or reattached.
 		case slices.ContainsFunc(d.Disks, filled):
+		// The set still has a disk at this position that the slot stopped using, so that disk is attached again.
 		case sameSet && earlier != nil && (earlier.GetLeft() || data.GetReleased()):
 			d.Disks = append(d.Disks, Disk{Number: mount.Number, Path: earlier.GetPath(), Fate: Returns})
 		case mount.Path != "":
@@ -210,6 +215,7 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	disk := Disk{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Fate: LeftBehind}
 	entry, displaced := filesystemFor(d.Pool, mount, kept)
 	onto := cmp.Or(entry.GetDisk(), disk.Number)
+	// At the same provider, a disk can only be reattached at the same position.
 	if d.From == d.To.GetProvider() {
 		// A machine that is launched only to recover data uses the old disk layout, whatever the pool lists.
 		recovers := d.New != nil && state.Destination(d.Pool, d.New) != d.From
@@ -225,14 +231,20 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 		}
 		return disk
 	}
+	// The next machine is at another provider, so the data can only be copied.
 	switch {
+	// The disk is left behind: the move copies nothing, the target disk is not kept, or another disk's file system has taken its
+	// position.
 	case !d.Copies, !keeps(d.To, onto), displaced:
+	// The pool lists no file system for the disk, and only file systems can be copied.
 	case entry.GetDisk() == 0:
 		d.Block = d.unlistedBlock(disk)
 	case d.canSend(entry.GetPath(), mount, kept):
 		disk.Fate, disk.Path, disk.Onto = Copied, entry.GetPath(), onto
+	// The new spec lists a file system on the disk, but the source machine has none listed there.
 	case disk.Path == "":
 		d.Block = d.unlistedBlock(disk)
+	// The source machine has the disk mounted at a different path.
 	default:
 		d.Block = d.remountedBlock(disk, entry.GetPath())
 	}
@@ -252,9 +264,11 @@ func filesystemFor(pool *provisionrv1.Pool, mount *raftlogv1.Mount, kept []*raft
 		switch {
 		case owner >= 0 && kept[owner] == mount:
 			return f, false
+		// The entry matches this disk neither by path or label nor by position.
 		case f.GetDisk() != mount.GetNumber():
 		case owner >= 0:
 			displaced = true
+		// The entry matches only by position. Keep looking, because a match by path or label takes precedence.
 		default:
 			entry = f
 		}

@@ -27,6 +27,7 @@ func (d *decision) resized() (all []Growth) {
 	for i, disk := range made[:min(len(made), len(wanted))] {
 		number, gib := uint32(i+1), wanted[i].GetSizeGib()
 		switch {
+		// The disk is not kept, its size is unchanged, or the servers cannot resize disks yet.
 		case !disk.GetKeep(), gib == disk.GetSizeGib(), d.s.FeatureLevel() < state.LevelGrowth:
 		case launch != nil && !slices.Contains(launch.GetKeptDisks(), number): // It does not belong to the slot yet.
 		case gib < disk.GetSizeGib(), spec.Traits(d.s.Provider(m.GetSpec().GetProvider())).GetGrowsDisks():

@@ -47,6 +47,8 @@ func (d *decision) decideOrder() {
 		d.Order = DeleteFirst
 	case elsewhere && d.standsBy():
 		d.Order = StopThenRename
+	// BeforeLeaving returns the pool's drain workflows. Draining first takes the slot out of service, so other machines must be able to
+	// serve.
 	case elsewhere && othersServe && len(d.s.BeforeLeaving(oldSpec.GetPool())) > 0:
 		d.Order = DrainThenRename
 	default:
@@ -72,10 +74,14 @@ func (d *decision) surge() int {
 		surge = max(1, state.MaxUnavailable(d.newest))
 	}
 	switch {
+	// A single-use machine that has finished its job need not stay until its replacement is ready.
 	case state.Spent(d.newest, d.Old):
 		return 0
+	// The kept disks cannot be attached at the new provider, so the old machine must stay while the new one starts, whatever maxSurge
+	// is.
 	case d.Misplaced && leavesDisks(d.Old.GetSpec(), d.nextSpec()):
 		return max(1, surge)
+	// The next machine needs this machine's kept disks or reserved address, so they cannot run side by side.
 	case d.Exclusive:
 		return 0
 	}
@@ -87,8 +93,12 @@ func (d *decision) surge() int {
 func (d *decision) announced() string {
 	notice := d.Old.GetStatus().GetNotice()
 	switch {
+	// The provider is not going to terminate the machine, or the pool has disabled automatic repair.
 	case !provider.TakesAway(notice), d.newest.GetSpec().GetSafety().GetRepairDisabled():
+	// A replacement cannot start early because it needs this machine's disks or address, or a replacement that copies the data already
+	// exists.
 	case d.Exclusive && !d.Moves, d.Copies && d.New != nil:
+	// Act at once if the notice has no time or reclaims a spot machine, and otherwise NoticeAhead before the termination.
 	case notice.GetAt() == nil, Reclaimed(d.s, d.Old), d.due(notice.GetAt().AsTime().Add(-NoticeAhead)):
 		return "the provider announces " + notice.GetKind()
 	}

@@ -80,6 +80,7 @@ func (d *decision) via() *provisionrv1.MachineSpec {
 	switch {
 	case state.Served(d.Old):
 		last = d.Old.GetSpec()
+	// The slot has no record, as when it was scaled away and is being added again.
 	case d.row == nil:
 		last = LastMachine(d.s, d.Pool, d.name)
 	}
@@ -134,6 +135,7 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	}
 	rolloutMayWait := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
 	settlesImmediately := !rolloutMayWait && !s.HasMachines(pool.GetMetadata().GetName())
+	// There is no interim machine if new machines already get the newest generation, or are about to.
 	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || settlesImmediately {
 		return nil
 	}

@@ -65,6 +65,7 @@ func notYetReported(s *state.Snapshot) (all []*difference) {
 		}
 	}
 	for m := range s.Machines() {
+		// The agent had connected before the snapshot was taken, but has not connected since the restore.
 		if m.GetStatus().GetSessionSeen() && !findings.Leaves(m) && !s.Compared(m) {
 			all = append(all, machineDifference(m, "its agent has not connected yet",
 				"it keeps any newer configuration; if it stays silent, it is repaired or replaced as its pool's safety settings say"))
@@ -82,6 +83,7 @@ func pendingLaunches(s *state.Snapshot) (all []*difference) {
 		for number := range state.FinalNumbers(pool) {
 			name := state.SlotNamed(pool.GetMetadata().GetName(), number)
 			holder := s.Machine(s.Slot(name).GetHolder())
+			// The slot's machine has been launched, or an instance that the snapshot lacks runs under the slot's name.
 			if holder.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING || s.UnknownInSlot(name) {
 				continue
 			}
@@ -105,6 +107,7 @@ func pendingDeletions(s *state.Snapshot) (all []*difference) {
 		l := loss.Of(pool, m, replace.Decide(s, replace.Slot{Pool: pool, Index: m.GetSpec().GetIndex(), Old: m, Now: restoredAt}))
 		var d *difference
 		switch {
+		// Surplus means that the machine is beyond its pool's size.
 		case findings.Leaves(m), m.GetMetadata().GetDeleted() != nil, pool.GetMetadata().GetDeleted() != nil, l.Surplus:
 			d = machineDifference(m, "it is due to be deleted", l.String())
 		case l.Decision.Cause != replace.None:
@@ -112,6 +115,7 @@ func pendingDeletions(s *state.Snapshot) (all []*difference) {
 		default:
 			continue
 		}
+		// Wait returns nil if the deletion needs no further approval, so that resuming the cluster would carry it out.
 		d.Loss = l.Wait(s, restoredAt) == nil
 		if !d.Loss {
 			d.OnResume = "it stays until you approve its loss"

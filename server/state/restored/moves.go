@@ -16,12 +16,14 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	for home := range s.DiskHomes() {
 		name := home.GetSlot()
 		holder := s.Machine(s.Slot(name).GetHolder())
+		// Compared means that the machine's agent has connected since the restore.
 		confirmed := state.Served(holder) && s.Compared(holder)
 		if s.Slot(name) == nil || home.GetReleased() || confirmed {
 			continue
 		}
 		var suspicion string
 		switch {
+		// Each move copies the data to a set of disks with a higher number. Begun is the set that a move has started to fill.
 		case home.GetBegun().GetSet() > home.GetSet():
 			suspicion = "a move of its data had begun before the snapshot, and no agent has shown how it ended"
 		case canMove && holder.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING:

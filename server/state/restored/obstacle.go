@@ -14,6 +14,8 @@ import (
 func Newer(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	last := s.LastRestore()
 	inSnapshot := r.GetRestore() == last.GetPrevious() && r.GetIndex() <= last.GetIndex()
+	// A receipt names the restore after which it was signed. It shows nothing new if it was signed after the last restore, or if the
+	// snapshot includes its log index.
 	return r != nil && last != nil && r.GetRestore() != last.GetId() && !inSnapshot
 }
 
@@ -21,9 +23,11 @@ func Newer(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 // That is so if the restored state lacks the machine, or knows it only from before it began to serve.
 func ShouldReadopt(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 	id := r.GetMachine().GetMetadata().GetName()
+	// A receipt that was signed after the last restore cannot describe anything that the restore lost.
 	if r == nil || r.GetRestore() == s.RestoreID() {
 		return false
 	}
+	// The restored state lacks the machine or has it as gone, and no operator has deleted its instance.
 	if s.KeepsInstance(id) {
 		// A receipt outlives its machine, so the provider must confirm that the machine exists, if it can.
 		if s.UnknownInstance(id) != nil {
@@ -32,12 +36,16 @@ func ShouldReadopt(s *state.Snapshot, r *raftlogv1.Receipt) bool {
 		return !CanList(s, r.GetMachine().GetSpec().GetProvider()) && Newer(s, r)
 	}
 	m := s.Machine(id)
+	// The record needs no correction if the agent has connected since the restore (Compared), or the machine is recorded as having been
+	// ready (Served).
 	if m == nil || s.Compared(m) || state.Served(m) {
 		return false
 	}
 	if findings.Leaves(m) || m.GetStatus().GetQuarantined() != "" || !Newer(s, r) {
 		return false
 	}
+	// Take the machine back only if the receipt shows progress that the record lacks: it has been ready, has taken over its slot, or
+	// has joined.
 	tookOver := r.GetHolder() && s.Slot(m.GetSpec().GetSlot()).GetHolder() != id
 	joined := m.GetStatus().GetKeyFingerprint() != r.GetMachine().GetStatus().GetKeyFingerprint()
 	return (state.Served(r.GetMachine()) || tookOver || joined) && Obstacle(s, r) == ""
@@ -78,9 +86,12 @@ func slotObstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
 	slot := s.Slot(name)
 	holder := s.Machine(slot.GetHolder())
 	switch {
+	// The slot already refers to this machine.
 	case slot.GetHolder() == own.GetName(), slot.GetHeir() == own.GetName():
 	case holder != nil && !holder.GetMetadata().GetCreated().AsTime().Before(own.GetCreated().AsTime()):
 		return fmt.Sprintf("the newer machine %s is %s now", slot.GetHolder(), name)
+	// The receipt says that the machine was not the holder, so it can return only as the heir. That requires a slot with a holder and
+	// without an heir, and a machine that has never served.
 	case !r.GetHolder() && (holder == nil || slot.GetHeir() != "" || state.Served(r.GetMachine())):
 		return "another machine had the name " + name
 	}
