@@ -22,6 +22,8 @@ import (
 // discarded. A rejection or the expiry of the request ends the run.
 func (p *planner) advanceApproval(a *provisionrv1.Approval, defaultExpiry time.Duration) bool {
 	gate := p.step.GetGate()
+	// The step has a gate but is not waiting, so that gate was approved. A renewal is a gate that repeats an approval whose approver
+	// has lost the right to give it.
 	if gate != nil && p.step.GetState() != runstate.Waiting {
 		isOwnApproval := func(g *provisionrv1.PassedGate) bool { return !g.GetRenewal() }
 		if !gate.GetRenewal() || slices.ContainsFunc(gate.GetEarlier(), isOwnApproval) {
@@ -37,6 +39,7 @@ func (p *planner) advanceApproval(a *provisionrv1.Approval, defaultExpiry time.D
 		p.event(&provisionrv1.Event{Reason: "WorkflowQuestionChanged", Warning: true, Message: "run " + p.name() + ": " + lapsedApproval})
 		return false
 	}
+	// question is nil while the plan is being computed. This function is called in every planning pass, so a later pass continues.
 	question, err := p.approvalRequest(a)
 	answers := gate.GetAnswers()
 	rejection := slices.IndexFunc(answers, func(a *provisionrv1.ApprovalAnswer) bool { return !a.GetApproved() })
@@ -56,10 +59,12 @@ func (p *planner) advanceApproval(a *provisionrv1.Approval, defaultExpiry time.D
 		question.Expires = gate.GetExpires()
 		p.requestApproval(question)
 		p.recordPlanChanged(runplan.Changed(gate.GetPlan(), question.GetPlan()), len(answers) > 0)
+	// Enough users have approved the current plan. Restart the step's timeout; the next pass returns true.
 	case question != nil && len(answers) >= state.Quorum(a):
 		s := p.editStep()
 		s.State, s.Deadline = runstate.Running, p.after(timeoutOf(p.spec()))
 		p.setState(runstate.Running, "step "+s.GetName())
+	// Keep waiting, and notify the approvers of this request.
 	default:
 		if p.run.GetState() == runstate.Running { // The run was resumed after a pause.
 			p.setState(runstate.Waiting, "for approval: "+gate.GetShown()[0])
@@ -109,10 +114,13 @@ func (p *planner) endUnapproved(finalState, reason string) {
 // still being computed.
 func (p *planner) approvalRequest(a *provisionrv1.Approval) (*provisionrv1.Gate, error) {
 	r := p.renderer(nil)
+	// The message is rendered here only to detect a template error, which matters only for the step's own approval.
 	if r.message(a.GetMessage()); r.err != nil && approvalOf(p.spec()) != nil && !p.awaitsRenewal() {
 		return nil, r.err
 	}
 	gate := p.step.GetGate()
+	// runplan.Shown is empty for a request that has no plan. If such a request has answers, keep its format, so that the answers stay
+	// valid.
 	answeredBeforeUpgrade := len(gate.GetAnswers()) > 0 && runplan.Shown(gate) == "" && !gate.GetRenewal()
 	if p.snapshot.FeatureLevel() < state.LevelPlans || answeredBeforeUpgrade {
 		return &provisionrv1.Gate{Approval: a, Shown: p.withRemainingSteps(p.approvalMessage(a))}, nil
@@ -150,6 +158,7 @@ func (p *planner) approvalText(a *provisionrv1.Approval) []string {
 	endedAfterRenewal := p.step.GetGate().GetRenewal() && p.step.GetEnded() != nil
 	if p.awaitsRenewal() || endedAfterRenewal {
 		lines[0] += " (asked again: " + lapsedApproval + ")"
+		// The step defines no approval of its own, so the request comes from askAgain.
 	} else if approvalOf(p.spec()) == nil {
 		lines[0] = fmt.Sprintf("What step %s would do has changed since it was approved. Continue?", p.step.GetName())
 	}

@@ -99,6 +99,7 @@ func approvedPlan(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*provisionr
 // false, the caller must end the operation with out.
 func (x *executor) writeAsApproved(ctx context.Context, write func(requestID string, seen Versions) error) (out outcome, ok bool) {
 	gate, approved := approvedPlan(x.Store.Read(), x.run)
+	// No approval covers this step, so there is nothing to compare.
 	if approved == nil {
 		err := retryWhileUnavailable(ctx, func() error { return write(x.key, nil) })
 		return outcomeOf(err), err == nil

@@ -39,6 +39,7 @@ func (p *planner) findLapsedApproval() *provisionrv1.Approval {
 		return nil
 	}
 	var renewed []*provisionrv1.Approval
+	// Visit the gates newest first, so that a valid renewal is seen before the lapsed approval that it replaces.
 	for run := range runAndAncestors(p.snapshot, p.name()) {
 		for _, step := range slices.Backward(run.GetSteps()) {
 			for _, gate := range slices.Backward(passedGates(step)) {
@@ -63,6 +64,7 @@ func (p *planner) renewApproval() bool {
 	switch {
 	case a == nil || p.step.GetState() != runstate.Running:
 		return false
+	// Older servers do not support renewals.
 	case p.snapshot.FeatureLevel() < state.LevelRunRights:
 		p.failStep(lapsedApproval)
 		return true

@@ -26,6 +26,7 @@ func (t *leaderTerm) syncBackupWorkflows(ctx context.Context) (wake time.Time) {
 	select {
 	case <-t.backupSyncDue:
 	default:
+		// Nothing has changed. The channel is nil only before the first sync, which must always run.
 		if t.backupSyncDue != nil {
 			return wake
 		}

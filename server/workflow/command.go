@@ -69,6 +69,7 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, mayb
 			return outcome{problem: "the machine was terminated", unknown: maybeSent}
 		case time.Now().After(giveUp):
 			return outcome{problem: "the machine did not report a result in time", unknown: maybeSent}
+		// The agent is connected. The cases below apply only while it is not.
 		case x.Agents.HasSession(c.machine):
 			request := proto.CloneOf(task)
 			if request.Cancel = overdue; overdue {
@@ -88,6 +89,7 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, mayb
 			return outcome{problem: machineStopped, unknown: maybeSent || task.GetHeld()}
 		case findings.Unlisted(m) && maybeSent:
 			return outcome{problem: "the provider no longer lists the machine", unknown: true}
+		// The agent never got the task, so the command has certainly not run. If no case matches, wait for the agent to reconnect.
 		case !maybeSent && (overdue || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE):
 			return outcome{problem: "unreachable: its agent is not connected"}
 		}

@@ -27,6 +27,7 @@ func (s *stepDraft) draftMachines() {
 	work := s.spec().GetMachines()
 	names, finished := s.selection()
 	s.out.User, s.out.Waves = commandUser, wavesOf(work, names, finished)
+	// The approval comes between the first wave and the second, so a step with a single wave never asks for it.
 	if a := work.GetApprove(); a != nil && len(s.out.Waves)+finished != 1 {
 		s.out.Actions = s.approvalActions(a)
 		s.out.Actions[0].Settings = "after the first wave; " + s.out.Actions[0].Settings
@@ -136,6 +137,7 @@ func (s *stepDraft) draftCommands(steps []*provisionrv1.MachineStep, names []str
 			rest.Machines = names[maxRendered:]
 			distinct = append(distinct, rest)
 			s.addNote("commands that name the machine are rendered for the first %d machines only", maxRendered)
+		// The command is the same on all machines, so the action need not list them.
 		case len(distinct) == 1:
 			distinct[0].Machines = nil
 		}

@@ -25,6 +25,7 @@ func (d drillMachine) execute(ctx context.Context, x *executor) outcome {
 		return outcomeOf(err)
 	}
 	name := pool.GetMetadata().GetName()
+	// All drills of a pool use the same name for their temporary pool, so wait until an earlier drill's pool is gone.
 	x.await(ctx, func() (string, bool) {
 		if s := x.Store.Read(); s.IsDrill(name) && runOfDrill(s.Pool(name)) != x.run.GetMetadata().GetUid() {
 			return "pool " + name + " of an earlier drill still exists", false
@@ -95,6 +96,7 @@ func drillIsOver(s *state.Snapshot, p *provisionrv1.Pool) bool {
 // temporaryPool returns the definition of the drill's temporary pool.
 func (d drillMachine) temporaryPool(s *state.Snapshot, run *provisionrv1.WorkflowRun) (*provisionrv1.Pool, error) {
 	w, slot := s.Workflow(run.GetWorkflow()), s.Slot(string(d))
+	// If d names a pool instead of a slot, pick its slots in rotation, by the number of the workflow's runs.
 	if slots := slices.Collect(poolview.BackedUp(s, s.Pool(string(d)))); slot == nil && slots != nil {
 		slot = slots[(w.GetStatus().GetRuns()-1)%uint64(len(slots))]
 	}

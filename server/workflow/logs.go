@@ -114,6 +114,7 @@ func (p *machinePlanner) replaceOutputWithLogID(result *provisionrv1.CommandResu
 
 // outputIsNeeded reports whether a later step reads the output of the current command.
 func (p *machinePlanner) outputIsNeeded() bool {
+	// A step's output is that of its last command, and undo steps pass on no output.
 	if p.step.GetUndoes() || slices.ContainsFunc(p.steps[p.m.GetStep()+1:], isCommand) {
 		return false
 	}

@@ -149,6 +149,7 @@ func (p *machinePlanner) advanceIdle() {
 	case isTerminated(p.record):
 		p.end(runstate.Skipped, "the machine no longer exists")
 	case p.m.GetState() == runstate.Pending: // Its wave has not started.
+	// The step is stopping, has too many failures or an unknown result, or has lost an approval. Take the machine out of the wave.
 	case p.stopReason != "" || p.halted || p.unapproved:
 		p.set(runstate.Pending, "")
 	case p.paused() || p.addedBytes >= maxChange: // Try again in a later pass.
@@ -158,12 +159,15 @@ func (p *machinePlanner) advanceIdle() {
 		p.setReason(findings.HoldLine(findings.Name(p.record), status.GetHold()))
 	case status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
 		p.end(runstate.Failed, joinReasons("unreachable", status.GetReason()))
+	// inTurns means that the step has waves. Only one run at a time can use a machine's turn, and another run has precedence.
 	case p.inTurns() && owningRun != p.name():
 		p.setReason("for run " + owningRun + " to finish with the machine; `provisionr workflow cancel " + owningRun + "` ends it")
 	case findings.Leaves(p.record) && !p.due(poolview.DrainedAt(p.snapshot, p.record, status.GetSince().AsTime())):
 		p.setReason("for its load balancers to drain it") // The command may stop its services.
+	// The machine is leaving a pool that has drain workflows. Its final backup must be made before any command runs.
 	case poolview.StaysForLastBackup(p.snapshot, p.record) && len(p.snapshot.BeforeLeaving(p.record.GetSpec().GetPool())) > 0:
 		p.setReason("for its last backup")
+	// The machine needs no turn, or it has its turn and has left its load balancers.
 	case !p.inTurns() || state.MayInterrupt(p.record):
 		p.start(0)
 	default:
@@ -192,6 +196,7 @@ func (p *machinePlanner) succeed() {
 	m := p.edit()
 	m.Step, m.Attempt = m.GetStep()+1, 1
 	switch left := len(p.steps) - int(m.GetStep()); {
+	// That was the last step, and no health check follows: the step has no waves, or it undoes the restore of a backup.
 	case left == 0 && (!p.inTurns() || p.undoesRestore()):
 		p.end(runstate.Succeeded, "")
 	case p.stopReason != "":
@@ -222,8 +227,10 @@ func (p *machinePlanner) advanceRunning() {
 	s := p.current()
 	switch {
 	case p.stopReason == "" && p.m.GetAttempt() > 1 && !p.due(p.attemptStart()): // Back off before a retry.
+	// The machine's agent is too old for the separate stop command of a backup restore.
 	case p.skipsStop():
 		p.succeed()
+	// This case precedes the check of stopReason, because a running command must be aborted on the machine.
 	case isCommand(s):
 		p.advanceCommand()
 	case p.stopReason != "":
@@ -246,6 +253,7 @@ func (p *machinePlanner) advanceRunning() {
 // succeedOrWait completes the current step if done is set. Otherwise it records what the step is waiting for, and enforces its timeout.
 func (p *machinePlanner) succeedOrWait(done bool, waitingFor string) {
 	switch {
+	// This pass's update of the run is full, so try again in the next pass.
 	case p.addedBytes >= maxChange:
 	case done:
 		p.succeed()
@@ -280,6 +288,7 @@ func (p *machinePlanner) advanceReboot() {
 
 func (p *machinePlanner) advanceReplace() {
 	successor := p.snapshot.MachineNamed(p.m.GetName())
+	// Once the slot's name belongs to a new machine that is ready, the remaining steps continue on that machine.
 	if id := successor.GetMetadata().GetName(); id != p.m.GetId() && successor.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
 		p.edit().Id, p.record = id, successor
 		p.succeed()
@@ -343,6 +352,8 @@ func (p *machinePlanner) advanceCommand() {
 		p.end(runstate.Failed, err.Error())
 		return
 	}
+	// revealed has the secrets that were rendered into commands. Agents of exactly this level keep logs, but cannot mask those secrets
+	// in them.
 	if len(p.revealed) > 0 && p.record.GetStatus().GetAgent().GetLevel() == state.LevelOutput {
 		p.end(runstate.Failed, "its agent would log the secret in an earlier step's output: run `provisionr agents upgrade`")
 		return
@@ -355,6 +366,7 @@ func (p *machinePlanner) advanceCommand() {
 	} else {
 		out = p.request(p.attemptID(), c)
 	}
+	// Try again in a later pass if the command is still running, or if this pass's update of the run is full.
 	if !out.done || p.addedBytes >= maxChange {
 		return
 	}

@@ -64,6 +64,7 @@ func needsOfRun(s *state.Snapshot, w *provisionrv1.Workflow, parameters map[stri
 			n.incomplete = true
 		}
 		for _, name := range work.GetNames() {
+			// A drill's temporary machine is covered by the pool that is drilled, which was added above.
 			if !drillMachines[name] {
 				m := s.MachineNamed(n.resolve(name))
 				n.incomplete = n.incomplete || m == nil

@@ -63,11 +63,13 @@ func (r *renderer) output(reference string) (string, error) {
 // password.
 func (r *renderer) read(step *provisionrv1.StepRun, key string) (string, error) {
 	value, err := valueOf(step, key)
+	// label is a mask that occurs in the value, or "". sealed means that an encrypted, unmasked copy of the output is stored.
 	label, sealed := mask.Label(value), len(step.GetSealedOutput()) > 0
 	if r.forDisplay {
 		return value, err
 	}
 	if sealed && r.vault != nil {
+		// A failure to read the unmasked copy matters only if the stored output gave no usable value.
 		needed := err != nil || label != ""
 		if revealed, revealErr := r.reveal(step, key, value); revealErr == nil || needed {
 			value, label, err = revealed, mask.Label(revealed), revealErr
@@ -168,9 +170,11 @@ func CombinedOutput(release meaning.Release, results []*provisionrv1.CommandResu
 	seen := map[string]bool{"": true}
 	for _, result := range results {
 		stdout := result.GetStdout()
+		// A result without a separate log has only the combined output of both streams, which is also what release 0.2.0 passed on.
 		if result.GetLog() == "" || (release == meaning.Old && result.GetOutput() != "") {
 			stdout = []byte(result.GetOutput())
 		}
+		// The beginning of the output was cut off, so its first line may be incomplete.
 		if result.GetStdoutCut() > 0 {
 			_, stdout, _ = bytes.Cut(stdout, []byte("\n"))
 			problem = problemCut
@@ -196,6 +200,7 @@ func (x *executor) responseOutput(body string) (output, problem string) {
 	if feature.RunWrittenFor(x.Store.Read(), x.run) == meaning.Old {
 		return clip(body), ""
 	}
+	// Store a long body in full only if a later step reads it. Otherwise the smaller limit maxOutput applies.
 	if len(body) <= maxPassed && outputIsRead(x.Store.Read(), x.run) {
 		return sanitizeOutput(body)
 	}

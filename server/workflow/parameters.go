@@ -36,6 +36,7 @@ func SealParameters(w *provisionrv1.Workflow, req *provisionrv1.RunWorkflowReque
 		case value != "" && len(strings.TrimSpace(value)) < mask.MinLength, len(value) > maxSecretParameter, strings.ContainsRune(value, 0):
 			return nil, nil, errs.New(errs.Invalid, "cannot run workflow %s: parameter %s: a secret has %d to %d bytes, and no NUL",
 				req.GetName(), p.GetName(), mask.MinLength, maxSecretParameter).WithHint("a shorter one could not be masked in the output")
+		// A dry run gets a placeholder name, unless the parameter's default applies.
 		case req.GetDryRun() && (value != "" || p.Default == nil):
 			given[p.GetName()] = state.RunSecretName(p.GetName(), "at-start")
 		case value == "":

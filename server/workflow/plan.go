@@ -64,6 +64,9 @@ type planner struct {
 }
 
 // planRun decides what an active run does next. It does no I/O and is deterministic, except for the nonces of encrypted outputs.
+//
+// A run advances over many calls, or passes. Each pass sees the change that the previous pass committed, and the latest outcomes of the
+// operations that it requested.
 func planRun(v view, run *provisionrv1.WorkflowRun) decision {
 	p := &planner{view: v, run: run, step: state.CurrentStep(run)}
 	switch {
@@ -74,6 +77,7 @@ func planRun(v view, run *provisionrv1.WorkflowRun) decision {
 		p.advanceStep()
 	case p.paused():
 		p.notifyBlocked()
+	// Outcome is the state in which the run will end after its undo steps. If it is set, the run is being undone.
 	case run.GetOutcome() != "":
 		p.beginUndo()
 	default:
@@ -216,7 +220,9 @@ func (p *planner) beginUndo() {
 // advanceStep plans the current step, which has not ended.
 func (p *planner) advanceStep() {
 	spec := p.spec()
+	// First decide whether the step must stop early. The second switch then advances or stops it.
 	switch {
+	// The run is to be undone although an ordinary step is still in progress, which means that it was cancelled.
 	case p.run.GetOutcome() != "" && !p.step.GetUndoes():
 		p.stopReason = "cancelled"
 	case p.step.GetDeadline() == nil: // A person restarted the step.
@@ -249,6 +255,8 @@ func (p *planner) advanceStep() {
 
 // advanceOperation plans a step that consists of one operation.
 func (p *planner) advanceOperation() {
+	// A gate is an approval request. Apart from renewals, this kind of step has one only if askAgain found that its effects have
+	// changed.
 	if gate := p.step.GetGate(); gate != nil && !gate.GetRenewal() && !p.advanceApproval(gate.GetApproval(), approvalTimeout) {
 		return
 	}
@@ -257,6 +265,7 @@ func (p *planner) advanceOperation() {
 		p.failStep(err.Error())
 		return
 	}
+	// request does not block. Every pass repeats it, and gets the operation's progress until out.done is set.
 	out := p.request(p.id(), a)
 	if out.warning != "" {
 		p.warn(out.warning)
@@ -272,6 +281,7 @@ func (p *planner) advanceOperation() {
 		if out.problem != p.step.GetReason() {
 			p.editStep().Reason = out.problem
 		}
+	// The operation wrote nothing, because its effects would differ from the approved plan.
 	case out.review != nil:
 		p.askAgain(out.review)
 	case out.unknown:
@@ -312,6 +322,7 @@ func (p *planner) failStep(cause string) {
 	switch onFailure := p.spec().GetOnFailure(); {
 	case p.step.GetUndoes(): // Earlier steps are still undone.
 		p.event(&provisionrv1.Event{Reason: "WorkflowUndoFailed", Warning: true, Message: "the undo of " + reason})
+	// The run's state does not change: it is already being undone, or it continues with the next step.
 	case p.run.GetOutcome() != "", onFailure == "continue":
 	case onFailure == "pause":
 		p.setState(runstate.Paused, reason)

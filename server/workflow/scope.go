@@ -84,6 +84,7 @@ func RightsOfRun(s *state.Snapshot, who *provisionrv1.Caller) state.Rights {
 	if who.GetKind() == "user" {
 		own = state.RightsOf(s.User(who.GetName()))
 	}
+	// A run gets no grants if it has no scope, or if its caller has lost the ownership of that scope.
 	if scope == nil || !own.OwnsScope(scope) {
 		return state.NewRights(min(who.GetRole(), own.RoleOn("")))
 	}

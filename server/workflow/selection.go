@@ -26,6 +26,7 @@ func (p *planner) pinMachines() error {
 		switch names, err := p.selectMachines(work); {
 		case err == nil:
 			p.run.Selected = append(p.run.Selected, &provisionrv1.StepMachines{Step: uint32(i), Names: names})
+		// Only one error is tolerated: a missing pool or machine that an earlier step may create.
 		case !mayCreate || !errs.Is(err, errs.NotFound):
 			return errs.New(errs.KindOf(err), "cannot run workflow %s: step %s: %w", p.run.GetWorkflow(), s.GetName(), err)
 		}
@@ -144,6 +145,7 @@ func (p *planner) checkEmpty(work *provisionrv1.MachineWork) error {
 	}
 	for _, pool := range pools {
 		switch meta := pool.GetMetadata(); {
+		// A pool of size 0 is empty on purpose.
 		case pool.GetSpec().GetSize() == 0:
 		case len(membersOf(p.snapshot, pools)) == 0:
 			return errs.New(errs.NotFound, "no machine of pool %s is running: see `provisionr describe pool %[1]s`", meta.GetName())

@@ -14,7 +14,10 @@ import (
 // on machines, so their agents restart any services that it stopped.
 func (p *planner) stopForLostRight() {
 	p.stopReason = "its starter has lost the right to run it"
+	// This function is called in every planning pass. The first passes abort the work and pause the run, and a later pass sends the
+	// notification.
 	switch {
+	// No step is running, so there is nothing to abort.
 	case p.step.GetState() != runstate.Running:
 	case p.spec().GetMachines() != nil:
 		p.interruptMachines()
@@ -23,15 +26,21 @@ func (p *planner) stopForLostRight() {
 			p.endStep(runstate.Unknown, reason)
 		}
 	}
+	// The note explains how to take the run over. Its presence at the end of the run's reason also shows that an earlier pass has
+	// recorded the pause.
 	note := state.TakeOverNote(p.run)
 	earlierReason, hasNote := strings.CutSuffix(p.run.GetReason(), note)
-	switch stopped := p.change == nil && len(p.operations) == 0; {
-	case stopped && p.run.GetOutcome() != "" && p.snapshot.FeatureLevel() < state.LevelRunRights: // Older servers support no takeover.
+	// The work has stopped if the code above had nothing to commit and no abort to wait for. A run whose Outcome is set is being
+	// undone, and Outcome is the state in which it ends.
+	switch workHasStopped := p.change == nil && len(p.operations) == 0; {
+	case workHasStopped && p.run.GetOutcome() != "" && p.snapshot.FeatureLevel() < state.LevelRunRights: // Older servers support no takeover.
 		c := p.editRun()
 		c.State, c.Reason = p.run.GetOutcome(), earlierReason+"; no further undo steps ran, because "+p.stopReason
+	// The pause is not recorded yet.
 	case !hasNote || !p.paused():
 		p.setState(runstate.Paused, text.Clip(cmp.Or(earlierReason, "before its first step"), maxReason)+note)
-	case stopped:
+	// The pause is recorded and nothing is in progress, so notify people.
+	case workHasStopped:
 		p.request(p.id("starter", p.run.GetSince().AsTime().UnixNano()), notify("run "+p.name()+" is paused: "+p.run.GetReason()))
 	}
 }
@@ -42,16 +51,21 @@ func (p *planner) interruptMachines() {
 	busy := inState(p.step, runstate.Waiting, runstate.Running)
 	for _, m := range busy {
 		machine := w.machine(m)
+		// Because stopReason is set, advance interrupts the machine: a waiting machine returns to Pending, and a running machine fails
+		// once its command, if any, has been aborted.
 		machine.advance()
 		switch {
+		// The machine was only waiting, has ended in another state, or is still being aborted.
 		case machine.m.GetState() != runstate.Failed:
 		case p.step.GetUndoes(): // Users cannot retry an undo, so it must continue when the run is resumed.
 			machine.set(runstate.Pending, p.stopReason)
 			machine.m.Attempt, machine.m.Ended = machine.m.GetAttempt()+1, nil
+		// The machine was interrupted midway, so record its result as unknown instead of failed.
 		default:
 			machine.set(runstate.Unknown, p.stopReason)
 		}
 	}
+	// End the step once no machine is busy, so that a user can retry or skip it. That does not apply to a run that is being undone.
 	if len(busy) == 0 && len(inState(p.step, runstate.Unknown)) > 0 && p.run.GetOutcome() == "" {
 		p.endStep(runstate.Unknown, p.stopReason+w.progress())
 	}

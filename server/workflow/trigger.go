@@ -73,6 +73,7 @@ func (t *leaderTerm) fireTriggers(ctx context.Context) (wake time.Time) {
 		name, status := w.GetMetadata().GetName(), w.GetStatus()
 		cursor := &raftlogv1.SeeTriggers{Workflow: name, Event: status.GetSeenEvent(), Time: status.GetSeenTime()}
 		firings, index := eventFirings(s, w, max(cursor.Event, t.scanned[name]))
+		// Advance the stored cursor only for events that start a run. Otherwise remember the position in memory, which avoids a write.
 		if len(firings) > 0 {
 			cursor.Event = index
 		} else {
@@ -100,6 +101,7 @@ func (t *leaderTerm) fire(ctx context.Context, s *state.Snapshot, w *provisionrv
 	name := w.GetMetadata().GetName()
 	starter := &provisionrv1.Caller{Name: name, Kind: "workflow", Role: state.RoleOf(w.GetSpec().GetRole())}
 	for _, f := range firings {
+		// An earlier attempt or an earlier leader has already started this run.
 		if s.RunWithKey(name, f.key) != nil {
 			continue
 		}
@@ -138,6 +140,7 @@ func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (fi
 			continue
 		}
 		key := fmt.Sprintf("event-%d-%d-%d", v.GetIncarnation(), v.GetIndex(), v.GetSub())
+		// The machine's removal waits for this run, and looks it up by this key.
 		if e.GetReason() == state.Draining {
 			key = state.LeavingKey(e.GetMachine(), e.GetTime().AsTime())
 		}
@@ -191,6 +194,7 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 			continue
 		}
 		key := triggerstate.ScheduleKey(i, at.Unix())
+		// Runs of one schedule do not overlap. An active run with the same key is the run for this very time, not an earlier run.
 		if previous := activeRunOf(s, w, i); previous != nil && previous.GetKey() != key {
 			missed = append(missed, fmt.Sprintf("%s: its previous run %s is still %s", cause, previous.GetMetadata().GetName(), previous.GetState()))
 			continue

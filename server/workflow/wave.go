@@ -54,12 +54,14 @@ func (p *planner) advanceMachines() {
 	pending := inState(p.step, runstate.Pending)
 	switch {
 	case p.change != nil, len(inState(p.step, runstate.Waiting, runstate.Running, runstate.Settling)) > 0: // The wave is still in progress.
+	// An unknown result needs a person's decision, unless the run is already being undone (its Outcome is set).
 	case len(unknown) > 0 && p.run.GetOutcome() == "":
 		p.endStepAsUnknown(summarizeReasons(unknown))
 	case p.stopReason != "":
 		p.failStep(p.stopReason + w.progress())
 	case w.halted:
 		p.failStep(summarizeReasons(append(failed, unknown...)))
+	// Every machine has finished, with no more failures than the step tolerates.
 	case len(pending) == 0:
 		result := runstate.Succeeded
 		if len(inState(p.step, runstate.Succeeded)) == 0 && !p.step.GetUndoes() {
@@ -72,9 +74,11 @@ func (p *planner) advanceMachines() {
 		output, problem := CombinedOutput(p.writtenFor(), results)
 		p.setOutput(output, problem, p.sealCombined(results))
 		p.endStep(result, summarizeReasons(inState(p.step, runstate.Failed, runstate.Skipped)))
+	// If an earlier approval has lapsed, renewApproval requests it again, and the next wave waits.
 	case !p.paused() && !p.renewApproval():
 		w.beginWave(pending)
 	}
+	// The step has ended in this pass.
 	if p.change.GetStep().GetEnded() != nil {
 		w.warnOfRepairs()
 	}
@@ -87,6 +91,7 @@ func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
 	// Machines that have started before form a wave of their own: those that a user retries, and those left half done before an undo.
 	wave := filter(pending, func(m *provisionrv1.MachineRun) bool { return m.GetStarted() != nil })
 	if len(wave) == 0 {
+		// After the first wave, the step may need an approval. canaryApproved also requests that approval.
 		if finished > 0 && !w.canaryApproved() {
 			return
 		}

@@ -120,6 +120,7 @@ func (b *batch) keepLast(n uint64, skipped bool) {
 			continue
 		}
 		p.Data, b.pieces, skipped = p.Data[uint64(len(p.Data))-n:], b.pieces[i:], true
+		// The cut may have split a line. Drop the rest of that line, unless nothing else would remain.
 		if _, rest, found := bytes.Cut(p.Data, []byte("\n")); found && (len(rest) > 0 || len(b.pieces) > 1) {
 			p.Data = rest
 		}

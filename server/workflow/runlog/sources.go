@@ -97,6 +97,7 @@ func (l *Logs) poll(ctx context.Context, machine, id string, offset uint64) <-ch
 			if part.GetNext() > offset {
 				return nil, nil
 			}
+		// This server already has maxPolls long polls at the agent, so wait for pollInterval instead.
 		default:
 		}
 		time.Sleep(pollInterval)
@@ -117,14 +118,17 @@ func (l *Logs) readCopy(ctx context.Context, req *agentv1.ReadOutput) (*agentv1.
 func (l *Logs) read(ctx context.Context, c command, offset, tail uint64) (*agentv1.OutputPart, error) {
 	req := &agentv1.ReadOutput{Task: c.log, Offset: offset, Tail: tail}
 	switch {
+	// The command is still running, so only the agent has its log.
 	case c.result == nil:
 		return l.readAgent(ctx, c.machine.GetId(), req)
+	// The command has no separate log: its output is in the run's record.
 	case c.result.GetLog() == "":
 		part, stored := &agentv1.OutputPart{Offset: offset, Complete: true}, c.result.GetOutput()
 		if offset == 0 && stored != "" {
 			part.Chunks = []*agentv1.OutputChunk{{Data: []byte(stored)}}
 		}
 		return part, nil
+	// The command printed nothing, so there is no log to fetch.
 	case c.result.GetPrinted() == 0 && c.result.GetError() == "":
 		return &agentv1.OutputPart{Offset: offset, Complete: true}, nil
 	}

@@ -118,6 +118,7 @@ func (s *stream) sendMachine(ctx context.Context, step, machine int) error {
 			break
 		}
 		tail := uint64(0)
+		// The tail limit applies only to a command that had begun before this call, and whose output the client is not resuming.
 		if _, begun := at.result(s.first); begun && s.req.GetOffsets()[c.log] == 0 {
 			tail = s.req.GetTail()
 		}
@@ -179,6 +180,7 @@ func (s *stream) sendCommand(ctx context.Context, c command, tail uint64) error 
 			}
 			last = s.fallbackPiece(ctx, c, offset, readErr)
 		default: // The command is still running.
+			// In follow mode a failed read is retried silently, except that an agent that is too old is reported once.
 			if readErr != nil && !errorReported && (readErr == errOldAgent || !s.req.GetFollow()) {
 				last.Missing, errorReported = readErr.Error(), true
 				err = s.emit(last)
