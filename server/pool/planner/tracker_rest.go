@@ -38,8 +38,8 @@ func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	// Outage detection depends on other agents. If a ready machine's agent is backing off, they can only postpone its timer, which
 	// is safe.
 	case known && !seen.Connected && (!seen.BacksOff || status.GetPhase() != ready):
-		// An interruption is under way or pending: a reboot, an announced or unapproved replacement, the reclaiming of spot capacity,
-		// or an agent upgrade. Or the machine is being watched as a canary.
+	// An interruption is under way or pending: a reboot, an announced or unapproved replacement, the reclaiming of spot capacity,
+	// or an agent upgrade. Or the machine is being watched as a canary.
 	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed, !ps.watched[id].IsZero(), ps.agentUpgradeReason(p, m) != "":
 	// The machine stays only because its successor could not install the pool's packages.
 	case s.uninstallable != nil:
