@@ -172,6 +172,7 @@ func stopProcess(ctx context.Context, file, data string) error {
 		return nil
 	}
 	fd, err := linux.PidfdOpen(pid, 0)
+	// Check the process again, because its ID may have been reused before the pidfd was opened.
 	if errors.Is(err, unix.ESRCH) || !runsCluster(pid, file, data) {
 		return nil
 	}
@@ -210,6 +211,7 @@ func runsCluster(pid int, file, data string) bool {
 	if err != nil || (!strings.HasPrefix(filepath.Base(link), "provisionr") && !hasOpen(pid, file)) {
 		return false
 	}
+	// The parent process, `provisionr dev`, is recognized by its open pid file. Its servers have the data directory in their arguments.
 	if text, err := os.ReadFile(filepath.Join(data, pidFile)); err == nil && strings.TrimSpace(string(text)) == strconv.Itoa(pid) {
 		return pid != os.Getpid() && hasOpen(pid, filepath.Join(data, pidFile))
 	}

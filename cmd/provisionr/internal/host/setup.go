@@ -119,6 +119,7 @@ func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s render.Streams) error {
 	case !f.local && (anyFile(local.Dir(f.data)+"/machines/*") || anyFile(qemu.Dir(f.data)+"/*")):
 		// systemd would give all files of those machines to the service's user.
 		return errs.New(errs.Conflict, "cannot set up the service: %s holds machines, which need root", f.data).WithHint("pass --local")
+	// A server is serving, or an earlier setup succeeded. A failed setup leaves the service disabled, and so can be repeated.
 	case exists(f.readyFile()) || (f.joined() && exec.Command("systemctl", "is-enabled", serviceUnit).Run() == nil):
 		return errs.New(errs.Conflict, "cannot set up the service: a server already uses %s", f.data).
 			WithHint("edit %s and run `systemctl restart provisionr`; `provisionr server admin` issues credentials", settingsFile)
@@ -126,6 +127,7 @@ func (f *serverFlags) checkSetup(flags *pflag.FlagSet, s render.Streams) error {
 		return errs.New(errs.Invalid, "cannot find this host's name or address").WithHint("pass --name and --advertise")
 	case (f.token() == "") != (f.joinAddress == ""):
 		return errs.New(errs.Invalid, "cannot join without both --join and --join-address").WithHint("create a token with `provisionr cluster join-token`")
+	// The flags request both creating and joining a cluster or, with --bootstrap=false, neither.
 	case flags.Changed("bootstrap") && f.bootstrap == (f.joinAddress != ""):
 		return errs.New(errs.Invalid, "cannot set up the service: a server either creates a cluster or joins one").
 			WithHint("give either --bootstrap or --join")
@@ -153,6 +155,7 @@ func firstAddress() string {
 func (f *serverFlags) settings(flags *pflag.FlagSet, old string) (string, error) {
 	words := []string{"--name=" + f.name, "--advertise=" + f.advertise}
 	flags.VisitAll(func(flag *pflag.Flag) {
+		// These five flags are saved separately.
 		if !flag.Changed || slices.Contains([]string{"name", "advertise", "bootstrap", "join", "notify"}, flag.Name) {
 			return
 		}
@@ -186,6 +189,7 @@ func (f *serverFlags) settings(flags *pflag.FlagSet, old string) (string, error)
 // chooseUser makes the service run as root if it boots machines on this host.
 func (f *serverFlags) chooseUser() error {
 	switch target, _ := os.Readlink(rootLink); {
+	// The link to the drop-in that selects root is already present or absent, as required.
 	case f.local == (target == rootDropIn):
 		return nil
 	case !f.local:

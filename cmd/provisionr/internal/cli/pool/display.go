@@ -43,14 +43,17 @@ func (d *display) update(now poolSnapshot) {
 	d.folded = d.folded || render.ShouldFold(now.slots(), d.full)
 	d.status = d.tracker.status(now)
 	switch {
+	// The output is a terminal.
 	case d.meter.Redraws():
 		d.status.Details = append(liveTable(now, d.folded).Lines(render.Colours(d.out)), liveWaits(now)...)
 		d.meter.Fail(now.failures()...)
+	// The output is a log, and there are too many machines to print each step.
 	case d.folded:
 		d.meter.Fail(now.failures()...)
 		d.meter.Print(d.newWaits(now)...)
 	default:
 		if lines := d.steps.newLines(now); len(lines) > 0 {
+			// The last notice is followed by other lines, so it may be printed again.
 			d.lastNote = ""
 			d.meter.Print(lines...)
 		}
@@ -94,6 +97,7 @@ func (d *display) newWaits(now poolSnapshot) (lines []string) {
 			}
 		}
 		waits := blockerText(r)
+		// The key is the text without its digits, so that a changing count does not print the reason again.
 		addOnce(waits, strings.FieldsFunc(waits, unicode.IsDigit))
 		for _, m := range r.GetMachines() {
 			if mayBeStarting(m) && !predates(m.GetFailure(), r) {
@@ -147,6 +151,7 @@ func (s poolSnapshot) failures() (all []progress.Failure) {
 	for _, m := range s.machines {
 		id := m.GetMetadata().GetName()
 		text := findings.Line(findings.FailureOf(m))
+		// The rollout may consider a machine to be failing although the machine's own status shows no failure.
 		if line := rolloutByID[id]; text == "" && line.GetState() == "failing" {
 			text = rolloutMessage(line)
 		}

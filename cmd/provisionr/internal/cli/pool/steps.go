@@ -55,6 +55,7 @@ func (w *stepLog) newPhases(now poolSnapshot) (out []string) {
 	for _, m := range now.machines {
 		id, phase := m.GetMetadata().GetName(), m.GetStatus().GetPhase()
 		message := cmp.Or(now.earlierFailure(m), render.ActivityMessage(m))
+		// A machine gets a line when its phase changes. A ready machine also gets one when its message changes.
 		hasNewMessage := phase == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
 		if w.phases[id] == phase && !hasNewMessage {
 			continue
@@ -80,6 +81,7 @@ func (w *stepLog) newTurns(now poolSnapshot) (out []string) {
 			w.states[m.GetId()] = m.GetState()
 			began, hadTurn := w.turns[m.GetId()]
 			switch m.GetState() {
+			// The state is unchanged, so there is nothing new to print.
 			case before:
 			case "turn":
 				w.turns[m.GetId()] = m.GetSince().AsTime()
@@ -96,10 +98,13 @@ func (w *stepLog) newTurns(now poolSnapshot) (out []string) {
 					took := max(time.Since(began), 0).Round(time.Second)
 					out = append(out, fmt.Sprintf("%s has generation %d, proven after %s", m.GetMachine(), r.GetGeneration(), took))
 				} else if before != "" && before != "changing" {
+					// The machine finished between two snapshots, or without a turn that this log saw. An empty previous state would
+					// mean that it had already finished when it was first seen.
 					out = append(out, fmt.Sprintf("%s has generation %d", m.GetMachine(), r.GetGeneration()))
 				}
 			}
 			key := failureKey{m.GetFailure().GetKind(), m.GetFailure().GetSubject(), m.GetWanted()}
+			// Announce each failure that the machine is given time to recover from only once.
 			if isInGracePeriod(m) && !predates(m.GetFailure(), r) && key != w.awaited[m.GetId()] {
 				w.awaited[m.GetId()] = key
 				out = append(out, gracePeriodText(m))

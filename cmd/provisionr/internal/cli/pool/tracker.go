@@ -85,6 +85,7 @@ func (c *generationProgress) observe(wave, left int) {
 // estimate returns the estimated end of the rollout, or the zero value while the rollout waits for an operator or has a failure. It
 // uses the pace within a wave only in the last wave, because that pace says nothing about later waves.
 func (c *generationProgress) estimate(r *provisionrv1.RolloutStatus, lastWave bool) progress.Estimate {
+	// Asks means that the rollout is waiting for approval.
 	if r.GetAsks() || r.GetState() == "paused" || r.GetState() == "halted" || r.GetFailure() != nil {
 		return progress.Estimate{}
 	}
@@ -133,6 +134,7 @@ func waveOf(p *provisionrv1.Pool, r *provisionrv1.RolloutStatus) (wave, waves in
 
 func stageOf(r *provisionrv1.RolloutStatus, wave, waves int) string {
 	var parts []string
+	// Undo is set if this generation is a rollback. The rollback is under way until the generation is proven.
 	if r.GetUndo() != nil && r.GetProven() != r.GetGeneration() {
 		parts = append(parts, "rolling back")
 	}
@@ -167,6 +169,7 @@ func summary(now poolSnapshot) string {
 	lines := now.rolloutMachines()
 	for _, m := range now.machines {
 		phase, failure := m.GetStatus().GetPhase(), findings.FailureOf(m)
+		// A machine that waits for something external, or still has time to recover, is counted by its phase and not as failing.
 		if failure != nil && !isBlocked(failure) && !isInGracePeriod(lines[m.GetMetadata().GetName()]) {
 			failing++
 		} else if phase != provisionrv1.Phase_PHASE_READY {

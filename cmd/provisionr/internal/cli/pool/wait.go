@@ -81,6 +81,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 	readyPools := fields == "ready" && r.Name == "pools"
 	readyMachines := fields == "ready" && r.Name == "machines"
 	if deleted || readyPools {
+		// These two conditions need no field selector: the watch only checks whether the objects exist.
 		fields = ""
 	} else if readyMachines {
 		// The phase alone is not enough: a machine stays in phase ready for a while when it is interrupted, quarantined or deleted.
@@ -107,6 +108,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		}
 		total := len(subjects) + len(pending)
 		for id, m := range subjects {
+			// An object is pending if it should be deleted but still exists, or if its fields do not match yet.
 			if (deleted && now[id] != nil) || !condition.Matches(m) {
 				pending = append(pending, v.Name(m))
 			}
@@ -122,6 +124,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		})
 		return len(pending) == 0, nil
 	}
+	// The loop repeats only when waiting for ready machines, for as long as one of their agents does not respond.
 	for {
 		if err = object.Watch(bounded, c, r, f.selection, names, met); err != nil || !readyMachines {
 			break
@@ -136,6 +139,7 @@ func runWait(ctx context.Context, c *session.Client, s render.Streams, f conditi
 		}
 	}
 	meter.Close()
+	// The wait timed out, here or on the server, and was not interrupted by the user.
 	if err != nil && ctx.Err() == nil && (bounded.Err() != nil || errs.Is(errs.FromRPC(err), errs.Timeout)) {
 		slices.SortFunc(pending, fold.Compare)
 		names := strings.Join(pending, ", ")
@@ -161,6 +165,8 @@ func conditionError(r object.Resource, condition string, err error) error {
 	if r.Name == "pools" || r.Name == "machines" {
 		words = []string{"ready", "deleted"}
 	}
+	// If the condition looks like a field selector, report the parse error. Otherwise it is probably a mistyped keyword, or kubectl's
+	// form "condition=Ready".
 	comparesField := strings.Contains(condition, "=") && !strings.HasPrefix(condition, "condition=")
 	if strings.ContainsAny(condition, ".!(,") || comparesField {
 		return errs.New(errs.Invalid, "cannot wait for %q: %s", condition, strings.TrimPrefix(err.Error(), "cannot use the field selector: ")).

@@ -33,6 +33,7 @@ func ShowLosses(ctx context.Context, c *session.Client, s render.Streams, text T
 	if err != nil {
 		fmt.Fprintf(s.Err, "the servers cannot list what would be lost: %s\n", render.Clean(err.Error()))
 	}
+	// Errors are not printed here, so a change with errors is worth showing only for its losses or warnings.
 	worthShowing := func(c *provisionrv1.Change) bool { return len(c.Errors) == 0 || len(c.Losses)+len(c.Warnings) > 0 }
 	if slices.ContainsFunc(plan.GetChanges(), worthShowing) {
 		text.Changes(s.Err, withoutErrors(plan.Changes))
@@ -95,6 +96,8 @@ func Request(ctx context.Context, c *session.Client, objects []*provisionrv1.Obj
 		if i >= len(objects) || change.Action != "update" || !resized {
 			continue
 		}
+		// KeepSize means that the manifest omits the size. Without autoscaling, a plan that resizes the pool anyway shows that the
+		// servers ignored the field.
 		if pool := objects[i].GetPool().GetSpec(); pool.GetKeepSize() && pool.GetScaling() == nil {
 			return nil, errs.New(errs.Unsupported, "cannot apply pool %s without spec.size: the servers are older than this program and would delete its machines", change.Name).
 				WithHint("give spec.size, or upgrade the servers")
@@ -130,10 +133,13 @@ func ConfirmDeletion(ctx context.Context, c *session.Client, s render.Streams, t
 		if refused && (freed == nil || !freed(change.Kind, change.Name)) {
 			return nil, errs.New(errs.Conflict, "%s", render.Clean(strings.Join(change.Errors, "; ")))
 		}
+		// Binding means that the servers can check fingerprints. None is sent with yes, because the user has not confirmed this plan,
+		// nor for a refused deletion, whose plan changes once an earlier deletion frees the object.
 		if plan.Binding && !yes && !refused {
 			fingerprints[i] = change.Fingerprint
 		}
 	}
+	// If the user confirmed no plan, because of yes or because none was available, there is nothing to check again.
 	if err := session.Confirm(ctx, s, yes, question); err != nil || yes || plan == nil {
 		return fingerprints, err
 	}

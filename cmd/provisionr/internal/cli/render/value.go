@@ -66,11 +66,13 @@ func ActivityMessage(m *provisionrv1.Machine) string {
 		return "quarantined: " + s.GetQuarantined()
 	case s.GetHold() != nil:
 		return strings.TrimSuffix(findings.Held(s.GetHold())+"; "+findings.Line(s.GetFailure()), "; ")
+	// StillServes means that the machine stays in service despite its failure.
 	case s.GetFailure() != nil && s.GetStillServes() && s.GetReboot() == nil:
 		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes + findings.Countdown(s.GetFailure())
 	case s.GetFailure() != nil:
 		return findings.Headline("", s.GetFailure()) + findings.Countdown(s.GetFailure())
 	case s.GetPhase() == provisionrv1.Phase_PHASE_READY:
+		// A machine can stay in phase ready while its agent applies a change.
 		if activity := s.GetAgent().GetMessage(); activity != "" && !s.GetAgent().GetConverged() {
 			return activity
 		}
@@ -142,6 +144,7 @@ func grantDetails(g *provisionrv1.Grant) string {
 func TokenRolesText(t *provisionrv1.Token) string {
 	role, grants := t.GetRole(), []*provisionrv1.Grant(nil)
 	for _, pool := range t.GetPools() {
+		// A token that is restricted to pools has no cluster-wide role.
 		role = provisionrv1.Role_ROLE_UNSPECIFIED
 		grants = append(grants, &provisionrv1.Grant{Pool: pool, Role: t.GetRole()})
 	}

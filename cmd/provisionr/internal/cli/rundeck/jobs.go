@@ -140,9 +140,13 @@ func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
 	}
 	description := p.GetDescription()
 	switch value := p.GetDefault(); {
+	// There is no default to show.
 	case value == "":
+	// The default of a secret parameter is the name of a stored secret, not a value for the form.
 	case p.GetType() == "secret":
 		description += fmt.Sprintf(" If empty: the stored secret %s.", value)
+	// Rundeck would alter this default, or it is not among the choices. The option stays empty, so that the cluster applies the
+	// default.
 	case rundeckMayAlter(value), len(choices) > 0 && !slices.Contains(choices, value):
 		description += fmt.Sprintf(" If empty: %q.", value)
 	default:
@@ -151,6 +155,7 @@ func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
 	if p.GetType() == "secret" {
 		o.Secure, o.Exposed = true, true
 	} else if o.enforce(choices); len(choices) > 0 && !o.Enforced {
+		// Rundeck cannot store these choices, so the description lists them.
 		description += fmt.Sprintf(" One of %q.", choices)
 	}
 	o.Description = quoted(markup.ReplaceAllString(oneLine(description), `\$0`))

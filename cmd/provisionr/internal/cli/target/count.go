@@ -17,6 +17,7 @@ import (
 // machine/NAME, or the name of an existing machine. For "web-1 db-2 uptime" it returns 2.
 func (r *Resolver) countLeadingTargets(ctx context.Context, args []string) int {
 	n := r.firstTargetLen(ctx, args)
+	// ArgsLenAtDash is the position of a "--" that the flag parser removed, or -1. No target follows it.
 	for n < len(args) && n != r.cmd.ArgsLenAtDash() && r.isTarget(ctx, args[n]) {
 		n++
 	}
@@ -50,6 +51,7 @@ func BeforeWords(ctx context.Context, r *Resolver, args []string) (int, error) {
 // unit.
 func BeforeUnits(ctx context.Context, r *Resolver, args []string) (int, error) {
 	n := r.countLeadingTargets(ctx, args)
+	// Nothing is ambiguous if there is no unit, if "--" precedes it, or if it does not look like a machine's name.
 	if n == len(args) || n == r.cmd.ArgsLenAtDash() || !r.resemblesSlot(ctx, args[n]) {
 		return n, nil
 	}
@@ -83,11 +85,14 @@ func (r *Resolver) mayBeInJournal(ctx context.Context, target, unit string) bool
 //	web-1 wbe-2 -- uptime        error: wbe-2 looks like a mistyped machine
 func BeforeCommand(ctx context.Context, r *Resolver, args []string) (int, error) {
 	dash, n := slices.Index(args, "--"), r.countLeadingTargets(ctx, args)
+	// After several targets, or after a plain pool name such as "web", every word up to the "--" is taken as a target.
 	barePool := args[0] != All && !strings.ContainsAny(args[0], "/,[") && !machineLike(args[0])
 	dashEndsTargets := n > 1 || (barePool && !Selects(r.cmd))
 	if dash > 0 && dashEndsTargets {
 		return dash, nil
 	}
+	// Nothing is ambiguous if there is no "--" (dash is -1), or if it directly follows the targets. ArgsLenAtDash is the position of a
+	// "--" that the flag parser removed.
 	if dash <= n || n == r.cmd.ArgsLenAtDash() {
 		return n, nil
 	}
@@ -133,6 +138,7 @@ func (r *Resolver) ambiguousWordError(ctx context.Context, word, otherwise strin
 	if names, err := Unfold([]string{word}); err == nil {
 		word = names[0]
 	}
+	// A lookup failed, so it is not known whether the machine exists.
 	if r.failure != nil {
 		return r.failure
 	}

@@ -21,6 +21,7 @@ func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err erro
 		kind = Pool
 	}
 	exists := (kind == Pool && r.pool(ctx, name) != nil) || (kind == Machine && r.machine(ctx, name) != nil)
+	// If the target exists, the error is about something else. If the lookup failed (r.failure), a hint could be wrong.
 	if exists || r.failure != nil {
 		return err
 	}
@@ -56,6 +57,7 @@ func (r *Resolver) suggest(ctx context.Context, kind Kind, name string) string {
 		pools = append(pools, p.GetMetadata().GetName())
 	}
 	pool := poolOf(name)
+	// An empty pool means that the name does not have a machine's form, POOL-NUMBER, so it may be a mistyped pool.
 	if kind == Pool || pool == "" {
 		if meant := text.Nearest(name, pools); meant != "" {
 			return "did you mean pool/" + meant + "?"

@@ -90,6 +90,7 @@ func (r *Resolver) machine(ctx context.Context, name string) *provisionrv1.Machi
 		if err == nil {
 			r.bySlot[name] = m
 		} else if !errs.Is(err, errs.NotFound) && !errs.Is(err, errs.Denied) {
+			// A machine that the user may not see is treated as missing. Any other error stops all further lookups.
 			r.failure = err
 		}
 	}
@@ -114,6 +115,7 @@ func (r *Resolver) isTarget(ctx context.Context, word string) bool {
 	if err != nil {
 		return false
 	}
+	// A word with the prefix pool/ or machine/ is always a target.
 	if names[0].Kind != "" {
 		return true
 	}
@@ -140,6 +142,7 @@ func Machines(ctx context.Context, c *session.Client, joined string) (map[string
 	found := map[string]*provisionrv1.Machine{}
 	for name := range strings.SplitSeq(joined, ",") {
 		var machines []*provisionrv1.Machine
+		// For All, pool is "", which lists the machines of every pool.
 		if _, pool, isPool := strings.Cut(name, "/"); isPool || name == All {
 			machines, _ = r.machinesOf(ctx, pool) // An error is recorded in r.failure.
 		} else if m := r.machine(ctx, name); m != nil {
@@ -154,6 +157,8 @@ func Machines(ctx context.Context, c *session.Client, joined string) (map[string
 		perSlot[findings.Name(m)]++
 	}
 	for label, m := range found {
+		// label is the machine's ID. Use the slot's name instead if only this machine of the slot was selected, or if the name resolves
+		// to it.
 		if slot := findings.Name(m); perSlot[slot] == 1 || r.machine(ctx, slot).GetMetadata().GetName() == label {
 			label = slot
 		}

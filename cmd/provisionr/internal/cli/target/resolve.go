@@ -78,6 +78,7 @@ func (r *Resolver) kindWord(ctx context.Context, words []string) Kind {
 	if len(words) == 0 || kinds[words[0]] == "" || r.pool(ctx, words[0]) != nil {
 		return ""
 	}
+	// A single word is a name, unless --selector supplies the targets.
 	if len(words) == 1 && !Selects(r.cmd) {
 		return ""
 	}
@@ -111,6 +112,7 @@ func (v Verb) Resolve(ctx context.Context, r *Resolver, words []string) ([]strin
 		switch {
 		case v.Kind == Pool:
 			names = append(names, t.Name)
+		// A Joined command passes its targets to the API as one list, so its pools need not be expanded into machines.
 		case v.Takes == Joined || t.Kind == Machine:
 			names = append(names, t.String())
 		default:
@@ -145,6 +147,7 @@ func (v Verb) classify(ctx context.Context, r *Resolver, t Name) (Name, error) {
 		return t, r.notFound(ctx, Pool, "machine/"+t.Name)
 	case v.Kind == Pool:
 		return Name{Pool, t.Name}, nil
+	// Reject machine/all, which would later be read as the keyword for all machines.
 	case t.Kind == Machine && t.Name == All:
 		return t, r.notFound(ctx, Machine, All)
 	case t.Kind != "":
@@ -176,6 +179,7 @@ func (r *Resolver) narrow(ctx context.Context, targets []Name) ([]Name, error) {
 	for _, t := range targets {
 		pool := t.Name
 		switch t.Kind {
+		// Only All has no kind after classify.
 		case "":
 			everything = true
 			continue
@@ -214,6 +218,7 @@ func Selector(cmd *cobra.Command, example proto.Message) (query.Selector, error)
 
 // expand returns the machines of a pool, or of all pools.
 func (r *Resolver) expand(ctx context.Context, t Name) ([]string, error) {
+	// A target without a kind is All. The empty name lists the machines of every pool.
 	if t.Kind == "" {
 		t.Name = ""
 	} else if r.pool(ctx, t.Name) == nil {

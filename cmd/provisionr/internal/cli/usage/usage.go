@@ -41,11 +41,13 @@ func check(cmd *cobra.Command, accepts cobra.PositionalArgs, args []string) erro
 	if err == nil || errs.HintOf(err) != "" {
 		return err
 	}
+	// If adding empty arguments makes the list acceptable, an argument is missing.
 	for n := len(args) + 1; n <= maxRequired; n++ {
 		if accepts(cmd, append(slices.Clone(args), make([]string, n-len(args))...)) == nil {
 			return Missing(cmd, firstMissingArg(cmd, len(args)))
 		}
 	}
+	// Otherwise find the longest acceptable prefix. args[n] is then the first unexpected argument.
 	n := len(args) - 1
 	for n > 0 && accepts(cmd, args[:n]) != nil {
 		n--
@@ -169,6 +171,7 @@ func Unknown(cmd *cobra.Command, word string) error {
 		}
 	}
 	err := errs.New(errs.Invalid, "unknown %s %q for %q", what, word, cmd.CommandPath())
+	// The word may name a command elsewhere in the tree. Suggest those commands if there are only a few.
 	if paths := pathsTo(cmd.Root(), word); what == "command" && len(paths) > 0 && len(paths) <= 3 {
 		return err.WithHint("did you mean `%s`?", strings.Join(paths, "` or `"))
 	}

@@ -86,6 +86,7 @@ func (l *runLog) update(r *provisionrv1.WorkflowRun) {
 			return
 		}
 	}
+	// When not following, the run's state is printed last, after all output.
 	if !l.stateShown && (l.filter.GetFollow() || l.outputOver) {
 		l.addOnce("state "+r.GetState()+r.GetSince().String(), runstate.Describe(r.GetMetadata().GetName(), r.GetState(), r.GetReason()))
 		l.addOnce("asked "+openGate(r).GetAsked().String(), approvalRequest(r)...)
@@ -97,6 +98,7 @@ func selects(wanted, name string) bool { return wanted == "" || wanted == name }
 func (l *runLog) addOnce(key string, lines ...string) {
 	if !l.printed[key] {
 		l.printed[key] = true
+		// Print the deferred lines about machines first, to preserve the order.
 		l.add(l.repeats.take()...)
 		l.add(lines...)
 	}
@@ -150,6 +152,7 @@ func (l *runLog) addStep(index int, s *provisionrv1.StepRun) bool {
 	}
 	defined := l.run.GetSpec().GetSteps()
 	runsWorkflow := int(s.GetStep()) < len(defined) && defined[s.GetStep()].GetWorkflow() != nil
+	// For a step that runs another workflow, the handle is the name of that run.
 	if s.GetHandle() != "" && runsWorkflow {
 		l.addOnce(name+s.GetHandle(), fmt.Sprintf("%s has its own log: provisionr workflow logs %s", name, s.GetHandle()))
 	}
@@ -200,6 +203,7 @@ func (l *runLog) addMachine(at place, m *provisionrv1.MachineRun) bool {
 	if m.GetState() == runstate.Waiting && m.GetReason() != "" {
 		l.addMachineLineOnce(fmt.Sprint(at, m.GetReason()), at, " waits: "+m.GetReason())
 	}
+	// A settling machine has finished its commands, but its result is not final until it and its pool are healthy.
 	if m.GetEnded() != nil && m.GetState() != runstate.Settling {
 		l.addMachineLineOnce(fmt.Sprint(at, m.GetState(), m.GetEnded()), at, fmt.Sprintf(" %s: %s", m.GetState(), m.GetReason()))
 	}

@@ -44,6 +44,7 @@ func watchRun(ctx context.Context, c *session.Client, name string, follow bool, 
 			if r.GetEnded() != nil || !follow {
 				return nil
 			}
+		// Retry only when following, and only transient errors during an outage of at most maxOutage.
 		case !follow || !transient(err) || ctx.Err() != nil || time.Since(lastContact) > maxOutage:
 			return err
 		default:
@@ -123,7 +124,9 @@ func (f followFlags) watch(ctx context.Context, c *session.Client, s render.Stre
 	// pending is a piece of output that may have arrived before the revision that precedes it. No more output is read while it waits.
 	var pending *provisionrv1.WorkflowOutput
 	var pendingSince time.Time
+	// runs and output are set to nil when their streams end.
 	for runs, output := revisions, pieces; runs != nil || output != nil; {
+		// Print the pending piece once its revision has arrived, no more revisions will come, or it has waited too long.
 		if pending != nil && (log.readyFor(pending) || runs == nil || time.Since(pendingSince) > maxOutputDelay) {
 			log.addPiece(pending)
 			pending = nil
@@ -144,6 +147,7 @@ func (f followFlags) watch(ctx context.Context, c *session.Client, s render.Stre
 			if ok {
 				break
 			}
+			// The output stream has ended. Continue with the revisions alone, unless the error is unexpected.
 			switch kind := errs.KindOf(errs.FromRPC(errOutput)); {
 			case errOutput == nil, kind == errs.Unsupported: // A server of 0.2.0 has the output in the run.
 			case kind == errs.Denied:
@@ -183,6 +187,7 @@ func (f followFlags) screen(s render.Streams, log *runLog) func() {
 	var status []string
 	return func() {
 		lines, erase := log.take(), render.EraseLines(len(status))
+		// Skip the redraw before the first revision, and if nothing has changed.
 		if log.run == nil || (len(lines) == 0 && drawn == log.run) {
 			return
 		}
