@@ -69,6 +69,7 @@ func (r *responder) respond(dst, msg []byte, oversized bool, from netip.Addr) ([
 		return r.fail(dst, zone.FormatError), stepDone
 	case verdict == zone.Fail:
 		return r.fail(dst, r.immediateRcode(validCookie)), stepDone
+	// No zones have been loaded yet.
 	case r.set == nil:
 		return r.failWithExtendedError(dst, zone.ServerFailure, dns.ExtendedErrorCodeNotReady), stepDone
 	case verdict == zone.Special:
@@ -104,6 +105,7 @@ func (r *responder) prepareReply() (validCookie bool) {
 		var fresh bool
 		validCookie, fresh = r.secrets.check(cookie, r.from, r.unixTime)
 		options = appendOptionHeader(options, zone.OptionCookie, clientCookieLen+serverCookieLen)
+		// Echo a server cookie that is still fresh. Otherwise issue a new one.
 		if fresh {
 			options = append(options, cookie...)
 		} else {
@@ -149,6 +151,7 @@ func (r *responder) immediateRcode(validCookie bool) zone.Rcode {
 		return code
 	case !r.hasCookies():
 		return zone.FormatError
+	// The query includes a server cookie, but it is not valid.
 	case len(r.query.Cookie()) > clientCookieLen && !validCookie:
 		return zone.BadCookie
 	}
@@ -234,6 +237,7 @@ func (r *responder) checkRateLimit(dst []byte, k responseKind) ([]byte, bool) {
 		r.stats.Limited++
 		return dst, true
 	}
+	// The answer "slips": the source is over its limit, but gets the minimal response instead of none.
 	r.stats.Slipped++
 	if r.query.Cookie() != nil && r.hasCookies() {
 		return r.query.Refuse(dst, zone.BadCookie, &r.reply), true

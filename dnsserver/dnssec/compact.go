@@ -92,6 +92,7 @@ func (r *reply) answer(ctx context.Context, set *zone.Set) error {
 			return r.appendSigned(ctx, &r.m.Answer, l, owner, *found)
 		case online && len(l.sets) > 0 && typ == zone.TypeANY: // RFC 8482 section 4.2
 			return r.appendSigned(ctx, &r.m.Answer, l, owner, rrset{zone.TypeHINFO, l.zone.SOA().TTL, [][]byte{wire.Data(&dns.HINFO{Cpu: "RFC8482"})}})
+		// Follow the CNAME, except for NSEC and RRSIG queries, because those types exist beside a CNAME.
 		case alias != nil && typ != zone.TypeNSEC && typ != zone.TypeRRSIG:
 			if err := r.appendSigned(ctx, &r.m.Answer, l, owner, *alias); err != nil {
 				return err
@@ -134,11 +135,13 @@ func (r *reply) lookup(set *zone.Set, name []byte, owner string) (*lookup, error
 		if l.keys = (*r.keys.Load())[origin]; l.keys.active == nil {
 			return nil, fmt.Errorf("zone %s has no keys", origin)
 		}
+		// The key records at the origin come from the signer's current keys, not from the stored zone.
 		l.sets = slices.DeleteFunc(l.sets, func(s rrset) bool { return isKeyType(s.typ) })
 		if len(l.sets) > 0 && text == origin {
 			l.sets = append(l.sets, groupByType(l.keys.records, l.zone.SOA().TTL)...)
 		}
 	}
+	// A name without records still exists if there are names below it.
 	if l.exists = len(l.sets) > 0; !l.exists {
 		_, outcome := set.Answer(nil, &q, &zone.Reply{Max: zone.MaxMessage})
 		l.exists = outcome != zone.NoName
@@ -161,6 +164,7 @@ func (r *reply) appendSigned(ctx context.Context, section *[]dns.RR, l *lookup, 
 	case l.keys.active == nil: // The zone is not signed online, so use its stored signatures.
 		keys = nil
 		signatures = slices.DeleteFunc(slices.Clone(l.signatures), func(s []byte) bool { return typeCovered(s) != set.typ })
+	// DNSKEY, CDS and CDNSKEY sets are signed with every key, and other sets only with the active key.
 	case isKeyType(set.typ):
 		keys = l.keys.all
 	}
@@ -196,6 +200,7 @@ func (r *reply) addDenial(ctx context.Context, l *lookup) error {
 		m.Answer = slices.DeleteFunc(m.Answer, func(rr dns.RR) bool { return typ == zone.TypeRRSIG && rr.Header().Rrtype == dns.TypeNSEC })
 		return err
 	}
+	// Only a client that announces support for compact denial gets NXDOMAIN. Other clients get NOERROR, which matches the NSEC record.
 	if !l.exists && r.q.Compact() {
 		m.Rcode = dns.RcodeNameError
 	}
@@ -218,6 +223,7 @@ func successor(name, origin []byte) []byte {
 	rest := name
 	for len(rest) > len(origin) {
 		label, parent := rest[1:1+rest[0]], rest[1+rest[0]:]
+		// If the first label can grow, append a zero octet to it.
 		if len(label) < wire.MaxLabel && len(rest) < wire.MaxName {
 			next := append([]byte{byte(len(label) + 1)}, label...)
 			return append(append(next, 0), parent...)

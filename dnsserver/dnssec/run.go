@@ -63,6 +63,7 @@ func (s *Signer) sign(
 		}
 	}
 	r := signingRun{Signer: s, draft: draft}
+	// Earlier signatures can be reused only if the active key made them.
 	if former != nil && s.hasActiveKey(former) {
 		r.former = former
 	}

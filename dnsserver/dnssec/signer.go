@@ -46,6 +46,8 @@ func New(cfg Config) (*Signer, error) {
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("cannot sign: %w", err)
+	// Signatures may be dated up to Interval+Backdating before the signing time, which must not be before 1970. This rejects an unset
+	// time.
 	case cfg.Signed.Unix() < int64((Interval+Backdating)/time.Second):
 		return nil, errors.New("cannot sign: no signing time")
 	}
@@ -99,6 +101,8 @@ func (s *Signer) Origin() string { return s.active.origin }
 // The whole zone is signed if base is unsigned, was signed with other keys, or its signing time is [Interval] or more away. Signing
 // stops when ctx ends. A large zone uses half of the processors, leaving the rest to answer queries.
 func (s *Signer) Sign(ctx context.Context, base *zone.Zone, serial uint32, changes []zone.Change) ([]zone.Change, error) {
+	// due selects the unchanged names that need new signatures: all names if base is unsigned or has other keys, and otherwise those
+	// whose renewal time lies between the two signing times. A tick is a signing time, counted in fixed steps.
 	var due func(name string) bool
 	if tick, ok := s.signedAt(base); !ok {
 		due = always

@@ -51,6 +51,7 @@ func (j *Journal) Add(from, to *zone.Zone, names []string) {
 	limit := min(j.limit, 4<<10+512*to.Len())
 	var d delta
 	fits := false
+	// There is no usable difference for the first version, for another zone, or if the serial went backwards.
 	if from != nil && from.Origin() == to.Origin() && (serialNewer(to.Serial(), from.Serial()) || to.Serial() == from.Serial()) {
 		d, fits = difference(from, to, names, limit)
 	}
@@ -63,6 +64,7 @@ func (j *Journal) Add(from, to *zone.Zone, names []string) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	hasGap := len(j.deltas) > 0 && j.deltas[len(j.deltas)-1].to != d.from
+	// The older entries do not lead to the new version, so secondaries need a full transfer.
 	if !fits || hasGap {
 		j.deltas, j.size = nil, 0
 	}

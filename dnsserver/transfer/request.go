@@ -48,8 +48,10 @@ func (r *request) answer(ctx context.Context, query []byte) error {
 		return nil
 	case verdict == zone.Fail:
 		return r.refuse(r.q.Code(), nil)
+	// The message is an ordinary query without a signature.
 	case verdict == zone.Ask:
 		return r.answerQuestion(ctx)
+	// The message is a transfer request or NOTIFY without a signature.
 	case !r.q.Signed():
 		return r.refuse(zone.Refused, edeProhibited)
 	}
@@ -66,6 +68,7 @@ func (r *request) answer(ctx context.Context, query []byte) error {
 	verdict = zone.Parse(stripped, &r.q)
 	if code := session.Code(); code != tsig.OK {
 		r.server.cfg.Logger.DebugContext(ctx, "dns query with a bad signature", "from", r.from, "error", code.String())
+		// The code for a TSIG error is NOTAUTH (RFC 8945 section 5.2).
 		return r.refuse(zone.NotAuthoritative, nil)
 	}
 	switch {
@@ -102,6 +105,7 @@ func (r *request) refuse(code zone.Rcode, options []byte) error {
 
 // reply sends a single-message answer. One that exceeds the client's UDP limit is truncated, so that it retries over TCP.
 func (r *request) reply(msg []byte) error {
+	// There is no response to send.
 	if len(msg) < wire.Header {
 		return nil
 	}
@@ -132,8 +136,10 @@ func (r *request) truncatedResponse() []byte {
 func (r *request) answerQuestion(ctx context.Context) error {
 	msg, outcome := r.set.Answer(nil, &r.q, &zone.Reply{Max: r.sizeLimit(), Options: r.options})
 	switch outcome {
+	// The server is not authoritative for the name.
 	case zone.Foreign:
 		return r.refuse(zone.Refused, edeNotAuthoritative)
+	// The answer needs DNSSEC signatures that are made at query time.
 	case zone.Sign:
 		if r.server.cfg.Online == nil {
 			return r.refuse(zone.ServerFailure, nil)
@@ -148,8 +154,10 @@ func (r *request) transfer(ctx context.Context) error {
 	z, incremental := r.zone, r.q.Type() == zone.TypeIXFR
 	var serial uint32
 	switch {
+	// A transfer must name the origin of a zone, not a name inside it.
 	case z == nil || zone.Labels(r.q.Name()) != dns.CountLabel(z.Origin()):
 		return r.refuse(zone.NotAuthoritative, nil)
+	// The zone is signed at query time, which a secondary cannot do.
 	case z.Mode() == zone.Online:
 		return r.refuse(zone.Refused, edeProhibited)
 	case !r.tcp && !incremental: // AXFR is not defined over UDP (RFC 5936 section 4.2).

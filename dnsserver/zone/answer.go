@@ -47,6 +47,7 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	if z == nil {
 		return dst, Foreign
 	}
+	// The query requests signatures (the DNSSEC OK bit) from a zone that is signed at query time.
 	if z.mode == Online && q.do {
 		return dst, Sign
 	}
@@ -63,6 +64,7 @@ func (s *Set) Answer(dst []byte, q *Query, r *Reply) ([]byte, Outcome) {
 	case Foreign, Sign:
 		return dst, outcome
 	case Truncated:
+		// Discard the records that did fit, and reset their counts.
 		clear(a.out[a.start+answerCount : a.start+headerSize])
 		a.out = a.out[:min(len(a.out), a.start+int(q.end))]
 		a.out[a.start+2] |= flagTC
@@ -87,6 +89,7 @@ func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
 		wire := name[:copy(name[:], alias)]
 		z, size := a.set.zoneOf(wire)
 		switch {
+		// The alias points outside the served zones, so the resolver follows it.
 		case z == nil:
 			return Positive, Success
 		case z.mode == Online && a.q.do:
@@ -103,6 +106,7 @@ func (a *answer) lookup(z *Zone, rel []byte) (Outcome, Rcode) {
 func (a *answer) lookupName(z *Zone, rel []byte) (outcome Outcome, code Rcode, alias string) {
 	signed := a.q.do && z.mode == Presigned
 	n, ok := z.node(rel)
+	// A partial zone is authoritative only for the names that it contains.
 	if !ok && z.partial {
 		return Foreign, Success, ""
 	}
@@ -124,6 +128,7 @@ func (a *answer) lookupName(z *Zone, rel []byte) (outcome Outcome, code Rcode, a
 		outcome, code = a.answerANY(z, n, rel, signed)
 	case a.q.typ == TypeRRSIG:
 		outcome, code = a.answerRRSIG(z, n, rel, signed)
+	// There is no CNAME to follow. An NSEC query never follows one, because an alias has its own NSEC record.
 	case s == "" || a.q.typ == TypeNSEC:
 		outcome, code = a.answerNegative(z, rel, NoData, signed)
 	default:
@@ -148,6 +153,7 @@ func (a *answer) appendRRset(s rrset, section, owner int, signed bool) bool {
 		return false
 	}
 	start := len(a.out)
+	// The stride is the size of each record of an address set. It is zero for sets that are not rotated.
 	if stride := s.stride(); stride != 0 {
 		// Rotate the addresses by the query ID, which is effectively random.
 		id := int(a.q.msg[0])<<8 | int(a.q.msg[1])
@@ -160,6 +166,7 @@ func (a *answer) appendRRset(s rrset, section, owner int, signed bool) bool {
 	if signed {
 		a.out = append(a.out, s.signatures()...)
 	}
+	// The stored records already point to the question's name, which directly follows the header.
 	if owner != headerSize {
 		setOwnerPointers(a.out[start:], owner)
 	}
@@ -239,6 +246,7 @@ func (a *answer) appendAdditional(s rrset, at int) {
 	switch s.typ() {
 	case TypeSRV:
 		skip = 6 // Priority, weight and port precede the target.
+	// The data of an NS record is only the target.
 	case TypeNS:
 	default:
 		return

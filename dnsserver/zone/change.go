@@ -32,6 +32,8 @@ func (z *Zone) change(serial uint32, changes []Change) error {
 	// The serial is the first of the five 32-bit fields that end the SOA data.
 	binary.BigEndian.PutUint32(z.soa[len(z.soa)-20:], serial)
 	byName := make(map[string][]Record, len(changes)+1)
+	// The origin is always encoded again, because its SOA has the new serial. Start from its current records, except SOA and NS, which
+	// setApex adds.
 	for r := range z.Records(z.Origin()) {
 		if r.Type != TypeSOA && r.Type != TypeNS {
 			byName[""] = append(byName[""], r)
@@ -62,11 +64,13 @@ func (z *Zone) replace(byName map[string][]Record) error {
 	c := changer{Zone: z, pending: make(map[string]node, len(byName)), count: z.names.count}
 	z.order = z.order.clone()
 	for rel, records := range byName {
+		// setApex handles the origin below.
 		if rel == "" {
 			continue
 		}
 		old := c.get(rel)
 		var next node
+		// A name without records stays in the zone while there are names below it. Otherwise next stays empty, which removes the name.
 		if children := old.children(); len(records) > 0 || children > 0 {
 			var err error
 			if next, err = encodeNode(records, z.ttl, children); err != nil {
@@ -74,6 +78,7 @@ func (z *Zone) replace(byName map[string][]Record) error {
 			}
 		}
 		c.put(rel, old, next)
+		// A presigned zone also lists its names in order, to find their NSEC records.
 		if z.mode == Presigned {
 			z.order.set(rel, len(records) > 0)
 		}
@@ -115,6 +120,8 @@ func (c *changer) put(rel string, old, next node) {
 		}
 		c.count += change
 		rel = rel[1+int(rel[0]):] // Continue with the parent.
+		// Stop if no name was added or removed, or at the origin. A partial zone, which answers only for the names that it was given,
+		// has no empty non-terminals.
 		if change == 0 || rel == "" || c.partial {
 			return
 		}

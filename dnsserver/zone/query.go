@@ -42,6 +42,7 @@ const (
 // Parse parses msg into q, overwriting its previous contents. It does not allocate.
 func Parse(msg []byte, q *Query) Verdict {
 	*q = Query{}
+	// The QR flag marks a response, which must never be answered.
 	if len(msg) < headerSize || len(msg) > MaxMessage || msg[2]&flagQR != 0 {
 		return Drop
 	}
@@ -70,6 +71,7 @@ func Parse(msg []byte, q *Query) Verdict {
 		return q.fail(Success) // The client only requests a server cookie (RFC 7873 section 5.4).
 	case questions == 0:
 		return q.fail(FormatError)
+	// The TSIG signature is verified before the remaining checks, so that an error response can be signed too.
 	case q.signed:
 		return Special
 	case q.edns && q.version != 0:
@@ -106,6 +108,7 @@ func (q *Query) parseRecords() bool {
 	end, ok := wire.Walk(q.msg, func(r wire.Record) bool {
 		switch Type(r.Type) {
 		case TypeTSIG:
+			// A TSIG record is valid only as the last record of the additional section.
 			q.signed = r.Additional && r.Last
 			return q.signed
 		case typeOPT:

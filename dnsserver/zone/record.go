@@ -91,14 +91,17 @@ func (r Record) check() error {
 	case TypeNS, TypePTR, TypeCNAME:
 		ok = isName(r.Data)
 	case TypeSRV:
+		// Priority, weight and port take six octets before the target.
 		ok = len(r.Data) > 6 && isName(r.Data[6:])
 	case TypeTXT:
 		ok = ok && isText(r.Data)
 	case TypeRRSIG:
+		// The fixed fields take 18 octets before the signer's name.
 		ok = ok && len(r.Data) > 18
 	}
 	meta := r.Type == 0 || r.Type == typeOPT || (r.Type >= 128 && r.Type <= 255) // Query types and meta-types (RFC 6895 section 3.1).
 	switch {
+	// A zone generates its own SOA record, and DNAME is not supported.
 	case meta, r.Type == TypeSOA, r.Type == TypeDNAME:
 		return fmt.Errorf("type %d is not for records", r.Type)
 	case !ok:
