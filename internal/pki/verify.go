@@ -39,6 +39,7 @@ func VerifyLate(chain, roots []*x509.Certificate, now time.Time, use x509.ExtKey
 	if err == nil || late == nil || len(chain) == 0 {
 		return id, err
 	}
+	// Verify again at a time when the certificate was valid, so that everything but the current time is still checked.
 	for _, root := range roots {
 		signed, signedErr := Verify(chain, []*x509.Certificate{root}, laterNotBefore(chain[0], root), use)
 		if signedErr == nil && late(signed, chain[0]) {

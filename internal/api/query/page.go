@@ -55,6 +55,7 @@ func (q Query) Page(m protoreflect.MessageDescriptor, items []proto.Message) (pa
 		if !selector.Matches(item) {
 			continue
 		}
+		// Skip the items of earlier pages. after is nil on the first page.
 		if key := order.key(item); after == nil || order.compare(key, after) > 0 {
 			page = append(page, item)
 			keys[item] = key
@@ -80,6 +81,7 @@ type Seek struct {
 
 // Seek returns a [Seek] for the query. It reports false if the query needs the whole list or is invalid.
 func (q Query) Seek(m protoreflect.MessageDescriptor) (*Seek, bool) {
+	// Reading only a part works only for a paged list that is sorted by name.
 	if q.PageSize == 0 || q.OrderBy != "" || defaultOrder(m) != "metadata.name" {
 		return nil, false
 	}
@@ -113,6 +115,7 @@ func (q Query) parsePageToken(m protoreflect.MessageDescriptor, fields int) ([]s
 	}
 	var token []string
 	data, err := base64.RawURLEncoding.DecodeString(q.PageToken)
+	// A valid token contains this query's digest, followed by one value for each sort field.
 	if err != nil || json.Unmarshal(data, &token) != nil || len(token) != 1+fields || token[0] != q.digest(m) {
 		return nil, errs.New(errs.Invalid, "cannot use pageToken: it does not belong to this list").
 			WithHint("pass the previous page's nextPageToken, with the same selectors and orderBy")

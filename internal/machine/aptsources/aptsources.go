@@ -50,6 +50,7 @@ func Parse(path, text string) []Entry {
 		}
 		return all
 	}
+	// Any other file has the one-line format: deb [OPTION=VALUE ...] URI SUITE COMPONENT...
 	for line := range strings.Lines(text) {
 		line, _, _ = strings.Cut(line, "#")
 		line = strings.ReplaceAll(line, "\t", " ")
@@ -63,6 +64,7 @@ func Parse(path, text string) []Entry {
 			for option := range strings.FieldsSeq(options[1:]) {
 				switch key, value, _ := strings.Cut(option, "="); strings.TrimRight(strings.ToLower(key), "+-") {
 				case "signed-by":
+					// The leading space makes the value look like a raw deb822 value.
 					s.SignedBy = " " + value
 				case "arch", "target":
 					s.Restricted = true
@@ -84,9 +86,11 @@ func parseStanzas(text string) []map[string]string {
 	lastKey := ""
 	for line := range strings.Lines(text) {
 		switch {
+		// A comment is skipped, and does not end the stanza.
 		case strings.HasPrefix(line, "#"):
 		case strings.TrimSpace(line) == "":
 			stanza = nil
+		// An indented line continues the previous field.
 		case line[0] == ' ' || line[0] == '\t':
 			if stanza != nil {
 				stanza[lastKey] += line

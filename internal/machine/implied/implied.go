@@ -45,6 +45,7 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 		names = append(names, "tzdata")
 	}
 	isRestic := func(d *agentv1.Download) bool { return path.Base(d.Path) == "restic" }
+	// Backups need restic. The pool may download its own binary instead of using the package.
 	if p.GetBackups() != nil && !slices.ContainsFunc(p.GetDownloads(), isRestic) {
 		names = append(names, "restic", "ca-certificates")
 	}
@@ -53,6 +54,7 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 		// Containers cannot manage modules or file systems.
 		return sortedUnique(names)
 	}
+	// Copy is set while the machine sends or receives a slot's data.
 	if m.GetCopy() != nil {
 		names = append(names, "rsync")
 	}

@@ -56,6 +56,7 @@ func query(ctx context.Context, server string) (Answer, error) {
 		return Answer{}, err
 	}
 	defer func() { _ = conn.Close() }() // nothing is buffered
+	// When ctx ends, a deadline in the past interrupts the read.
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	// The server only echoes the transmit timestamp. A random one hides our clock and cannot be guessed (compare RFC 9109).
@@ -88,6 +89,7 @@ func query(ctx context.Context, server string) (Answer, error) {
 // wall clock does not affect it.
 func evaluate(p packet, sent time.Time, elapsed time.Duration) (Answer, error) {
 	switch code := string(binary.BigEndian.AppendUint32(nil, p.referenceID)); {
+	// With stratum 0, the reference ID is a kiss code. These codes mean rate exceeded, access denied and access restricted.
 	case p.stratum == 0 && (code == "RATE" || code == "DENY" || code == "RSTR"):
 		return Answer{}, fmt.Errorf("%w: kiss code %q", ErrRefused, code)
 	case p.leap == notSynchronised, p.stratum == 0, p.stratum > maxStratum:

@@ -51,6 +51,7 @@ func Diff(before, after []*agentv1.Member) (c *agentv1.MemberChanges, affectsDNS
 			c.Put = append(c.Put, is)
 		case was.Ready != is.Ready:
 			c.Toggled = append(c.Toggled, is.Index)
+		// The members are equal, although the pointers differ.
 		default:
 			continue
 		}
@@ -133,6 +134,7 @@ func (e *editor) set(index uint32, reencodeList bool, change func(*agentv1.Membe
 	}
 	oldDigest, _ := digestOf(was) // This cannot fail, because the member was encoded when it was added.
 	newDigest, err := digestOf(is)
+	// A chunk's digest is the sum of its members' digests, so it can be updated without reading the other members.
 	c.digest = c.digest - oldDigest + newDigest
 	e.err = cmp.Or(e.err, err)
 }

@@ -38,6 +38,7 @@ func AppendPeers(dst, members []*agentv1.Member, index uint32, machineID string)
 	initialLen := len(dst)
 	for i := range members {
 		if m := members[(start+i)%len(members)]; m.MachineId != "" && m.MachineId != machineID && m.Address != "" {
+			// With AllPeers other candidates the pool is large, so only the first RingPeers are probed.
 			if dst = append(dst, m); len(dst)-initialLen == AllPeers {
 				return dst[:initialLen+RingPeers]
 			}
@@ -86,6 +87,7 @@ func Listed(members []*agentv1.Member, cidrs ...string) bool {
 func (r *Roster) Listed(cidrs ...string) bool {
 	outside := Outside(cidrs...)
 	for _, c := range r.chunks {
+		// An earlier call found all members of this chunk within the same ranges.
 		if known := c.containingCIDRs.Load(); known != nil && slices.Equal(*known, cidrs) {
 			continue
 		}
@@ -115,6 +117,7 @@ func Outside(cidrs ...string) func(*agentv1.Member) bool {
 		if outside(m.GetAddress()) {
 			return true
 		}
+		// A slot has other addresses while it has more than one machine, as during a move.
 		return len(m.GetOtherAddresses()) > 0 && outside(m.OtherAddresses[0])
 	}
 }

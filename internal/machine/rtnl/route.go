@@ -64,6 +64,7 @@ func ReplaceRoute(r Route) error { return putRoute(r, netlink.RouteReplace) }
 func putRoute(r Route, put func(*netlink.Route) error) error {
 	request := r.request()
 	request.Protocol = linux.RTPROT_STATIC
+	// An IPv4 route without a gateway gets link scope, as with ip-route(8).
 	if !r.Via.IsValid() && r.To.Addr().Is4() {
 		request.Scope = linux.RT_SCOPE_LINK
 	}
@@ -73,7 +74,9 @@ func putRoute(r Route, put func(*netlink.Route) error) error {
 // DeleteRoute removes a route, whatever its protocol and scope.
 func DeleteRoute(r Route) error {
 	request := r.request()
+	// In a deletion, this scope matches every scope.
 	request.Scope = linux.RT_SCOPE_NOWHERE
+	// It is not an error if the route or its interface is already gone.
 	return wrapError(netlink.RouteDel(request), "delete route to "+r.To.String(), unix.ESRCH, unix.ENODEV)
 }
 

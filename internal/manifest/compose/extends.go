@@ -32,10 +32,12 @@ func (s *Set) inherit(p *pool, chain []string) {
 	p.state, chain = resolving, append(chain, p.name)
 	s.inherit(base, chain)
 	switch base.state {
+	// The base is still being resolved further up the call stack, so p closes a cycle.
 	case resolving:
 		cycle := slices.Concat([]string{p.name}, chain[slices.Index(chain, base.name):])
 		s.addProblem(extends, "spec.extends", "remove one extends", "the pool inherits from itself: %s", strings.Join(cycle, " extends "))
 		p.state = cyclic
+	// The cycle has already been reported.
 	case cyclic:
 		p.state = cyclic
 	default:
@@ -73,6 +75,7 @@ type merger struct {
 // cases own wins. field is the top-level field of the spec that contains the nodes.
 func (m *merger) merge(base, own *yaml.Node, field string, depth int) *yaml.Node {
 	base, own = tree.Unaliased(base), tree.Unaliased(own)
+	// Stop merging if a limit is exceeded, or if the nodes are of different kinds, such as a list and a scalar.
 	if m.left -= 1 + len(base.Content) + len(own.Content); m.left <= 0 || depth > m.maxDepth || base.Kind != own.Kind {
 		return own
 	}
@@ -80,6 +83,7 @@ func (m *merger) merge(base, own *yaml.Node, field string, depth int) *yaml.Node
 	switch {
 	case own.Kind == yaml.MappingNode:
 		merged.Content = m.mergeKeys(base, own, field, depth)
+	// Only lists of named entries are merged. An empty list, or a list in a variable, replaces the inherited list.
 	case own.Kind == yaml.SequenceNode && field != "variables" && len(own.Content) > 0 && identify(own.Content[0], field).name != "":
 		merged.Content = mergeEntries(base.Content, own.Content, field)
 	}
@@ -140,6 +144,8 @@ func mergeEntries(base, own []*yaml.Node, field string) (merged []*yaml.Node) {
 		if i, ok := orderedIndex[id]; ok {
 			merged, ordered[i] = append(merged, ordered[i]), nil
 		} else if !overridden[identity{name: id.name}] {
+			// The inherited entry is not overridden. The lookup ignores the part, so that a whole file overrides all inherited parts of
+			// that file.
 			merged = append(merged, entry)
 		}
 	}

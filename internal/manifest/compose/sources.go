@@ -58,6 +58,7 @@ func (s *Set) readSources(spec *yaml.Node) *yaml.Node {
 	for i, entry := range entries {
 		entry = tree.Unaliased(entry)
 		source := tree.Child(entry, "source")
+		// Leave an entry unchanged if it has no source, also has inline content, or comes after the limit on files was exceeded.
 		if source.Value == "" || tree.Has(entry, "content", "template", "data") || len(files.Content) > MaxFiles {
 			files.Content = append(files.Content, entry) // Validation says what is wrong with it, if anything.
 			continue
@@ -118,9 +119,11 @@ func withContent(entry *yaml.Node, f File) (*yaml.Node, error) {
 			WithHint("give it an entry without render")
 	case render && text:
 		field = "template"
+		// An executable that will contain secrets is by default accessible only to its owner.
 		if len(tmpl.Secrets(value)) > 0 {
 			programMode = "0700"
 		}
+	// A binary file cannot be rendered. That is an error if it was named directly. In a folder, the next case embeds it as data.
 	case render && f.Below == "":
 		return nil, errs.New(errs.Invalid, "%s cannot be a template: it is not text in UTF-8", f.Name).WithHint("remove render")
 	case !text || len(f.Data) > MaxTextBytes:
@@ -131,6 +134,7 @@ func withContent(entry *yaml.Node, f File) (*yaml.Node, error) {
 	}
 	mode := tree.Child(entry, "mode")
 	switch bits, err := strconv.ParseUint(mode.Value, 8, 12); {
+	// Only an executable file needs its mode adjusted.
 	case !f.Executable:
 	case mode.Kind == 0: // The entry has no mode.
 		entry = tree.With(entry, "mode", tree.Text(programMode, entry))

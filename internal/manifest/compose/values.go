@@ -109,6 +109,7 @@ func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
 		}
 		old, value := tree.Unaliased(pair[1]), v.value
 		s.declared[v.name.Value] = true
+		// If the manifest declares a list or a map, use the argument parsed as YAML instead of as a string.
 		if tree.Structured(old) && v.structured != nil {
 			value = v.structured
 		}

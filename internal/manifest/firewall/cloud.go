@@ -28,6 +28,7 @@ func (a Allow) Admits(w Topology, p Packet) bool {
 	if a.Pool == "" {
 		return a.From.Contains(p.From)
 	}
+	// If the packet does not name its sender's pool, identify the sender by its address.
 	return a.Pool == p.Pool || (p.Pool == "" && slices.Contains(w.addresses(a.Pool), p.From))
 }
 
@@ -38,6 +39,7 @@ func (f Firewall) Cloud(own Own, w Topology) (rules []Allow, blocked []string) {
 	// Machines probe each other's canary port, which the host firewall always drops, to prove that it works. The group must let those
 	// probes reach the host firewall, so it admits the port from the pool.
 	between := []Rule{canaryRule([]Source{{Kind: Self}}, false), canaryRule(anyone, true)}
+	// Copy means that the pool's machines may copy data to each other.
 	if own.Copy {
 		between = append(between, Rule{Name: "copy", Protocol: TCP, Ports: singlePort(port.Copy), From: []Source{{Kind: Self}}, Own: true})
 	}
@@ -45,6 +47,7 @@ func (f Firewall) Cloud(own Own, w Topology) (rules []Allow, blocked []string) {
 	for i, r := range policy {
 		drops := slices.DeleteFunc(slices.Clone(policy[:i]), func(d Rule) bool { return !d.Drop })
 		switch {
+		// A group has no drop rules. This rule is subtracted from the later allow rules instead.
 		case r.Drop:
 		case r.Protocol == All:
 			g.allowAll(r, drops)
@@ -89,6 +92,7 @@ func (g *groupBuilder) allowProtocol(r Rule, drops []Rule) {
 		g.allowExcept(r, Ports{}, drops)
 	}
 	for _, ports := range r.Ports {
+		// Split the range so that each drop rule covers a part either entirely or not at all.
 		for _, part := range split(ports, drops) {
 			g.allowExcept(r, part, slices.DeleteFunc(slices.Clone(drops), func(d Rule) bool { return !covers(d.Ports, part) }))
 		}
@@ -104,6 +108,7 @@ func (g *groupBuilder) allowAll(r Rule, drops []Rule) {
 	for _, s := range r.From {
 		one := Rule{Name: r.Name, Protocol: All, From: []Source{s}}
 		g.allowExcept(one, Ports{}, drops)
+		// If the drop rules for single protocols do not affect this source, the rules just added are complete.
 		if slices.Equal(g.dryRun(one, drops), g.dryRun(one, allProtocolDrops)) {
 			continue
 		}
@@ -144,12 +149,15 @@ func (g *groupBuilder) resolve(s Source) (pools []string, ranges []netip.Prefix)
 		return nil, g.topology.Networks()
 	case Range:
 		return nil, []netip.Prefix{s.Range}
+	// A cloud does not see the traffic inside a VPN.
 	case VPN:
 		return nil, nil
 	case Machine:
 		return nil, hostPrefixes(g.topology.slotAddresses(s))
 	}
 	for _, p := range g.topology.pools(s) {
+		// Beside means that the pool is in the same provider and network, so a rule can name its group. Its machines elsewhere are
+		// admitted by address.
 		if p.Beside {
 			pools = append(pools, p.Name)
 		}
@@ -181,12 +189,14 @@ func (g *groupBuilder) allowExcept(r Rule, ports Ports, drops []Rule) {
 		for _, from := range ranges {
 			for _, rest := range subtractRanges(from, excluded.ranges) {
 				left := subtractRanges(rest, excluded.poolRanges)
+				// A single address stays allowed within a dropped pool's range, unless one of that pool's machines has it.
 				if rest.IsSingleIP() && !slices.Contains(excluded.machines, rest.Addr()) {
 					left = []netip.Prefix{rest}
 				}
 				for _, p := range left {
 					g.addRange(r, ports, p)
 				}
+				// Excluding the dropped pools' ranges removed addresses, which may belong to other machines or to servers.
 				if len(left) != 1 || left[0] != rest {
 					overblocked = append(overblocked, g.readmit(r, ports, rest, excluded, s.Kind == Any)...)
 				}
@@ -264,6 +274,8 @@ func (g *groupBuilder) readmit(r Rule, ports Ports, from netip.Prefix, excluded 
 		if p.Beside {
 			addresses = g.topology.addresses(p.Name)
 		}
+		// If the rule allows any source, a pool in the same network with no dropped machine is admitted by its group instead of by
+		// address.
 		if p.Beside && fromAny && excluded.admitsWholePool(p, addresses) {
 			g.add(Allow{Protocol: r.Protocol, Ports: ports, Pool: p.Name})
 			addresses = nil

@@ -179,6 +179,7 @@ func (c *comparison) gained(senders []Source, ranges []netip.Prefix) (all []Traf
 		r.Prefix = p
 		r.from = r.from.with(c.from.bySource[rangeSource(p)])
 		r.to = r.to.with(c.to.bySource[rangeSource(p)])
+		// A range that its subranges cover entirely has no addresses of its own to report.
 		if !coveredBySubranges(p, ranges[i+1:]) {
 			ports := minus(minus(r.to.admitted(), r.from.admitted()), r.listed)
 			list(rangeSource(p), ports)
@@ -190,6 +191,7 @@ func (c *comparison) gained(senders []Source, ranges []netip.Prefix) (all []Traf
 	all = joinFamilies(all)
 	for _, s := range senders {
 		ports := c.gainedBy(s, regions)
+		// Do not repeat for a machine the ports that its whole pool gains.
 		if s.Kind == Machine {
 			ports = minus(ports, c.gainedBy(poolOf(s), regions))
 		}
@@ -236,6 +238,7 @@ func (c *comparison) senderRange(s Source) netip.Prefix {
 	if s.Kind == VPN {
 		return cmp.Or(c.to.VPN, c.from.VPN)
 	}
+	// A pool that is spread over several networks has no single range.
 	if p, _ := c.to.World.Peer(poolOf(s).Name); !p.Spread() {
 		return p.Network
 	}
@@ -269,6 +272,7 @@ func (c *comparison) gainedBy(s Source, regions []region) *big.Int {
 func (c *comparison) portsOf(set *big.Int) (ports []Ports) {
 	for i, p := range c.parts {
 		switch n := len(ports); {
+		// This part is not in the set.
 		case set.Bit(i) == 0:
 		case n > 0 && ports[n-1].Last+1 == p.First:
 			ports[n-1].Last = p.Last
@@ -282,6 +286,7 @@ func (c *comparison) portsOf(set *big.Int) (ports []Ports) {
 // joinFamilies replaces equal entries for all of IPv4 and all of IPv6 by one for any.
 func joinFamilies(all []Traffic) []Traffic {
 	v6 := slices.IndexFunc(all, func(t Traffic) bool { return t.Source.Range == everywhere6 })
+	// The entries are sorted by range, so an entry for all of IPv4 can only be the first.
 	if v6 <= 0 || all[0].Source.Range != everywhere4 || !slices.Equal(all[0].Ports, all[v6].Ports) {
 		return all
 	}

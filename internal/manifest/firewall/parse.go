@@ -91,6 +91,7 @@ func (s Source) String() string {
 // SplitSlot splits a slot name such as "web-3" into its pool and index. The index is 0 if the name is not valid.
 func SplitSlot(slot string) (pool string, index uint64) {
 	i := strings.LastIndexByte(slot, '-')
+	// The pool's name must not be empty, and the index must not start with a zero or a sign.
 	if i <= 0 || slot[i+1:] == "" || slot[i+1] < '1' || slot[i+1] > '9' {
 		return "", 0
 	}

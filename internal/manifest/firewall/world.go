@@ -72,6 +72,7 @@ func (w Topology) InNetwork(a netip.Addr) bool {
 func (w Topology) ranges(site Site) []netip.Prefix {
 	var addresses []netip.Addr
 	for a := range site.Addresses {
+		// The site has more addresses than a group may list, so admit its whole network, if that is known.
 		if len(addresses) == w.MostAddresses && w.MostAddresses > 0 && site.Network.IsValid() {
 			return []netip.Prefix{site.Network}
 		}
@@ -94,6 +95,7 @@ func (w Topology) pools(s Source) []Peer {
 		return slices.DeleteFunc(slices.Clone(w.Peers()), func(p Peer) bool { return !slices.Contains(p.Roles, s.Name) })
 	case Self:
 		name = w.Pool
+	// The source already contains the pool's name.
 	case Pool:
 	default:
 		return nil
@@ -134,6 +136,7 @@ func (w Topology) matches(s Source, p Packet) bool {
 	case VPN:
 		return p.VPN
 	case Machine:
+		// Here and below, a packet that does not name its sender's pool is identified by its address.
 		return p.Slot == s.Name || (p.Pool == "" && slices.Contains(w.slotAddresses(s), p.From))
 	}
 	return slices.ContainsFunc(w.pools(s), func(pool Peer) bool {
@@ -174,6 +177,7 @@ func subtractRanges(p netip.Prefix, cuts []netip.Prefix) []netip.Prefix {
 	switch {
 	case len(cuts) == 0:
 		return []netip.Prefix{p}
+	// An overlapping range that is at least as large as p contains all of p.
 	case slices.ContainsFunc(cuts, func(c netip.Prefix) bool { return c.Bits() <= p.Bits() }):
 		return nil
 	}

@@ -62,6 +62,7 @@ func cronFaults(f *provisionrv1.File, cronie bool) (remedies []string) {
 	}
 	add(!cronie && !cronName.MatchString(path.Base(f.Path)), "use only letters, digits, hyphens and underscores in its name")
 	mode, _ := strconv.ParseUint(f.Mode, 8, 12) // Validation has checked it, and no default is executable or writable by others.
+	// The other directories contain scripts, which only need to be executable. The remaining checks are for tables.
 	if path.Dir(f.Path) != "/etc/cron.d" {
 		isWholeFile := f.Link == "" && f.Line == "" && f.Block == ""
 		add(isWholeFile && mode&0o111 == 0, `make it executable with mode: "0755"`)
@@ -70,9 +71,11 @@ func cronFaults(f *provisionrv1.File, cronie bool) (remedies []string) {
 	add(mode&0o022 != 0, `let only its owner write it, with mode: "0644"`)
 	add(!slices.Contains([]string{"", "root", "0"}, f.Owner), "let root own it")
 	content := cmp.Or(f.GetContent(), f.GetTemplate())
+	// A template that ends with {{ end }} may still render a final newline.
 	add(content != "" && !strings.HasSuffix(content, "\n") && !strings.HasSuffix(content, "end }}"), "end it with a newline, as content: | does")
 	userless := slices.ContainsFunc(cronJob.FindAllStringSubmatch(cmp.Or(content, f.Line, f.Block), -1), func(job []string) bool {
 		word, _, _ := strings.Cut(job[1], " ")
+		// If the schedule contains a template action, its fields cannot be counted, so the line is not checked.
 		templated := strings.Contains(strings.TrimSuffix(job[0], job[1]), "{{")
 		return !templated && (!userAndCommand.MatchString(job[1]) || slices.Contains(programs, word))
 	})

@@ -59,6 +59,7 @@ func (r Reader) Condition(template string) (value, known bool, err error) {
 		return false, true, err
 	}
 	current, known := text.Truth(out)
+	// Release 0.2.0 treated every text as true except "", "false" and "0".
 	value, err = choose(r.Release, !slices.Contains([]string{"", "false", "0"}, strings.TrimSpace(out)), current)
 	return value, known && value == current, err
 }
@@ -78,6 +79,7 @@ func (r Reader) URL(template string) (string, error) {
 	// With printf, a slash that seems to come from a value may be part of the author's format string.
 	otherHost := errors.Is(err, fill.ErrHost) && !strings.Contains(template, "print")
 	climbsPath := err != nil && slices.Contains(strings.Split(parsed.EscapedPath(), "/"), "..")
+	// A value must not change the host or climb the path with "..", even with the old semantics.
 	if otherHost || climbsPath {
 		return "", Refusal(err.Error() + "; if that is meant, write `| asIs` after the value")
 	}
@@ -112,6 +114,7 @@ func (r Reader) Body(c *provisionrv1.HttpCall) (string, error) {
 	switch {
 	case !ok:
 		return current, err
+	// Even with the old semantics, a pasted value must not change which fields the body has, unless the value is the whole body.
 	case r.Release == Old && !fill.OneValue(pieces) && (err != nil || !sameFields(old, current, contentType(c))):
 		return "", errStructure
 	}
@@ -144,8 +147,10 @@ func (r Reader) Manifest(template string) (string, error) {
 		is = readYAML(fill.WithoutEmptyValues(pieces))
 	}
 	switch {
+	// Both releases produce the same YAML, so there is nothing to choose.
 	case err == nil && was.valid && slices.Equal(was.nodes, is.nodes), old == current:
 		return current, err
+	// Even with the old semantics, a pasted value must not add to the manifest's structure.
 	case r.Release == Old && !was.within(is):
 		return "", errStructure
 	}
@@ -163,6 +168,7 @@ func (r Release) Script(script string) ([]string, error) {
 	fault := shebang.Check(script)
 	needsOtherShell := anyShell.MatchString(script) && !plainShell.MatchString(script)
 	differs := fault != nil || needsOtherShell
+	// The #! line is ignored only with the old semantics, and only if honouring it would change how the script runs.
 	ignoresLine, err := choose(r, differs, false)
 	if ignoresLine {
 		return []string{"/bin/sh", "-ec", script}, nil

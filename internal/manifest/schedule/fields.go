@@ -93,6 +93,7 @@ func (f fields) never() bool { return !f.either && !f.hasDate() }
 func (f fields) hasDate() bool {
 	first := bits.TrailingZeros64(f.dates)
 	for month := time.January; month <= time.December; month++ {
+		// 2000 was a leap year. time.Date moves a day that the month lacks into the next month.
 		if has(f.months, month) && time.Date(2000, month, first, 0, 0, 0, 0, time.UTC).Month() == month {
 			return true
 		}

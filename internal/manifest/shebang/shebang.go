@@ -20,6 +20,7 @@ func interpreterLine(script string) string {
 // Check returns an error if a script's #! line cannot work on any machine.
 func Check(script string) error {
 	switch {
+	// A script without a #! line runs with /bin/sh.
 	case !Has(script):
 	case strings.HasSuffix(interpreterLine(script), "\r"):
 		return errors.New("its #! line ends in a carriage return: save the script with Unix line endings")
@@ -42,6 +43,7 @@ func Interpreter(script string) []string {
 	if path.Base(words[0]) != "env" || len(words) == 1 {
 		return withErrexit(words)
 	}
+	// The program is env, so the real interpreter is in its argument, as in "env bash" or "env -S bash -u".
 	split, ok := strings.CutPrefix(words[1], "-S")
 	if !ok {
 		return append(words[:1:1], withErrexit(words[1:])...)

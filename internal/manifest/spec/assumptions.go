@@ -39,10 +39,12 @@ func assumptionFields(where string, m protoreflect.Message) (all []assumptionFie
 		if !m.Has(f) {
 			continue
 		}
+		// Unless names a sibling field. If that field is set, the option does not apply.
 		if o := OptionsOf(f); o != nil && (o.Unless == "" || !m.Has(fields.ByTextName(o.Unless))) {
 			all = append(all, assumptionField{o, join(where, f.JSONName()), m, f})
 		}
 		switch {
+		// Scalars and maps are not searched for nested fields.
 		case f.Message() == nil, f.IsMap():
 		case f.IsList():
 			for j, items := 0, m.Get(f).List(); j < items.Len(); j++ {
@@ -84,6 +86,7 @@ func Removals(was, is *provisionrv1.PoolSpec) (lines []string) {
 		}
 		for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
 			switch value := s.parent.Get(s.field); {
+			// Removed is the text that describes the effect of removing the field. Without it there is nothing to report.
 			case s.Removed == "":
 			case s.field.IsList():
 				for i := range value.List().Len() {

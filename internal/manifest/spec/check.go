@@ -32,9 +32,11 @@ func ValidateAll(objects []*provisionrv1.Object, options Options) error {
 // check validates decoded documents and returns all their problems. It checks the protovalidate annotations of all documents first,
 // because they limit the lengths of the lists that the other rules iterate over.
 func check(docs []*document, options Options, budget *workBudget) Problems {
+	// Each document raises the limit on the work spent evaluating templates.
 	budget.templates.Operations += len(docs) * objectOperations
 	for _, rules := range []func(*document){checkAnnotations, checkKindRules} {
 		for _, d := range docs {
+			// Skip a document that could not be decoded, and all documents once validation has been stopped.
 			if d.object != nil && !budget.stopped() {
 				rules(d)
 			}

@@ -81,6 +81,7 @@ func checkUsers(d *document, users []*provisionrv1.UserAccount) {
 // checkAccount checks an account's home, ID and sudo rules.
 func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	switch home := u.Home; {
+	// The home is optional, and protovalidate reports a relative path.
 	case home == "" || home[0] != '/':
 	case hasControl(home):
 		d.addProblem(join(p, "home"), "for example /home/ops", "%s contains a control character", wording.Show(home))
@@ -98,6 +99,7 @@ func checkAccount(d *document, p string, u *provisionrv1.UserAccount) {
 	d.checkUnique(join(p, "sudo"), len(u.Sudo), func(j int) (string, string) { return "", u.Sudo[j] })
 	for j, command := range u.Sudo {
 		checkLine(d, indexPath(join(p, "sudo"), j), command)
+		// In sudoers, a directory or a wildcard would allow many programs.
 		if program, _, _ := strings.Cut(command, " "); strings.HasSuffix(program, "/") || strings.ContainsAny(program, "*?[") {
 			d.addProblem(indexPath(join(p, "sudo"), j), "name the program, for example /usr/bin/systemctl",
 				"%s does not name one program", wording.Show(program))
@@ -203,6 +205,7 @@ func checkLimits(d *document, users []*provisionrv1.UserAccount) {
 				d.addProblem(p, "remove it", "an absent account has no limits")
 			case !slices.Contains(known, name):
 				d.addProblem(p, "one of "+wording.List(known), "there is no limit %s", wording.Show(name))
+			// Formatting the number again rejects leading zeros.
 			case value != "unlimited" && (err != nil || strconv.FormatUint(n, 10) != value):
 				d.addProblem(p, `for example "32768" or unlimited`, "%s is not a limit", wording.Show(value))
 			}
@@ -211,6 +214,7 @@ func checkLimits(d *document, users []*provisionrv1.UserAccount) {
 }
 
 func checkUser(d *document, u *provisionrv1.UserSpec) {
+	// The cluster-wide role is optional only for a user who has grants.
 	if u != nil && u.Role == provisionrv1.Role_ROLE_UNSPECIFIED && len(u.Grants) == 0 {
 		d.addProblem("spec.role", "viewer, operator or admin", "is missing")
 	}

@@ -97,6 +97,7 @@ func checkBackupRepository(d *document, spec *provisionrv1.PoolSpec) {
 	const where = "spec.backups.repository"
 	b := spec.Backups
 	switch {
+	// The default repository needs no checks.
 	case b.Repository == "":
 	case plainPassword.MatchString(b.Repository):
 		d.addProblem(where, `write {{ secret "NAME" }} in its place`, "has a password, which every user could read")
@@ -108,6 +109,8 @@ func checkBackupRepository(d *document, spec *provisionrv1.PoolSpec) {
 		d.addProblem(where, "add secret: NAME, set it with `provisionr secret set NAME`, and keep a copy outside the cluster", "needs a password")
 	}
 	onDisk := slices.ContainsFunc(spec.Filesystems, func(f *provisionrv1.Filesystem) bool { return strings.HasPrefix(b.Repository+"/", f.Path+"/") })
+	// startFrom restores a backup onto a new machine. A repository in a directory is available that early only if it is the default
+	// directory or on a file system that the pool declares.
 	if b.StartFrom != "" && path.IsAbs(b.Repository) && b.Repository != LocalRepository && !onDisk {
 		d.addProblem("spec.backups.startFrom", "use another kind of repository, or run `provisionr backup restore` for a new machine",
 			"would look into %s before a service or command has mounted it", b.Repository)
@@ -116,6 +119,7 @@ func checkBackupRepository(d *document, spec *provisionrv1.PoolSpec) {
 		checkLabel(d, "spec.backups.secret", b.Secret, "secret")
 	}
 	switch {
+	// The default retention applies.
 	case b.Keep == nil:
 	case b.AppendOnly:
 		d.addProblem("spec.backups.keep", "remove it, and run restic forget where that is allowed", "has no effect with appendOnly")

@@ -25,6 +25,7 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 	var order []string
 	owners := map[string]pathOwner{}
 	register := func(where, file, what string, leaf bool) {
+		// protovalidate reports these paths.
 		if file == "" || file[0] != '/' || len(file) > maxPath {
 			return
 		}
@@ -47,6 +48,7 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 		if f.Link != "" {
 			what = "a link"
 		}
+		// An entry that edits a part implies a file even with absent, which then only removes lines.
 		register(indexPath("spec.files", i), f.Path, what, IsPart(f) || (!f.Absent && !f.Directory))
 	}
 	for i, v := range spec.Downloads {
@@ -68,6 +70,7 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 		}
 		register(indexPath("spec.filesystems", i), f.Path, "a file system", false)
 	}
+	// No ancestor of a declared path may be a file or a link.
 	for _, file := range order {
 		for end := strings.LastIndexByte(file, '/'); end > 0; end = strings.LastIndexByte(file[:end], '/') {
 			dir := file[:end]
@@ -187,6 +190,7 @@ func generatedPaths(spec *provisionrv1.PoolSpec) map[string]string {
 	for _, u := range spec.Users {
 		add(len(u.Limits) > 0, "from the limits of account "+u.Name, LimitsFile(u.Name))
 	}
+	// A field's proto option "assumption" lists in Owns the files that are generated from that field.
 	for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
 		for _, file := range s.Owns {
 			generated[file] = "from " + s.path

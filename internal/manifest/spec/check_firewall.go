@@ -72,6 +72,7 @@ func checkPorts(d *document, p, text string, protocol firewall.Protocol) {
 	switch {
 	case err != nil:
 		d.addProblem(p, errs.HintOf(err), "%s", err)
+	// The reserved ports are TCP ports, and a rule for all ports may include them.
 	case protocol != firewall.TCP || ports == firewall.AllPorts:
 	case ports.Contains(port.Canary):
 		d.addProblem(p, reservedPortHint(ports), "port %d cannot be opened: it is reserved for proving that the firewall drops traffic", port.Canary)
@@ -93,6 +94,7 @@ func checkSource(d *document, p, text string, spec *provisionrv1.PoolSpec) {
 	source, err := firewall.ParseSource(text)
 	if err != nil {
 		hint := errs.HintOf(err)
+		// Replace the generic hint if the text looks like a mistyped keyword.
 		if hint == firewall.Hint {
 			hint = cmp.Or(wording.DidYouMean(text, []string{"any", "network", "self", "vpn"}), hint)
 		}

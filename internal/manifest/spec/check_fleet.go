@@ -27,6 +27,7 @@ func checkScaling(d *document, pool string, spec *provisionrv1.PoolSpec) {
 		return
 	}
 	atMost := func(path string, n uint32) {
+		// A max of 0 means that it is missing, so there is nothing to compare with.
 		if n > s.Max && s.Max > 0 {
 			d.addProblem(path, "lower it, or raise max", "is %d, which exceeds scaling.max of %d", n, s.Max)
 		}
@@ -44,10 +45,13 @@ func checkScaling(d *document, pool string, spec *provisionrv1.PoolSpec) {
 	switch {
 	case s.Demand != nil:
 		checkDemand(d, s.Demand)
+		// The command runs on this pool's own machines, but the pool may shrink to zero.
 		if len(s.Demand.Command) > 0 && cmp.Or(s.Demand.Pool, pool) == pool && s.Min+s.Spare == 0 {
 			d.addProblem("spec.scaling.demand.pool", "name another pool, or set scaling.min to 1",
 				"is needed: once this pool is empty, no machine could run the command")
 		}
+	// Nothing determines the size: spare machines can only be counted if spec.jobs says which are busy. A misspelt field is probably
+	// the same mistake, and has already been reported.
 	case len(s.Schedule) == 0 && (s.Spare == 0 || spec.Jobs == nil) && !d.hasMisspeltField["spec.scaling"]:
 		d.addProblem("spec.scaling", "set schedule, demand, or spare together with jobs.busy; for a fixed size use spec.size", "has nothing to follow")
 	}
@@ -81,6 +85,7 @@ func checkDemand(d *document, s *provisionrv1.Demand) {
 		d.addProblem(join(path, "field"), "join keys and list positions with dots, for example queues.0.length", "%s is not a path", wording.Show(s.Field))
 	}
 	switch u, err := url.Parse(s.Url); {
+	// The metric comes from a command.
 	case s.Url == "":
 	case err != nil || u.Hostname() == "":
 		d.addProblem(join(path, "url"), "for example https://ci.example.com/queue", "is not an http or https URL")

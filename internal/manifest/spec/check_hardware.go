@@ -88,6 +88,7 @@ func checkImage(d *document, path string, i *provisionrv1.Image) {
 	var names []string
 	for _, s := range given {
 		names = append(names, s.name)
+		// A URL or a name pattern may contain characters that an identifier cannot.
 		if s.name != "url" && s.name != "name" {
 			checkIdentifier(d, join(path, s.name), s.value, "an image's "+s.name, "")
 		}

@@ -38,6 +38,8 @@ func (s *objectSet) checkPoolSupport(d *document, spec *provisionrv1.PoolSpec) {
 		spec = forContainers(spec)
 	}
 	for _, name := range Providers(spec) {
+		// Traits describes what a kind of provider supports. It is nil if the provider is unknown. At returns the spec with the
+		// settings for that provider applied.
 		if p := s.poolProvider(name); Traits(p) != nil {
 			checkKindSupport(d, At(spec, name), p)
 			checkSettingsSupport(d, settingsOrigin{spec, name}, p)
@@ -57,6 +59,7 @@ func checkKindSupport(d *document, spec *provisionrv1.PoolSpec, p *provisionrv1.
 	if h.GetRootDisk() != nil && !traits.GetDisks() {
 		unsupported("spec.hardware.rootDisk", "root disk options")
 	}
+	// A provider of adopted machines manages existing hosts, and cannot create new ones.
 	adopted := traits.GetNetworks() == provisionrv1.ProviderTraits_NETWORKS_ADOPTED
 	if !adopted && spec.GetKeepHostname() {
 		unsupported("spec.keepHostname", "host names other than those of the slots")
@@ -97,6 +100,7 @@ func checkSettingsSupport(d *document, from settingsOrigin, p *provisionrv1.Prov
 	image, _ := from.pathOf("image", "spec.image")
 	for _, given := range imageSelectors(spec.GetImage()) {
 		switch {
+		// The provider supports this way of selecting an image.
 		case slices.Contains(traits.GetImages(), given.name):
 		case len(traits.GetImages()) == 0:
 			unsupported("image", "spec.image", "custom images")
@@ -118,9 +122,11 @@ func checkSharedKernel(d *document, spec *provisionrv1.PoolSpec, kind string) {
 			d.addProblem(path, "use a provider of kind qemu, or a cloud", "machines of a provider of kind %s share %s with their host", kind, what)
 		}
 	}
+	// A container has its own network namespace, so it can set the parameters below net.
 	for _, name := range slices.Sorted(maps.Keys(spec.GetSysctl())) {
 		shared(!strings.HasPrefix(sysctlPath(name), "net/"), keyPath("spec.sysctl", name), "this kernel parameter")
 	}
+	// Shared, from a field's proto option, names what the field configures if containers share that with their host.
 	for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
 		shared(s.Shared != "", s.path, s.Shared)
 	}
@@ -136,6 +142,8 @@ func checkPlacement(d *document, from settingsOrigin, placement *provisionrv1.Pl
 	}
 	prefix := Region(p) + traits.GetZoneSeparator()
 	for i, z := range placement.GetZones() {
+		// At the vendor's own cloud, a zone's name starts with its region. A compatible cloud at another endpoint may name zones
+		// differently.
 		if traits.GetRegions() != "" && Region(p) != "" && usesVendorEndpoint(p) && !strings.HasPrefix(z, prefix) {
 			d.addProblem(indexPath(path+".zones", i), "for example "+prefix+"a", "%s is not in the provider's region %s", wording.Show(z), Region(p))
 		}

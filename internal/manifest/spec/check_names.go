@@ -49,6 +49,7 @@ func checkRecords(d *document, path, domain string, apex bool, records []*provis
 
 func checkRecordName(d *document, path, domain string, apex bool, r *provisionrv1.StaticRecord) {
 	switch {
+	// The other cases apply only to the apex.
 	case r.GetName() != apexName:
 	case !apex:
 		d.addProblem(path+".name", "move the record to the Zone", "a pool cannot define records at the zone apex")
@@ -237,6 +238,7 @@ func checkEndpoints(d *document, endpoints []*provisionrv1.PoolEndpoint) {
 // name is reported at the record.
 func (s *objectSet) claimRecordNames(docs []*document) {
 	for _, d := range docs {
+		// Skip a document that could not be decoded, or that duplicates another object's name.
 		if d.object == nil || s.objects[KindOf(d.object)+"/"+Name(d.object)] != d {
 			continue
 		}

@@ -23,6 +23,7 @@ func checkNetworking(d *document, spec *provisionrv1.PoolSpec) {
 	})
 	for i, text := range addresses {
 		prefix, err := netip.ParsePrefix(text)
+		// protovalidate reports text that cannot be parsed, here and in the routes below.
 		if err != nil {
 			continue
 		}
@@ -99,6 +100,7 @@ func checkRoutes(d *document, routes []string, vpnRange netip.Prefix, rangeName 
 	for i, text := range routes {
 		route, err := netip.ParsePrefix(text)
 		switch {
+		// protovalidate reports this.
 		case err != nil:
 		case route.Addr().Is4In6():
 			d.addProblem(indexPath("spec.routes", i), "write it as an IPv4 range", "%s is an IPv4-mapped IPv6 range", wording.Show(text))
@@ -158,6 +160,7 @@ func (s *objectSet) checkVpnConflicts(docs []*document) {
 
 func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
 	switch {
+	// The other cases are the settings with which cidr cannot be omitted.
 	case n.GetCidr() != "":
 	case n.GetManaged():
 		d.addProblem("spec.cidr", "for example cidr: 10.88.0.0/24", "is missing: Provisionr assigns the addresses of a managed network")
@@ -223,6 +226,7 @@ func checkRange(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 
 func checkReverse(d *document, n *provisionrv1.NetworkSpec, prefix netip.Prefix) {
 	switch {
+	// Only classless reverse zones restrict the range.
 	case n.GetReverse() != "classless":
 	case prefix.Addr().Is6():
 		d.addProblem("spec.reverse", "remove it", "classless reverse zones require an IPv4 range")

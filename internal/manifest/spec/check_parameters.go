@@ -37,12 +37,13 @@ func (f *workflowChecker) checkParameter(path string, p *provisionrv1.WorkflowPa
 // checkParameterValue checks a value that the manifest gives a parameter.
 func (f *workflowChecker) checkParameterValue(path string, p *provisionrv1.WorkflowParameter, value string) {
 	_, notNumber := strconv.ParseFloat(value, 64)
-	switch _, boolean := text.Truth(value); {
+	switch _, isTruthWord := text.Truth(value); {
 	case len(p.GetChoices()) > 0 && !slices.Contains(p.GetChoices(), value):
 		f.addProblem(path, "one of "+wording.List(p.GetChoices()), "%s is not one of the choices", wording.Show(value))
 	case p.GetType() == "number" && notNumber != nil:
 		f.addProblem(path, "", "%s is not a number", wording.Show(value))
-	case p.GetType() == "boolean" && (!boolean || value == ""):
+	// text.Truth accepts the empty string, but a boolean parameter needs an explicit value.
+	case p.GetType() == "boolean" && (!isTruthWord || value == ""):
 		f.addProblem(path, "", "%s is neither true nor false", wording.Show(value))
 	case p.GetType() == "secret" && value != "" && !secretName.MatchString(value):
 		f.addProblem(path, "store the value with `provisionr secret set NAME`, and give that name", "is not the name of a secret")

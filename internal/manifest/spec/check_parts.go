@@ -72,6 +72,7 @@ func checkParts(d *document, spec *provisionrv1.PoolSpec) {
 		first[name] = given{where: p}
 		for _, field := range [][2]string{{"mode", f.Mode}, {"owner", f.Owner}, {"group", f.Group}, {"validate", f.Validate}} {
 			switch key := [2]string{f.Path, field[0]}; {
+			// This entry does not set the attribute.
 			case field[1] == "":
 			case first[key].value == "":
 				first[key] = given{p, field[1]}
@@ -80,6 +81,7 @@ func checkParts(d *document, spec *provisionrv1.PoolSpec) {
 			}
 		}
 	}
+	// A second pass is needed, because any entry for a path may set the file's mode.
 	for i, f := range spec.Files {
 		mode, _ := strconv.ParseUint(cmp.Or(first[[2]string{f.Path, "mode"}].value, defaultMode), 8, 12)
 		if f.Render && mode&0o004 != 0 && len(tmpl.Secrets(f.Line+f.Block)) > 0 {

@@ -26,6 +26,7 @@ func checkProvider(d *document, p *provisionrv1.Provider) {
 	}
 	for f, value := range Settings(p) {
 		path, setting := "spec."+ProviderKind(p)+"."+f.JSONName(), SettingOf(f)
+		// The setting is valid only with a custom endpoint, but it is set for the vendor's own cloud.
 		if setting.GetNeedsEndpoint() && !value.Equal(f.Default()) && usesVendorEndpoint(p) {
 			d.addProblem(path, setting.GetHint(), "%s", setting.GetFault())
 		}
@@ -98,6 +99,7 @@ func checkCertificates(d *document, path, text string) {
 		var block *pem.Block
 		block, rest = pem.Decode(rest)
 		switch {
+		// The text has no PEM block at all, or has other text after the last block.
 		case block == nil && (n == 0 || len(bytes.TrimSpace(rest)) > 0):
 			d.addProblem(path, hint, "is not a PEM certificate")
 			return

@@ -87,6 +87,7 @@ func checkProbeType(d *document, p string, c *provisionrv1.Check) {
 		}
 	}
 	switch {
+	// Do not add this problem if the check already has an error or a misspelt field, which is probably the same mistake.
 	case len(given) == 0 && !d.failed[p] && !d.hasMisspeltField[p]:
 		d.addProblem(p, "set command, tcp, http or dns, for example command: [systemctl, is-active, nginx]", "has nothing to check")
 	case len(given) > 1:

@@ -56,6 +56,7 @@ func checkCommandOrder(d *document, p string, commands []*provisionrv1.Command, 
 	}
 	for j, name := range c.After {
 		where := indexPath(join(p, "after"), j)
+		// A name with "@.", such as getty@.service, is a template unit. Only its instances run.
 		if s := find(where, name); s != nil && (s.State == "stopped" || strings.Contains(UnitName(name), "@.")) {
 			d.addProblem(where, "name a service that runs", "%s is never started", wording.Show(name))
 		}

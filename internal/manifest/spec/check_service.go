@@ -37,6 +37,7 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 		checkStartup(d, p, s, spec)
 		watchable.checkAll(d, join(p, "restartOn"), s.RestartOn)
 		watchable.checkAll(d, join(p, "reloadOn"), s.ReloadOn)
+		// A name with "@.", such as getty@.service, is a template unit.
 		if len(s.ReloadOn) > 0 && strings.Contains(UnitName(s.Name), "@.") {
 			d.addProblem(join(p, "reloadOn"), "give it to each instance", "a template unit cannot be reloaded")
 		}
@@ -74,6 +75,7 @@ func checkUnit(d *document, p string, s *provisionrv1.Service) {
 		if text.value == nil {
 			continue
 		}
+		// Find the first line that is neither blank nor a comment.
 		first := ""
 		for line := range strings.Lines(*text.value) {
 			if first = strings.TrimSpace(line); first != "" && first[0] != '#' && first[0] != ';' {
@@ -83,6 +85,7 @@ func checkUnit(d *document, p string, s *provisionrv1.Service) {
 		switch {
 		case strings.ContainsRune(*text.value, 0):
 			d.addProblem(join(p, text.field), "", "contains a NUL character")
+		// The text begins with a template action, which may render the section header.
 		case s.Render && strings.HasPrefix(first, "{{"):
 		case !strings.HasPrefix(first, "["):
 			d.addProblem(join(p, text.field), "begin with a section, for example [Service]", "is not a systemd unit file")

@@ -68,6 +68,8 @@ func checkSet(docs []*document, options Options) {
 // checkReferences checks that the objects that d names exist, if Options.Known is set.
 func (s *objectSet) checkReferences(d *document) {
 	refer := func(kind, name, path string) {
+		// The reference is accepted if it is unset, cannot be checked without a cluster, or names an object in this set or in the
+		// cluster.
 		if name == "" || s.options.Known == nil || s.objects[kind+"/"+name] != nil || s.options.Known(kind, name) {
 			return
 		}
@@ -136,6 +138,7 @@ func zoneOf(p *provisionrv1.Pool) string { return cmp.Or(p.GetSpec().GetZone(), 
 // claimNames registers the DNS names of a pool: its own name and its aliases.
 func (s *objectSet) claimNames(d *document, p *provisionrv1.Pool) {
 	name := p.GetMetadata().GetName()
+	// Skip a second pool with the same name, which has already been reported.
 	if name != "" && s.objects["Pool/"+name] == d {
 		s.claim(d, zoneOf(p), "pool "+name, "metadata.name", name)
 		for i, a := range p.GetSpec().GetAliases() {

@@ -73,6 +73,7 @@ func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
 			checkLine(d, indexPath(join(p, "urls"), j), url)
 		}
 		switch {
+		// A misspelt field or an invalid sha512 already explains why there is no checksum.
 		case v.Sha256 == "" && v.Sha512 == "" && !d.hasMisspeltField[p] && !d.hasProblem(join(p, "sha512")):
 			d.addProblem(join(p, "sha256"), wording.SHA256Hint+"; or set sha512", "is missing")
 		case v.Sha256 != "" && v.Sha512 != "":
@@ -98,6 +99,7 @@ func systemDirectory(file string) bool {
 	for _, dir := range []string{
 		"/boot", "/proc", "/sys", "/dev", "/run", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/usr/bin", "/usr/sbin", "/usr/lib",
 	} {
+		// Directories below /usr/lib are exempt, although /usr/lib itself is not.
 		if file == dir || (strings.HasPrefix(file, dir+"/") && !strings.HasPrefix(file, "/usr/lib/")) {
 			return true
 		}

@@ -23,6 +23,7 @@ var (
 // checkSystem checks the kernel's parameters and modules, time zone and locale, swap and disks.
 func checkSystem(d *document, spec *provisionrv1.PoolSpec) {
 	checkSysctl(d, spec)
+	// The kernel treats hyphens and underscores in a module's name as the same.
 	d.checkUnique("spec.modules", len(spec.Modules), func(i int) (string, string) { return "name", strings.ReplaceAll(spec.Modules[i].Name, "-", "_") })
 	for i, m := range spec.Modules {
 		p := indexPath("spec.modules", i)
@@ -75,6 +76,7 @@ func checkSysctl(d *document, spec *provisionrv1.PoolSpec) {
 		checkLine(d, p, spec.Sysctl[name])
 		file := sysctlPath(name)
 		switch before, twice := first[file]; {
+		// Reject empty, "." and ".." components in either notation, which could lead outside /proc/sys.
 		case path.Clean("/"+file) != "/"+file || strings.Contains(name, "..") || strings.Contains(name, "./") || strings.Contains(name, "/."):
 			d.addProblem(p, "for example vm.swappiness or net/ipv4/conf/eth0.100/forwarding", "%s is not the name of a kernel parameter", wording.Show(name))
 		case !strings.Contains(file, "/"):

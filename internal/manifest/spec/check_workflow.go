@@ -57,6 +57,7 @@ func (f *workflowChecker) checkExactlyOne(path, what string, fields map[string]b
 	}
 	slices.Sort(given)
 	switch {
+	// Do not add this problem if the entry already has an error or a misspelt field, which is probably the same mistake.
 	case len(given) == 0 && !f.failed[path] && !f.hasMisspeltField[path]:
 		f.addProblem(path, "give one of "+wording.List(slices.Sorted(maps.Keys(fields))), "%s does nothing", what)
 	case len(given) > 1:
@@ -91,6 +92,7 @@ func (f *workflowChecker) checkTexts(path string, texts []string) {
 
 // checkCommandTemplate checks a command whose words are templates.
 func (f *workflowChecker) checkCommandTemplate(path string, words []string) {
+	// If the program's name is a template, it is not known until the workflow runs.
 	if len(words) > 0 && !strings.Contains(words[0], "{{") {
 		checkCommand(f.document, path, words)
 	}

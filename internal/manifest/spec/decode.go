@@ -41,6 +41,7 @@ func decode(d *document, root *yaml.Node) {
 	}
 	dec.decodeMessage(root, Message(d.object).ProtoReflect(), "", 0)
 	if s := d.object.GetPool().GetSpec(); s != nil {
+		// The proto field cannot distinguish an omitted size from 0, so KeepSize records that it was omitted.
 		s.KeepSize = !d.hasField("spec.size")
 		d.refuseEmpty(s)
 	}
@@ -132,6 +133,7 @@ func (d *decoder) decodeMessage(node *yaml.Node, m protoreflect.Message, path st
 // conflictingField returns the other field of the same oneof that is already set, or "".
 func conflictingField(m protoreflect.Message, field protoreflect.FieldDescriptor) string {
 	group := field.ContainingOneof()
+	// A synthetic oneof only marks a single proto3 optional field.
 	if group == nil || group.IsSynthetic() {
 		return ""
 	}
@@ -164,6 +166,7 @@ func (d *decoder) recordKey(key, value *yaml.Node, path, p string, seen map[stri
 		return false
 	}
 	first := value.Line
+	// The text of a block scalar begins on the line after its | or >.
 	if value.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
 		first++
 	}
@@ -224,6 +227,7 @@ func (d *decoder) decodeList(node *yaml.Node, m protoreflect.Message, f protoref
 		if item = d.resolveAlias(item, p); item == nil {
 			return
 		}
+		// Expand the short form: packages: [nginx] means packages: [{name: nginx}].
 		if item.Kind == yaml.ScalarNode && item.ShortTag() != tree.NullTag && TakesNames(f) {
 			item = tree.Wrap("name", item)
 		}
@@ -256,6 +260,7 @@ func (d *decoder) decodeMap(node *yaml.Node, m protoreflect.Message, f protorefl
 		if value = d.resolveAlias(value, p); value == nil || !d.consume(positionOf(key), p, 0, len(key.Value)+len(value.Value)) {
 			return
 		}
+		// The proto map contains only strings, so a variable that is a list or a map is stored separately.
 		if s, ok := m.Interface().(*provisionrv1.PoolSpec); ok && f.Name() == "variables" && tree.Structured(value) {
 			d.structuredVariable(s, key.Value, value, p)
 			continue

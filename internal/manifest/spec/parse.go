@@ -138,6 +138,7 @@ func decodeDocuments(sources []Source, inputs compose.Inputs, budget *workBudget
 		if len(docs) > maxObjects || budget.stopped() {
 			break
 		}
+		// Complete applies inheritance and the command line's inputs. The nodes that it visits are charged to the budget.
 		complete, visited := pools.Complete(root)
 		if budget.nodes -= visited / mergesPerNode; complete != nil {
 			d := newDocument(tree.File(root), budget)
@@ -145,6 +146,7 @@ func decodeDocuments(sources []Source, inputs compose.Inputs, budget *workBudget
 			docs = append(docs, d)
 		}
 	}
+	// Report undeclared variables only if every document was read, because an unread pool might declare them.
 	if len(problems) == 0 && len(docs) == len(applied) {
 		pools.RefuseUndeclared()
 	}

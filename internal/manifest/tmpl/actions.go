@@ -62,6 +62,7 @@ func actionsIn(text string) (all []action) {
 		if next < 0 {
 			return all
 		}
+		// In a run of three or more braces, the action begins at the last two.
 		for at += next; strings.HasPrefix(text[at:], "{{{"); {
 			at++
 		}
@@ -85,6 +86,7 @@ func scanAction(text string, start, lastComment int) action {
 		case rest[0] == '\\' && len(rest) > 1: // As in \", inside YAML's double quotes.
 			a.end++
 		case rest[0] == '"' || rest[0] == '`' || rest[0] == '\'':
+			// An unterminated string leaves the action unclosed. A lone apostrophe is skipped.
 			if found, _ = strconv.QuotedPrefix(rest); found == "" && rest[0] != '\'' {
 				return a
 			}

@@ -56,7 +56,9 @@ func checkRun[T any](render func(string, Run, Outputs) (T, error), text string, 
 		return value, err
 	})
 	usedSampleValues := strings.Contains(text, "output") || strings.Contains(text, ".Params") || strings.Contains(text, ".Machine")
-	// A manifest with other programs' actions does not parse as a whole, so Newer cannot tell.
+	// As in checkOne, ignore an error that a placeholder may have caused only if the template uses features added after release 0.2.0
+	// (Newer). A manifest with other programs' actions does not parse as a whole, so Newer cannot tell, and the error is ignored too.
+	// An error from output, such as an unknown step, is never ignored.
 	if err != nil && outputErr == nil && usedSampleValues && (Newer(text) || !parses(text)) && !failsWithAnyValue(err) {
 		return result, nil
 	}

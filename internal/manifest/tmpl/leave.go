@@ -26,6 +26,8 @@ func (s *Budget) ManifestPieces(text string, dot Run, output Outputs) ([]Piece, 
 	actions, shared := actionsIn(text), map[string]bool{}
 	byHand := slices.ContainsFunc(actions, action.escapesForPool)
 	var d *actionSplitter
+	// A pass may find that the pool assigns to a variable that was classified as the workflow's. That changes the owner of earlier
+	// actions, so repeat until no more such variables are found.
 	for range maxPasses {
 		known := len(shared)
 		d = &actionSplitter{text: text, shared: shared, escapedManually: byHand}
@@ -91,6 +93,7 @@ type actionSplitter struct {
 
 // add processes the next action. It returns an error message, or "".
 func (d *actionSplitter) add(a action) (problem string) {
+	// An unclosed {{ is left as text, unless it was clearly meant as an action of the workflow.
 	if !a.closed {
 		if strings.HasPrefix(a.keyword(), ".Params") {
 			return "unclosed action"
@@ -145,12 +148,15 @@ func (d *actionSplitter) ownerOfAction(a action) owner {
 	highest := eitherLevel
 	for i, w := range a.words {
 		switch {
+		// Every word has an owner, except for the variables that this action declares.
 		case i >= a.assigns || !a.declares:
 			highest = max(highest, d.ownerOfWord(w))
+		// The action declares a variable that the pool later assigns to.
 		case d.shared[w.text]:
 			return pool
 		}
 	}
+	// An action with only constants and known functions runs now, unless it is inside a block of the pool.
 	if highest == workflow || (highest == eitherLevel && !d.inPool(0)) {
 		return workflow
 	}
@@ -164,6 +170,7 @@ func (d *actionSplitter) ownerOfBlock(keyword string) (_ owner, continues bool) 
 		return eitherLevel, false
 	}
 	for _, b := range slices.Backward(d.blocks) {
+		// else and end belong to the innermost block, and break and continue to the innermost range.
 		if !leaves || b.keyword == "range" {
 			return b.owner, true
 		}
@@ -175,8 +182,10 @@ func (d *actionSplitter) ownerOfWord(w word) owner {
 	head, fields, _ := strings.Cut(w.text, ".")
 	field, _, _ := strings.Cut(fields, ".")
 	switch {
+	// The word is a field of a parenthesized result, a constant or a comment.
 	case d.text[w.at-1] == ')', strings.ContainsAny(w.text[:1], "\"`'0123456789"), strings.HasPrefix(w.text, "/*"):
 		return eitherLevel
+	// The word is a field of dot or of the root, such as .Params or $.Params.
 	case head == "" || head == "$":
 		return d.ownerOfField(field, head == "")
 	case head[0] == '$':
@@ -198,6 +207,7 @@ func (d *actionSplitter) ownerOfField(field string, ofDot bool) owner {
 	case "Machine", "Pool", "Vars":
 		return pool
 	}
+	// Any other field of dot belongs to the innermost block that has set dot.
 	for _, b := range slices.Backward(d.blocks) {
 		if b.setsDot && ofDot {
 			return b.owner
@@ -263,9 +273,12 @@ func (d *actionSplitter) track(a action, who owner) (problem string) {
 	}
 	for _, w := range a.words[:a.assigns] {
 		switch v := d.variable(w.text); {
+		// The word is a keyword such as range, not a variable.
 		case w.text[0] != '$':
 		case a.declares:
 			d.variables = append(d.variables, variable{name: w.text, owner: who, depth: len(d.blocks)})
+		// The pool assigns to a variable of the workflow, or decides whether the assignment runs. The next pass gives the variable to
+		// the pool.
 		case v.owner == workflow && (who == pool || d.inPool(v.depth)):
 			d.shared[w.text] = true
 		}

@@ -14,6 +14,7 @@ func Pools(text string) []string { return references(text, membersFunc) }
 
 func (b *rendering) listMembers(pool string) ([]Member, error) {
 	if b.members == nil {
+		// There is no source of members for this kind of template.
 		return nil, errors.New("only the templates of files can list members")
 	}
 	list := b.members(pool)
@@ -41,6 +42,7 @@ func readsMembers(n parse.Node, dotIsRoot bool) (reads bool) {
 		return n != nil && slices.ContainsFunc(n.Nodes, func(child parse.Node) bool { return readsMembers(child, dotIsRoot) })
 	case *parse.IfNode:
 		return branch(&n.BranchNode, dotIsRoot)
+	// Inside range and with, dot is no longer the root data.
 	case *parse.RangeNode:
 		return branch(&n.BranchNode, false)
 	case *parse.WithNode:
@@ -70,6 +72,7 @@ func containsMembers(word parse.Node, dotIsRoot bool) bool {
 	default:
 		return false
 	}
+	// The operand is a bare $, the root data.
 	if len(path) == 0 {
 		return true
 	}

@@ -18,6 +18,7 @@ const (
 
 // Stopped reports whether a rollout cannot continue without an operator.
 func Stopped(s *provisionrv1.RolloutStatus) bool {
+	// Asks means that the rollout is waiting for approval.
 	return s.GetAsks() || s.GetState() == "halted" || s.GetState() == "paused"
 }
 
@@ -52,6 +53,8 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 		})
 	}
 	lock := status.GetPackageLock()
+	// The package lock records the pool's exact package versions. If it is pending, a change is waiting for it, which the switch below
+	// reports as degraded. Otherwise only an automatic upgrade has failed.
 	if lock.GetFailure() != "" && !lock.GetPending() {
 		concerns = append(concerns, Concern{
 			State: Warning, Title: "The automatic upgrades of pool " + name + " fail", Detail: lock.GetFailure(),
@@ -67,6 +70,7 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 		if remedies := rollout.GetRemedies(); len(remedies) > 0 {
 			stopped.Command = remedies[0].GetCommand()
 		}
+		// Do not repeat the failure that stopped the rollout as a concern of its machine.
 		concerns = slices.DeleteFunc(concerns, func(c Concern) bool { return c.Shows(stopped.Failure) })
 		return slices.Insert(concerns, 0, stopped)
 	case lock.GetFailure() != "" && lock.GetPending():
@@ -74,6 +78,7 @@ func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machin
 			State: "degraded", Title: "The packages of pool " + name + " cannot be resolved", Detail: lock.GetFailure(),
 			URL: "/pools/" + name + "/rollout", Command: "provisionr rollout status " + name,
 		})
+	// Report the pool itself only if no machine explains why it is degraded.
 	case status.GetState() == "degraded" && len(troubles) == 0:
 		return slices.Insert(concerns, 0, Concern{
 			State: "degraded", Title: "Pool " + name + " is degraded", Detail: status.GetMessage(),
@@ -91,6 +96,7 @@ func localBackupWarning(pool *provisionrv1.Pool) Concern {
 		Detail: "Unless other storage is mounted there, they are lost with the machines. Use a repository elsewhere.",
 		URL:    "/pools/" + name, Command: "provisionr backup default --move " + name,
 	}
+	// A pool that sets its own repository or password must be edited instead of being moved to the default repository.
 	if b := pool.GetSpec().GetBackups(); b.GetRepository() != "" || b.GetSecret() != "" {
 		c.Command = "provisionr edit pool " + name
 	}
@@ -130,6 +136,7 @@ func machineConcerns(machines []*provisionrv1.Machine, now time.Time) (troubles,
 			if s.GetStillServes() && s.GetQuarantined() == "" {
 				what += "; " + findings.StillServes
 			} else if s.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED && s.GetProvenGeneration() != 0 {
+				// A proven generation means that the machine was ready before.
 				what += "; it is out of service"
 			}
 			troubles = append(troubles, newMachineConcern(m, state, what, detail, s.GetFailure()))
@@ -171,12 +178,14 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		// A service is starting during the machine's turn (its permission to interrupt services), which has its own deadline.
 	case waitsForOperator(s):
 		return "waiting", "cannot be launched", s.GetReason()
+	// The agent only reports differences, until an operator lets it enforce the manifest.
 	case findings.Audits(s.GetFailure()):
 		return "waiting", "only audits", ""
 	case s.GetAgent().GetFailed():
 		return "failing", "cannot apply its configuration", s.GetAgent().GetMessage()
 	case phase == provisionrv1.Phase_PHASE_DEGRADED:
 		return "degraded", "fails a proof", s.GetReason()
+	// The machine has waited too long for its provider, for its agent to join, or for its proofs after converging.
 	case phase <= provisionrv1.Phase_PHASE_LAUNCHING && age > slowStep,
 		phase <= provisionrv1.Phase_PHASE_JOINING && age > slowBoot,
 		phase == provisionrv1.Phase_PHASE_CONVERGING && s.GetAgent().GetConverged() && age > slowStep:

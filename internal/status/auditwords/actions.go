@@ -70,6 +70,7 @@ func groupByCall(records []*provisionrv1.AuditRecord) (actions []*Action) {
 	for _, r := range records {
 		_, target := cutFailed(r)
 		key := call{r.GetCredential(), r.GetRemote(), r.GetMethod(), issuedCredential.ReplaceAllString(target, "")}
+		// This record ends a call. If several identical calls are open, it is paired with the oldest.
 		if streams := open[key]; len(streams) > 0 && r.GetOutcome() != started {
 			oldest := streams[0]
 			oldest.target = parseTarget(target)
@@ -106,6 +107,7 @@ func joinCopies(calls []*Action) (actions []*Action) {
 		r, step := a.Records[0], a.target.step
 		key := transfer{r.GetCredential(), r.GetCaller().GetName(), a.target.fields["machines"], step.Path, step.Name, step.ID}
 		first := open[key]
+		// The call does not continue a copy. If it is a step of a copy, it begins a new one.
 		if first == nil || !first.acceptsCopyStep(a) {
 			actions = append(actions, a)
 			if step.Kind != "" {
@@ -114,6 +116,7 @@ func joinCopies(calls []*Action) (actions []*Action) {
 			continue
 		}
 		first.Records = append(first.Records, a.Records...)
+		// The clean-up ends the copy, and changes neither its description nor its outcome.
 		if step.Kind == "clean" {
 			delete(open, key)
 		} else {
@@ -155,6 +158,7 @@ func (a *Action) continuedBy(next *Action) bool {
 		return false
 	}
 	if a.target.logs && next.target.logs {
+		// A call with journalctl's --field lists the values of a field, and belongs to the same reading whatever its units are.
 		return a.target.fields["units"] == next.target.fields["units"] || strings.Contains(y.GetTarget(), `"--field=`)
 	}
 	return strings.Contains(x.GetMethod(), "/List") && x.GetMethod() == y.GetMethod() && x.GetTarget() == y.GetTarget()

@@ -86,6 +86,7 @@ func NewSheet(pool *provisionrv1.Pool, list *provisionrv1.ListProofsResponse) Sh
 	for _, r := range s.rows {
 		slices.SortStableFunc(r.proofs, func(a, b *provisionrv1.Proof) int { return compareAssumption(a, b.GetAssumption()) })
 		for proofs := range groupConsecutive(r.proofs, (*provisionrv1.Proof).GetAssumption) {
+			// The proofs of a machine that is being removed are not counted.
 			if !r.leaves {
 				assumptions[proofs[0].GetAssumption()] = true
 				r.reported[s.worst(proofs)]++
@@ -156,6 +157,7 @@ func (s Sheet) ResultOf(p *provisionrv1.Proof) Result {
 		return Failed
 	case provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
 		allowed := slices.Contains(s.Pool.GetSpec().GetVerify().GetUnprovable(), p.GetAssumption())
+		// A peer's inability to check does not fail the machine. The machine's own inability does, unless the pool allows it.
 		if allowed || p.GetObserver() != p.GetMachine() {
 			return Unprovable
 		}
@@ -187,6 +189,7 @@ func (s Sheet) worst(proofs []*provisionrv1.Proof) Result {
 func (s Sheet) Totals(machines ...*provisionrv1.Machine) Totals {
 	var t Totals
 	for _, m := range machines {
+		// Count every assumption as missing, and then move the reported ones to their results.
 		t[Missing] += len(s.Assumptions)
 		for result, n := range s.row(m.GetMetadata().GetName()).reported {
 			t[result] += n

@@ -101,6 +101,7 @@ const StillServes = "it stays in the shared names"
 
 // Ready counts a pool's machines that are ready, whichever generation they run.
 func Ready(s *provisionrv1.PoolStatus) uint32 {
+	// Older servers do not set Available, so fall back to the sum of their two counts.
 	return cmp.Or(s.GetAvailable(), s.GetReady()+s.GetBehind())
 }
 
@@ -114,6 +115,7 @@ func Figures(p *provisionrv1.Pool) string {
 
 // ReadyIn counts the ready machines of a rollout's pool.
 func ReadyIn(r *provisionrv1.RolloutStatus) uint32 {
+	// A server that sends Outcome also sends Available. For an older server, count the machines by their rollout states.
 	if r.GetOutcome() != nil {
 		return r.GetAvailable()
 	}

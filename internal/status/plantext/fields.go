@@ -35,6 +35,7 @@ func (w Writer) edits(c *provisionrv1.Change) []Line {
 	switch {
 	case c.GetAction() != "create":
 		return w.fields(c.GetFields(), defaults, updateLimits)
+	// For a new object, show the server's summary unless all fields were requested (Whole).
 	case len(summary) > 0 && !w.Whole:
 		return w.fields(summary, defaults, createLimits)
 	}

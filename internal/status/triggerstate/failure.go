@@ -18,6 +18,7 @@ import (
 // Cancelling or rejecting a run is not enough, because the user who did so already knows. Child runs are excluded, because the parent
 // run handles their failure.
 func NeedsPerson(r *provisionrv1.WorkflowRun) bool {
+	// Cause names the trigger, and is empty for a run that a user started.
 	if r.GetCause() == "" || r.GetParent() != "" || r.GetEnded() == nil {
 		return false
 	}
@@ -65,6 +66,7 @@ func AfterSuccess(
 	if f.GetRun() == "" && !startedManually && trigger(success.GetCause()) != f.GetCause() {
 		return f
 	}
+	// Replay the runs that have ended since the first recorded failure, to find the failures that no later success has cleared.
 	var ended, unresolved []*provisionrv1.WorkflowRun
 	for r := range history {
 		if r.GetWorkflow() == success.GetWorkflow() && r.GetEnded() != nil && !r.GetEnded().AsTime().Before(f.GetSince().AsTime()) {

@@ -136,6 +136,7 @@ func (s Set) ReplaceClipped(text string) string {
 	for i, part := range parts[:len(parts)-1] {
 		w := s.Writer(io.Discard)
 		_, _ = io.WriteString(w, part)
+		// The bytes that the writer still buffers are the beginning of a secret.
 		if len(w.pending) >= MinLength {
 			parts[i] = part[:len(part)-len(w.pending)]
 		}

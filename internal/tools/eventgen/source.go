@@ -83,6 +83,7 @@ func (s *source) reasons() map[string]string {
 	for _, value := range s.valuesOf("reason") {
 		for _, word := range stringsIn(value, oneWord) {
 			expansions, isPart := composed[word.value]
+			// A word such as "Machine" is expanded only where it is concatenated with something. Elsewhere it is a reason itself.
 			if _, isConcatenation := value.(*ast.BinaryExpr); !isPart || !isConcatenation {
 				expansions = []string{word.value}
 			}

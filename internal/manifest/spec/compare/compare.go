@@ -87,6 +87,7 @@ func (d *differ) compare(before, after *yaml.Node, path string) {
 		return
 	}
 	was, is := byStep(old), byStep(now)
+	// If the order of the items matters and has changed, report that as a change to the list of their names.
 	if old != nil && now != nil && d.reordered(path, commonSteps(old, is), commonSteps(now, was), len(now)) {
 		d.compareValues(itemNames(old), itemNames(now), path)
 	}
@@ -136,6 +137,7 @@ func itemNames(entries []entry) *yaml.Node {
 
 func (d *differ) compareValues(before, after *yaml.Node, path string) {
 	a, b := inline(before), inline(after)
+	// Different values can have the same inline text, such as ["a, b"] and ["a", "b"]. Compare and show those as JSON.
 	if a == b {
 		if a, b = quoted(before), quoted(after); a == b {
 			return

@@ -40,6 +40,7 @@ func beginsAsJSON(pieces []tmpl.Piece) bool {
 		if text := strings.TrimSpace(p.Text); p.Kind != tmpl.Literal {
 			values++
 		} else if text != "" {
+			// The first literal text decides: it must open a JSON object, array or string, with no value before it.
 			return values == 0 && strings.ContainsAny(text[:1], `{["`)
 		}
 	}
@@ -74,6 +75,7 @@ type jsonEscaper struct{ inString, afterBackslash bool }
 
 func (j *jsonEscaper) read(literal string) {
 	for _, c := range []byte(literal) {
+		// A quote that is not escaped begins or ends a string.
 		j.inString = j.inString != (c == '"' && !j.afterBackslash)
 		j.afterBackslash = c == '\\' && !j.afterBackslash
 	}
@@ -83,8 +85,10 @@ func (j *jsonEscaper) escape(p tmpl.Piece) (string, error) {
 	switch {
 	case j.afterBackslash:
 		return "", errors.New(`a value follows a backslash: write \\ for one in JSON`)
+	// Outside a string, a value that is already JSON, such as a number, is inserted unchanged.
 	case !j.inString && json.Valid([]byte(p.Text)):
 		return p.Text, nil
+	// The template has escaped the value with js. That is valid in JSON except for \', which is undone here.
 	case j.inString && p.Kind == tmpl.JS:
 		return strings.NewReplacer(`\\`, `\\`, `\'`, `'`).Replace(p.Text), nil
 	}
@@ -124,10 +128,12 @@ func (x *xmlEscaper) escape(p tmpl.Piece) (string, error) {
 	switch bare := x.inTag && x.quote == 0; {
 	case x.inCDATA: // Leave the CDATA section, because the value could end it, alone or with adjacent text.
 		return "]]>" + xmlEscaped(p.Text) + "<![CDATA[", nil
+	// The template has quoted an attribute's value with quote. Quote the original text by the rules of XML instead.
 	case bare && p.Kind == tmpl.Quoted:
 		return `"` + xmlEscaped(p.Data.(string)) + `"`, nil
 	case bare && !hostNameCharacters.MatchString(p.Text):
 		return "", errors.New("a value inside an XML tag must be a name, or stand in quotes")
+	// The template has already escaped the value with html.
 	case p.Kind == tmpl.HTML:
 		return p.Text, nil
 	}

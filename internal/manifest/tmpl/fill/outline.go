@@ -87,6 +87,7 @@ func (v *value) prepareNode(beginsLine bool) (err error) {
 	if v.Kind != tmpl.Quoted && v.Kind != tmpl.JSON && v.Kind != tmpl.YAML {
 		return nil
 	}
+	// Only a non-empty list or map from toYaml at the start of a line can add entries to the author's list or map.
 	if v.node, err = v.Node(); err != nil || v.Kind != tmpl.YAML || !beginsLine || len(v.node.Content) == 0 {
 		return err
 	}

@@ -54,6 +54,7 @@ func templatesOf(root *yaml.Node) (all []*yaml.Node) {
 		}
 		all = append(all, n)
 		for i, child := range n.Content {
+			// In a mapping, keys and values alternate, and only the values are templates.
 			if n.Kind != yaml.MappingNode || i%2 == 1 {
 				add(child)
 			}
@@ -91,6 +92,7 @@ func asTemplate(pieces []tmpl.Piece) (string, error) {
 		switch {
 		case p.Kind == tmpl.Literal:
 			at.read(text)
+		// The value is already written as a template constant, so it needs no escaping.
 		case p.Kind == tmpl.Code && at.inAction && at.quote == 0:
 		case at.quote == '"':
 			quoted := strconv.Quote(text)

@@ -71,6 +71,7 @@ func URL(pieces []tmpl.Piece) (string, error) {
 		// Reject an empty segment, because /items/ID would become /items/ and address all items. It is harmless if it is the entire
 		// path.
 		vanishes := name == "" && path != "/"+segment
+		// Check only the segments that contain a value.
 		if text != segment && (name == "." || name == ".." || vanishes) {
 			return "", errDots
 		}
@@ -85,10 +86,13 @@ func fitsHost(before, value, after string) bool {
 	switch last := strings.Trim(after, placeholder) == "" || after[0] == ':'; {
 	case value == "":
 		return true
+	// The value is inside the brackets of an IPv6 address.
 	case strings.HasPrefix(name, "[") && !strings.Contains(name, "]"):
 		return address6.MatchString(value)
+	// The value follows a colon, so it must be the port, with no digits of the template before it.
 	case strings.Contains(name, ":"):
 		return strings.HasSuffix(name, ":") && port.MatchString(value)
+	// The value begins the host. If it also ends the host's name, it may be an IPv6 address or include a port.
 	case name == "":
 		return (last && wholeHost.MatchString(value)) || hostNameCharacters.MatchString(value)
 	case last && !strings.HasSuffix(name, "."):
@@ -106,6 +110,7 @@ func cutBefore(text, characters string) (before, rest string) {
 }
 
 func queryEscaped(p tmpl.Piece) string {
+	// The template has already escaped the value with urlquery.
 	if p.Kind == tmpl.Query {
 		return p.Text
 	}

@@ -30,6 +30,7 @@ func Manifest(pieces []tmpl.Piece) (string, error) {
 	pieces = slices.Clone(pieces)
 	roots, _ := parse(o.Text) // fillYAML reports the error.
 	for _, root := range roots {
+		// A plain value that is a whole document is treated as the template's own text, so that it is parsed as a manifest.
 		if v := o.soleValue(root); v != nil && v.node == nil {
 			pieces[v.index].Kind = tmpl.Literal
 		}
@@ -144,6 +145,8 @@ func (o *Outline) fill(n *yaml.Node, scalars filledScalars) {
 		return v.node
 	}
 	switch v := o.soleValue(n); {
+	// The node is only the placeholder of a value from quote, toJson or toYaml. Overwrite it in place, so that aliases still refer to
+	// it.
 	case v != nil && v.node != nil:
 		v.node.Anchor = n.Anchor
 		*n, v.node = *v.node, n
@@ -154,8 +157,10 @@ func (o *Outline) fill(n *yaml.Node, scalars filledScalars) {
 		var content []*yaml.Node
 		for i := 0; i < len(n.Content); i++ {
 			switch v := o.soleValue(n.Content[i]); {
+			// The value is a list from toYaml. Splice its items into the author's list.
 			case v != nil && v.before != "" && n.Kind == yaml.SequenceNode:
 				content = append(content, adopt(v).Content...)
+			// The value is a map from toYaml. Splice in its entries, and skip the dummy value that follows the placeholder.
 			case v != nil && v.after != "" && n.Kind == yaml.MappingNode:
 				content = append(content, adopt(v).Content...)
 				i++
@@ -176,11 +181,13 @@ func (o *Outline) fillScalar(n *yaml.Node, scalars filledScalars) {
 		n.Value = "null"
 	}
 	pieces := o.split(n.Value)
+	// The scalar contains no placeholder.
 	if len(pieces) == 1 {
 		return
 	}
 	scalars[n] = pieces
 	n.Value, _ = join(pieces, plainEscaper{})
+	// A quoted, block or explicitly tagged scalar keeps its type.
 	if n.Style != 0 {
 		return
 	}
