@@ -51,6 +51,8 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 		return nil, err
 	}
 	command := adoption.command()
+	// sh -s passes the mode as an argument to the join script: audit only reports differences, and enforce applies the manifest even if
+	// that locks users out.
 	switch {
 	case req.Audit:
 		command += " -s audit"
@@ -67,12 +69,14 @@ func checkAdoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 		return errs.New(errs.Unsupported, "cannot adopt %s: its provider %s is of kind %s", slot, m.GetSpec().GetProvider(), kind).
 			WithHint("adoption requires a provider of kind static: see docs/how-to/pools/adopt.md")
 	}
+	// SessionSeen means that the machine's agent has connected at least once.
 	if status.GetSessionSeen() {
 		return errs.New(errs.Conflict, "cannot adopt %s: it has joined already", slot).
 			WithHint("`provisionr delete machine %s` frees the slot for another machine", slot)
 	}
 	switch status.GetPhase() {
 	case provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING:
+		// The join script is rendered from the launch request, so that must exist.
 		if status.GetLaunch() != nil {
 			return nil
 		}

@@ -24,11 +24,13 @@ const defaultLimit = 100
 func (t *Trail) List(query *provisionrv1.ListAuditRecordsRequest) (records []*provisionrv1.AuditRecord, err error) {
 	limit, decoder := cmp.Or(int(query.GetLimit()), defaultLimit), protojson.UnmarshalOptions{DiscardUnknown: true}
 	names, err := t.files(query.GetSince().AsTime())
+	// Read the files from the newest to the oldest, until there are enough records.
 	for i := len(names) - 1; i >= 0 && len(records) < limit && err == nil; i-- {
 		var older []*provisionrv1.AuditRecord
 		err = t.eachLine(names[i], func(line []byte) error {
 			if r := new(provisionrv1.AuditRecord); decoder.Unmarshal(line, r) == nil && matches(r, query) {
 				older = append(older, r)
+				// Keep only as many of this file's newest matches as the limit still allows.
 				older = older[max(0, len(older)+len(records)-limit):]
 			}
 			return nil

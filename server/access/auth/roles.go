@@ -55,6 +55,7 @@ func (d *Door) May(s *Session, method, pool string) bool {
 	switch scopeOf(method) {
 	case ownerOfPool:
 		return s.Rights().Owns(pool)
+	// These methods do not depend on the pool, so the check above is all that can be done without a request.
 	case secretName, ownWorkflows:
 		return true
 	}
@@ -74,12 +75,14 @@ func (d *Door) authorise(s *Session, method string, req any) error {
 	switch {
 	case !known:
 		return errs.New(errs.Denied, "cannot call %s: the API has no such method", method)
+	// The caller's role on the whole cluster is sufficient, or the method concerns no pool. All later cases deal with grants.
 	case s.RoleOn("") >= required, scopeOf(method) == noPool:
 		return nil
 	case len(s.Grants()) == 0:
 		return errs.New(errs.Denied, "cannot call %s: it needs the role %s, and %s %q has the role %s",
 			method, roleName(required), s.Caller.GetKind(), s.Caller.GetName(), roleName(s.RoleOn(""))).
 			WithHint("ask an admin to raise the user's or the token's role")
+	// The method is open only to owners, and the caller owns no pool.
 	case (onlyForOwners(method) || scopeOf(method) == ownWorkflows) && !slices.ContainsFunc(s.Grants(), (*provisionrv1.Grant).GetOwner):
 		return s.errNeedsRole(method, required, "the whole cluster, or a grant with owner: true")
 	case scopeOf(method) == ownerOfPool:
@@ -90,6 +93,7 @@ func (d *Door) authorise(s *Session, method string, req any) error {
 		return nil
 	case scopeOf(method) == wholeCluster:
 		return s.errNeedsRole(method, required, "the whole cluster")
+	// The request names a pool on which the caller's role is too low.
 	case req != nil && slices.ContainsFunc(d.poolsOf(method, req), func(pool string) bool { return s.RoleOn(pool) < required }):
 		// The message is the same whether or not the target exists.
 		return s.errNeedsRole(method, required, "everything that the request names")

@@ -37,6 +37,7 @@ func (c change) checkBackups() error {
 // those credentials can delete the snapshots of all pools. joinsDefault is set if the change makes the pool start using that
 // repository.
 func (c change) checkStorage(joinsDefault bool) error {
+	// Use the default repository that is recorded for this pool or, for a pool that is just joining it, the cluster's current one.
 	storage := repository.Pool(c.snapshot, c.name).GetDefaultRepository()
 	if storage == nil && joinsDefault {
 		storage = c.snapshot.Cluster().GetDefaultRepository()
@@ -48,6 +49,7 @@ func (c change) checkStorage(joinsDefault bool) error {
 		return slices.Sorted(maps.Keys(repository.Inherited(storage, p).Environment))
 	}
 	const action = "getting the credentials of the default repository, which all pools share,"
+	// Credentials can be in the repository's URL, checked here, or in its environment variables, checked below.
 	if joinsDefault && len(tmpl.Secrets(storage.GetUrl())) > 0 {
 		return c.errNeedsClusterRole(action).WithHint("set backups.repository and backups.secret, or ask such an operator to turn the backups on")
 	}

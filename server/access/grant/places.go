@@ -48,6 +48,7 @@ func (c change) checkNetwork(provider string) error {
 	if len(allowed) == 0 && state.GrantLists(c.grant.Providers, provider) {
 		allowed = []string{networkOf(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Provider: provider}})}
 	}
+	// A pool may stay in its current network, even if the grant does not list it.
 	if state.GrantLists(allowed, network) || usesProvider(c.before, provider) && networkOf(c.before) == network {
 		return nil
 	}
@@ -62,6 +63,7 @@ func (c change) checkAccount(provider string) error {
 	for i := range fields.Len() {
 		f := fields.Get(i)
 		changed := was.Has(f) != is.Has(f) || is.Has(f) && !was.Get(f).Equal(is.Get(f))
+		// The only change allowed is removing a setting for a provider that the pool will not use.
 		if changed && (is.Has(f) || usesProvider(c.after, provider)) {
 			return c.errNeedsClusterRole("changing spec." + f.JSONName() + " at provider " + provider)
 		}
@@ -71,6 +73,7 @@ func (c change) checkAccount(provider string) error {
 
 // accountSettings returns a pool's image, load balancers and placement at a provider, without the choice of availability zones.
 func accountSettings(p *provisionrv1.Pool, provider string) *provisionrv1.ProviderSettings {
+	// The pool's top-level settings apply only at the providers that it uses.
 	there := &provisionrv1.PoolSpec{PerProvider: p.GetSpec().GetPerProvider()}
 	if usesProvider(p, provider) {
 		there = p.GetSpec()

@@ -83,11 +83,14 @@ func (c change) checkFields() error {
 	if !maps.Equal(c.before.GetMetadata().GetLabels(), c.after.GetMetadata().GetLabels()) {
 		return c.errNeedsClusterRole("changing metadata.labels")
 	}
+	// A new pool is compared with an empty spec in the default zone.
 	was, is := cmp.Or(c.before.GetSpec(), &provisionrv1.PoolSpec{Zone: "default"}).ProtoReflect(), c.after.GetSpec().ProtoReflect()
 	fields := is.Descriptor().Fields()
 	for i := range fields.Len() {
 		switch f := fields.Get(i); {
+		// The proto option grantable marks the fields that any operator of the pool may change.
 		case proto.GetExtension(f.Options(), provisionrv1.E_Grantable).(bool):
+		// The field is unchanged.
 		case was.Has(f) == is.Has(f) && was.Get(f).Equal(is.Get(f)):
 		case !slices.Contains(ownersFields, f.JSONName()):
 			return c.errNeedsClusterRole("changing spec." + f.JSONName())
@@ -144,8 +147,10 @@ func (c change) checkDemand() error {
 		return [4]string{d.GetUrl(), d.GetField(), d.GetUser(), d.GetSecret()}
 	}
 	switch {
+	// A changed command needs the operator role on the pool whose machines run it, which is this pool by default.
 	case !sameCommand && !c.operates(cmp.Or(is.GetPool(), c.name)):
 		return c.errNeedsPoolRole("running spec.scaling.demand.command", is.GetPool())
+	// There is no HTTP request, or it is unchanged.
 	case is.GetUrl() == "" || request(was) == request(is):
 		return nil
 	case !state.GrantLists(c.grant.DemandUrls, is.Url):

@@ -101,6 +101,7 @@ func (i *issuer) discover(ctx context.Context, redirectURL string) (*oidc.Provid
 		i.provider.Store(provider)
 	}
 	endpoint := provider.Endpoint()
+	// A public client has no secret for HTTP basic authentication, so it sends its ID as a parameter.
 	if i.ClientSecret == "" {
 		endpoint.AuthStyle = oauth2.AuthStyleInParams
 	}

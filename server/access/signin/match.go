@@ -16,6 +16,7 @@ func chooseSession(snapshot *state.Snapshot, who person, wanted string) (*provis
 	switch {
 	case err != nil:
 		return nil, err
+	// The claims that the failed UserInfo request would have supplied might match a user, or a different user than best.
 	case who.userInfoErr != nil && (best == nil || who.lacksEmailClaims() && emailCouldChange(snapshot, who, wanted, best)):
 		return nil, who.errIncompleteClaims()
 	case best == nil && wanted != "":
@@ -41,6 +42,7 @@ func match(snapshot *state.Snapshot, who person, wanted string) (best *provision
 			name, role, disabled := user.GetMetadata().GetName(), state.HighestRole(user), user.GetSpec().GetDisabled()
 			for _, claim := range tier.claims {
 				switch {
+				// The user does not list this claim.
 				case !state.Admits(user, claim):
 				case disabled && tier.personal:
 					return nil, errs.New(errs.Denied, "cannot sign in as %q: user %s is disabled", who, name).WithHint("ask an admin")

@@ -136,6 +136,7 @@ func (p person) errNoMatchingUser() error {
 	explain := func(cause, remedy string) { causes, remedies = append(causes, cause), append(remedies, remedy) }
 
 	switch email := text.Clip(p.text("email"), maxText); {
+	// The address is verified, so there is nothing to explain about it.
 	case p.verifiedEmail() != "":
 	case email == "":
 		causes = append(causes, "the issuer sent no email address")
