@@ -79,6 +79,7 @@ func (s *rolloutService) steer(ctx context.Context, requestID string, c *raftlog
 		return nil, err
 	}
 	message := fmt.Sprintf(format, args...)
+	// An empty Paused ends a pause. A paused pool does not expire, so warn about resumed pools whose ttl ends soon.
 	if resumes := c.Paused != nil && c.GetPaused() == ""; resumes {
 		snapshot := s.State.Read()
 		for p := range snapshot.Pools() {
@@ -159,6 +160,7 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 	if r.GetPaused() != "" {
 		c.Paused = new("")
 	}
+	// Retriable lists the machines whose agents have rolled back a failed service's files, and try them again only on request.
 	retriable := len(snapshot.Retriable(req.Pool)) > 0
 	if r.GetHalted() != "" {
 		c.Halted, c.Retry = new(""), retriable
@@ -168,6 +170,8 @@ func (s *rolloutService) ResumeRollout(ctx context.Context, req *provisionrv1.Re
 		clusterPauseClause = "; the cluster-wide pause still applies: end it with `provisionr rollout resume --all`"
 	}
 	status := why.Rollout(snapshot, p, time.Now())
+	// AtOnce makes all machines apply the generation together, without turns. r.AtOnce is the generation for which that was last
+	// requested.
 	switch {
 	case req.AtOnce && clusterPauseClause != "":
 		return nil, errs.New(errs.Conflict, "cannot change all machines of pool %s at once: all pools are paused: %s", req.Pool, snapshot.Cluster().GetPaused()).

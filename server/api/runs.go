@@ -33,6 +33,7 @@ func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv
 	if err != nil {
 		return nil, err
 	}
+	// A request for a page has no default limit.
 	limited := req.Limit > 0 || !call.Paged(req)
 	for _, r := range slices.Backward(slices.Collect(snapshot.Runs())) {
 		if limited && len(resp.Runs) == int(cmp.Or(req.Limit, defaultRuns)) {
@@ -141,6 +142,7 @@ func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv
 	}
 	snapshot := s.State.Read()
 	takeOver := req.Action != "pause" && snapshot.StarterLostRight(run)
+	// Older servers cannot record a takeover, so until they are upgraded the run can only be cancelled.
 	if takeOver && snapshot.FeatureLevel() < state.LevelRunRights {
 		if req.Action != "cancel" {
 			return nil, errs.New(errs.Conflict, "cannot take over run %s before the upgrade of the servers is complete", req.Name).
@@ -204,6 +206,7 @@ func (s *workflowService) GetWorkflowOutput(req *provisionrv1.GetWorkflowOutputR
 	defer cancel()
 	_, syncErr := s.read(limited, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	snapshot := s.State.Read()
+	// Without the leader, a missing run may just not have been replicated yet, so do not report it as not found.
 	if syncErr != nil && snapshot.Run(req.Name) == nil {
 		return syncErr
 	}
@@ -250,6 +253,7 @@ func withPermittedPlans(ctx context.Context, s *state.Snapshot, r *provisionrv1.
 	stored := s.Run(r.GetMetadata().GetName())
 	ctx = withCallerScope(ctx, r.GetScope())
 	for i, step := range r.Steps {
+		// MayAnswer returns an error if the caller may not answer.
 		if !mayOperate(ctx, r) && state.MayAnswer(r, step.GetGate().GetApproval(), auth.CallerOf(ctx)) != nil {
 			hidePlan(step)
 		} else if step.Gate != nil {

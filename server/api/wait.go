@@ -85,6 +85,7 @@ func (b *base) await(ctx context.Context, goal poolview.Goal, deadline time.Time
 		snapshot, sessions := b.State.Read(), sync.OnceValues(b.Agents.Connected)
 		goal.Connected = func(id string) bool {
 			connected, complete := sessions()
+			// If some server's sessions are unknown, the agent may be connected there.
 			return connected[id] || !complete
 		}
 		resp, timeLeft := b.statuses.Verdict(snapshot, goal, time.Now()), time.Until(deadline)
@@ -107,6 +108,7 @@ const waitAgainHint = "repeat the request to wait again"
 func remediesAfter(snapshot *state.Snapshot, pool string, resp *provisionrv1.WaitResponse) []*provisionrv1.Remedy {
 	switch resp.GetResult() {
 	case poolview.Halted:
+		// The cluster was restored from a snapshot, and changes no machines until it is resumed.
 		if snapshot.Recovering() {
 			return []*provisionrv1.Remedy{{Command: "provisionr cluster resume", Effect: "shows what differs from the snapshot, and asks"}}
 		}

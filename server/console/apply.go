@@ -38,8 +38,10 @@ func submitDraft(ctx context.Context, r *request) (*page, error) {
 			return r.editor(ctx, d, err, concurrentChanges...), nil
 		}
 		switch {
+		// This is Plan's error. A concurrent change is reported in preference to it.
 		case err != nil:
 			return r.editor(ctx, d, err), nil
+		// Apply only a plan that the user has seen and confirmed, and that refuses no change. Otherwise show it for review.
 		case !confirmed || plantext.CountRefused(changes) > 0 || r.shownFingerprint() != plan.GetFingerprint():
 			return r.review(ctx, d, objects, plan, warnings), nil
 		}
@@ -68,6 +70,7 @@ func redirectToRollout(d *draft, objects []*provisionrv1.Object) *page {
 func (r *request) pinVersions(
 	ctx context.Context, d *draft, objects []*provisionrv1.Object,
 ) (concurrentChanges []*provisionrv1.FieldChange, _ error) {
+	// The draft creates new pools.
 	if d.Pool == "" {
 		if r.info.GetCluster().GetFeatureLevel() >= origin.Level {
 			for _, pool := range poolsOf(objects) {
@@ -82,6 +85,7 @@ func (r *request) pinVersions(
 		return nil, errs.New(errs.Conflict, "pool %s has been deleted", d.Pool).WithHint("to create it again, paste your text into New pool")
 	case err != nil:
 		return nil, err
+	// Nobody has edited the pool since the user began.
 	case editFingerprint(pool) == d.Base:
 		objects[0].GetPool().Metadata.Version = pool.GetMetadata().GetVersion()
 		return nil, nil

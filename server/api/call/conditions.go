@@ -137,6 +137,7 @@ func errPreconditionUnsupported() error {
 func parsePrecondition(match, noneMatch []string) (*raftlogv1.Precondition, error) {
 	p, tags := &raftlogv1.Precondition{Absent: len(noneMatch) > 0}, strings.Join(append(match, noneMatch...), ",")
 	switch {
+	// "If-Match: *" requires only that the object exists, and "If-None-Match: *" that it does not.
 	case tags == "*":
 		return p, nil
 	case p.Absent:

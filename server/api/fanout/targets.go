@@ -77,6 +77,7 @@ func Select(snapshot *state.Snapshot, selectors []string, wanted func(*state.Sna
 				seen[m] = true
 				t.Machines = append(t.Machines, m)
 				t.perSlot[m.GetSpec().GetSlot()]++
+			// The machine exists, but is not running or not wanted.
 			case m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE:
 				t.leftOut[m.GetSpec().GetSlot()] = true
 			}
@@ -85,6 +86,7 @@ func Select(snapshot *state.Snapshot, selectors []string, wanted func(*state.Sna
 	if len(t.Machines) == 0 {
 		return nil, errs.New(errs.NotFound, "cannot find a running machine in %q", fold.Names(selectors))
 	}
+	// A slot was not left out if another of its machines was selected under its name.
 	for _, m := range t.Machines {
 		delete(t.leftOut, t.NameOf(m))
 	}

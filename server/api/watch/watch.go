@@ -100,6 +100,7 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 	}
 	w.events = req.Index
 	for _, k := range w.kinds {
+		// Events are the kind without rows. If the newer events fill the whole event history, some may have been dropped.
 		if k.rows == nil {
 			complete = len(slices.Collect(snapshot.Events(req.Index))) < state.MaxEvents
 			continue
@@ -117,6 +118,7 @@ func (w *Watcher) resume(store History, snapshot *state.Snapshot, req *provision
 			if k.table == state.TableMachines { // Its pool's labels may have changed.
 				written = max(written, snapshot.Pool(o.pool).GetMetadata().GetVersion().GetIndex())
 			}
+			// The row is unchanged since the client's index, so the client has it if it matches the selector.
 			if versioned && written <= req.Index {
 				o.row, o.sent = row, k.selector.Matches(w.listed(snapshot, row))
 			}
@@ -133,6 +135,7 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 	writes, diffKnown := snapshot.Diff(w.mark)
 	var absent []*provisionrv1.Removed
 	for _, k := range w.kinds {
+		// Events are the kind without rows.
 		if k.rows == nil {
 			if err := w.sendEvents(snapshot, k); err != nil {
 				return err
@@ -145,6 +148,7 @@ func (w *Watcher) send(snapshot *state.Snapshot) error {
 		carried := k.table == state.TableMachines && w.updateCarries(snapshot)
 		haveWrites := diffKnown && w.version != nil
 		changedWithoutWrite := relabelled || carried
+		// Visit only the written rows if they account for all changes. Otherwise compare every row.
 		if haveWrites && k.incremental && !changedWithoutWrite {
 			rows = writtenRows(snapshot, k.table, writes, missing)
 		} else {
@@ -232,6 +236,7 @@ func writtenRows(snapshot *state.Snapshot, table state.Table, writes []state.Wri
 func (w *Watcher) sendChange(snapshot *state.Snapshot, k watchedKind, row Row) error {
 	name := row.GetMetadata().GetName()
 	before, now := w.seen[k.name][name], seenObject{row: row, pool: state.PoolOf(row)}
+	// A pool's status is computed from its machines, so it can change while the row stays the same.
 	if before.row == row && k.table != state.TablePools {
 		return nil
 	}

@@ -104,6 +104,7 @@ func (r *Renewer) renewIfDue() (time.Duration, error) {
 		}
 	case bytes.Equal(roots, pki.EncodeCerts(r.config.Store.Roots()...)):
 		return pki.RenewAt(cert.Leaf).Sub(now), nil
+	// Only the roots have changed. Store them with the existing certificate.
 	default:
 		chain = chainPEM(pki.Server, cert.Leaf, signer)
 	}

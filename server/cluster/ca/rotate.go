@@ -109,6 +109,7 @@ func (a *CA) Authorities() []*provisionrv1.AuthorityStatus {
 			continue
 		}
 		status := &provisionrv1.AuthorityStatus{Id: row.GetId(), Purpose: row.GetPurpose(), Until: row.GetUntil(), Signs: row.GetState() == Active}
+		// The empty purpose means TLS. Several TLS authorities can be active, but only the newest is shown as signing.
 		if row.GetPurpose() == "" {
 			status.Purpose, status.Signs = "tls", row.GetId() == signs.GetId()
 			if cert, err := a.parse(row); err == nil {
@@ -170,6 +171,7 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 		return nil, err
 	}
 	ring, holders := old, records.SealedKey().GetWrapped()
+	// Settled means that the ring has a single key, so no replacement is under way. holders are the servers that have the ring.
 	if old.Settled() || holders[member] != nil {
 		if ring, err = old.Rotated(); err != nil {
 			return nil, err

@@ -75,6 +75,7 @@ func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 			superseded = append(superseded, setAuthorityState(row, Retired))
 		}
 	}
+	// A rotation is pending, and this one would not retire the current key any sooner.
 	if len(superseded) > 0 && len(retire) == 0 {
 		return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows when it starts signing")
 	}

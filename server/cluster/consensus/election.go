@@ -41,8 +41,10 @@ func (n *Node) detectLeaderCrash() {
 			continue
 		}
 		switch err := n.probe(leader); {
+		// The leader's process is alive. Stop probing until the next contact.
 		case err == nil:
 			leader = raft.Server{}
+		// The process is gone, and this member has neither begun an election nor heard from a leader during the probe.
 		case errors.Is(err, syscall.ECONNREFUSED) && r.State() == raft.Follower && r.LastContact().Equal(contact):
 			n.config.Logger.Warn("the leader refuses connections; starting an election", "leader", leader.ID)
 			n.transport.campaign(n.ctx)

@@ -33,6 +33,7 @@ func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisi
 		}
 	} else {
 		begin.Revived = append(forgottenRuns(before, saved), truncateAccessList(revivedAccess(before, saved))...)
+		// A cluster below LevelRecovery has no recovery mode, so it gets only the revocations.
 		if err := keepAccessRevoked(scratch, before); err != nil || before.FeatureLevel() < state.LevelRecovery {
 			return err
 		}

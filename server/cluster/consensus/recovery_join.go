@@ -30,6 +30,7 @@ func keepJoinTokensRevoked(tx *state.Tx, before *state.Snapshot) {
 	// Revoke each token that has been used, whose record has since changed or been deleted, or whose holders lack the permission to
 	// have it.
 	for _, token := range slices.Collect(tx.JoinTokens()) {
+		// A machine's token has the machine's ID, and is used up once its agent has opened a session.
 		used := before.Machine(token.GetId()).GetStatus().GetSessionSeen()
 		if used || !proto.Equal(token, before.JoinToken(token.GetId())) || !tx.MayHoldJoinTokens(token.GetHolders()...) {
 			tx.EndJoinToken(token)

@@ -30,6 +30,7 @@ func (a *applier) applyUser(wanted *provisionrv1.User, uid string) *errs.Error {
 		return errTableFull("users", maxObjects)
 	}
 	if isAdmin(present) && !isAdmin(wanted) {
+		// checkLast can defer the check to the end of the request, which may also add another admin.
 		if err := a.checkLast(func() *errs.Error { return a.checkOtherAdminExists(name) }); err != nil {
 			return err
 		}

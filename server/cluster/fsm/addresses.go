@@ -112,6 +112,7 @@ func (a *applier) setAddress(m *provisionrv1.Machine, address string) *errs.Erro
 	if a.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() {
 		return errs.New(errs.Conflict, "machine %s has the assigned address %s, the provider says %s", id, m.GetStatus().GetAddress(), addr)
 	}
+	// The additional IPv6 address becomes the main address.
 	if addr.String() == m.GetStatus().GetAddress6() {
 		m.Status.Address6 = ""
 	}

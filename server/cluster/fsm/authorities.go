@@ -100,6 +100,7 @@ func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
 		return errs.New(errs.Conflict, "signing key %.16s has another purpose", wanted.GetId())
 	}
 	switch services := purpose == state.PurposeServices && a.FeatureLevel() >= state.LevelServices; {
+	// Several TLS authorities may be active, and an existing authority for services may become active beside another.
 	case purpose == "", services && a.Authority(wanted.GetId()) != nil:
 		return nil
 	case purpose != "ssh" && !services:

@@ -27,6 +27,7 @@ func (a *applier) recordBake(c *raftlogv1.RecordBake) *errs.Error {
 			return err
 		}
 	}
+	// Forget deletes the record, while CLEARED keeps it. Either way, the image has been deleted.
 	if deleted := c.GetForget() || b.GetPhase() == raftlogv1.Bake_PHASE_CLEARED; deleted && present.GetImage() != "" {
 		a.event("ImageDeleted", fmt.Sprintf("image %s at provider %s was deleted: %s", present.GetImage(), b.GetProvider(), b.GetReason()),
 			false, b.GetPool(), nil)
@@ -67,6 +68,7 @@ func (a *applier) putBake(present, b *raftlogv1.Bake) {
 	if b.GetPhase() != raftlogv1.Bake_PHASE_INSTALLING {
 		b.Recipe = nil
 	}
+	// Without a launch request, the bake has no temporary machine that needs an address.
 	if b.GetLaunch() == nil {
 		a.releaseAddresses(b.GetId())
 	}

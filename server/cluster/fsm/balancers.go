@@ -36,6 +36,7 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 	a.Put(m)
 	for _, record := range m.Status.LoadBalancers {
 		switch name := record.GetGroup().GetName(); record.GetState() {
+		// The state is unchanged, so there is no event.
 		case recordOfSameGroup(before, record).GetState():
 		case provisionrv1.Membership_STATE_HEALTHY:
 			a.event("BalancerJoined", fmt.Sprintf("%s is healthy in load balancer %s", slot, name), false, "", m)

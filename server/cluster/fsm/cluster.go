@@ -55,6 +55,7 @@ func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 	switch token := c.GetJoinToken(); {
 	case token != "" && a.JoinToken(state.SafeKey(token)).GetUsedBy() != name:
 		return errs.New(errs.Denied, "the join token is no longer valid").WithHint("make a new one: provisionr cluster join-token")
+	// A removed server's key is revoked. It can return only with a join token, or through a restore, which sets Reinstate.
 	case token == "" && revocation != nil && !c.GetReinstate():
 		return errs.New(errs.Denied, "server %s was removed from the cluster", name)
 	}

@@ -31,6 +31,7 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	s := m.Status
 	drains := a.Slot(m.GetSpec().GetSlot()).GetHolder() == c.GetId() && s.GetPhase() == provisionrv1.Phase_PHASE_DRAINING
 	hasStopped := s.GetStandby() != nil
+	// From LevelMounts on, a copy can also be cancelled while the holder drains, before it has stopped its services.
 	if !drains || (!hasStopped && a.FeatureLevel() < state.LevelMounts) {
 		return errs.New(errs.Conflict, "machine %s has not stopped its services for a copy", c.GetId())
 	}
@@ -73,6 +74,7 @@ func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 // If the launch starts a new set, it records that.
 func (a *applier) claimDisks(m *provisionrv1.Machine, set uint32) *errs.Error {
 	id, slot := m.GetMetadata().GetName(), m.GetSpec().GetSlot()
+	// r.Set is the set that the machine should use, and r.Block is the obstacle to using it, if any.
 	r := replace.By(&a.Snapshot, m)
 	switch {
 	case set == r.Set && r.Block != nil && r.Block.Obstacle == replace.InUse:
@@ -98,6 +100,7 @@ func (a *applier) recordDisks(m *provisionrv1.Machine) {
 	if a.FeatureLevel() >= state.LevelLosses {
 		home.LastBackup = poolview.LastSafeBackup(&a.Snapshot, home.GetSlot())
 	}
+	// Released means that the data is given up, so that the slot may start empty at another provider.
 	home.Released = home.Released || m.GetStatus().GetLost()
 	if !proto.Equal(home, was) {
 		a.Put(home)

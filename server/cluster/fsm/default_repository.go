@@ -97,6 +97,8 @@ func (a *applier) defaultRepository(pool *provisionrv1.Pool) *provisionrv1.Defau
 	if has := earlier.GetDefaultRepository(); has != nil {
 		return has
 	}
+	// A pool whose earlier spec already asked for the default, but has none recorded, stays without one. The loop checks older specs
+	// too.
 	if !spec.BackedUp(pool.Spec) || !spec.TakesDefaultRepository(pool.Spec) || spec.TakesDefaultRepository(earlier.GetSpec()) {
 		return nil
 	}

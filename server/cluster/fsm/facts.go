@@ -31,6 +31,7 @@ func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 // nil.
 func (a *applier) recordBackup(slot *provisionrv1.Slot, report *provisionrv1.BackupReport) {
 	previous := slot.GetBackup()
+	// A report of the recorded snapshot is not newer, unless the recorded time has been cleared.
 	newer := report.GetTime().AsTime().After(previous.GetTime().AsTime()) &&
 		(report.GetSnapshot() != previous.GetSnapshot() || previous.GetTime() == nil)
 	if slot == nil || report == nil {

@@ -33,6 +33,7 @@ func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.
 // permitLeaving checks that a machine may start draining or terminating, and records the permission in m, which the caller stores. The
 // later steps of its deletion need no further permission, because it is out of service by then.
 func (a *applier) permitLeaving(m *provisionrv1.Machine) *errs.Error {
+	// Leaves means that the machine is already being removed. Below LevelLosses, deletions need no permission.
 	if err := a.refuseIfHeld(m); err != nil || findings.Leaves(m) || a.FeatureLevel() < state.LevelLosses {
 		return err
 	}
@@ -50,17 +51,20 @@ func (a *applier) deleteInstance(c *raftlogv1.DeleteInstance) *errs.Error {
 	permission := provisionrv1.Permission_PERMISSION_STRAY
 	var why string
 	switch onRecord := m != nil && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE; {
+	// Keep is set only for a duplicate: it names the machine's other instance, which stays.
 	case onRecord && c.GetKeep() == "":
 		return errs.New(errs.Conflict, "instance %s is not deleted: it is machine %s", l.Name, m.GetSpec().GetSlot())
 	case onRecord:
 		l.Pool, l.Name = m.GetSpec().GetPool(), "a duplicate of "+m.GetSpec().GetSlot()
 		why = "provider " + provider + " had launched the machine twice"
+	// The instance is the temporary machine of an image build.
 	case a.Bake(c.GetId()) != nil:
 		permission = provisionrv1.Permission_PERMISSION_UNUSED
 	case a.Cluster().GetPaused() != "":
 		return errs.New(errs.Conflict, "instance %s is not deleted while the cluster is paused", l.Name)
 	case a.KeepsInstance(c.GetId()):
 		return errs.New(errs.Conflict, "instance %s is not deleted: it may be newer than the restored snapshot", l.Name)
+	// An operator has declared the machine lost, or has asked to delete this instance after a restore.
 	case m.GetStatus().GetLost(), a.UnknownInstance(c.GetId()).GetDeleted():
 		permission = provisionrv1.Permission_PERMISSION_COMMAND
 	default:

@@ -39,17 +39,20 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 		if next.Undo == nil && a.moveIsComplete(present) {
 			a.proveRevision(present) // An undo of the next change would otherwise take the move back too.
 		}
-		serves := a.hasServed(name)
-		if serves || a.emptyPoolMustWait(present, next) {
+		hasEverServed := a.hasServed(name)
+		if hasEverServed || a.emptyPoolMustWait(present, next) {
 			if a.needsWaves(present, next) {
+				// Wanted(present, nil) is the previously settled generation. Machines stay on it until a wave reaches them.
 				r.Settled = state.Wanted(present, nil)
 			}
 			a.continueRollout(present, pool, next)
 		}
-		if serves && pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
+		// The pool is resized in steps, starting from its current number of machines.
+		if hasEverServed && pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 {
 			r.Members = state.Members(present)
 		}
 	}
+	// Away and Top encode the slots that a shrink removes. Consents are the destructive steps that the user has approved.
 	r.Away, r.Top = a.chooseLeavers(present, pool.GetSpec().GetSize(), r.Members, leaver)
 	next.Consents = a.consentsFor(present, pool)
 	a.recordEndpoints(present, next)
@@ -63,6 +66,7 @@ func (a *applier) moveIsComplete(pool *provisionrv1.Pool) bool {
 		return false
 	}
 	view, settled := a.view(pool), state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration()
+	// Every machine must be ready on the current generation, and no slot may be out of service.
 	return settled && view.OnGeneration > 0 && view.OnGeneration == int(pool.GetSpec().GetSize()) && view.Budget.Out == 0
 }
 
@@ -98,6 +102,7 @@ func (a *applier) hasServed(pool string) bool {
 // emptyPoolMustWait reports whether a pause, a halt or a required approval applies to a pool in which no machine serves. Otherwise such
 // a pool's next machines get the new generation immediately.
 func (a *applier) emptyPoolMustWait(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
+	// Paused is an operator's pause, while the spec's rollout.pause requires an approval after the first wave.
 	blocked := a.Paused(present) || present.GetRollout().GetHalted() != "" || next.GetSpec().GetRollout().GetPause()
 	return blocked && a.FeatureLevel() >= state.LevelBrakes && a.LastProven(next.GetPool(), 0) != nil
 }
@@ -118,6 +123,7 @@ func (a *applier) needsWaves(present *provisionrv1.Pool, next *provisionrv1.Revi
 		case !r.GetProven():
 		case state.SameOnMachines(next, r):
 			return false
+		// The last proven generation differs from next, and a blocked pool may not match older ones.
 		case blocked && a.FeatureLevel() >= state.LevelBrakes:
 			return true
 		}
@@ -130,6 +136,7 @@ func (a *applier) needsWaves(present *provisionrv1.Pool, next *provisionrv1.Revi
 // a failure caused, because it may be the fix, but does not end an operator's abort.
 func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provisionrv1.Revision) {
 	before, r, current := present.GetRollout(), pool.Rollout, a.CurrentRevision(present)
+	// Failed names the slot whose failure halted the rollout. A halt without one is treated as an operator's abort.
 	aborted := before.GetHalted() != "" && before.GetFailed() == ""
 	inWaves := r.GetSettled() != next.GetGeneration()
 	if before == nil || (!inWaves && a.FeatureLevel() < state.LevelBrakes) {
@@ -141,6 +148,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 		}
 		return
 	}
+	// Keep the halt if it is an abort, or if the change that caused it is still unfinished.
 	if inWaves || aborted || a.Unproven(next.GetPool())[current.GetGeneration()] {
 		next.LockFailure = current.GetLockFailure()
 		r.Halted, r.Failed, r.Failure = before.GetHalted(), before.GetFailed(), before.GetFailure()
@@ -159,6 +167,7 @@ func (a *applier) keepFirstWaves(before, pool *provisionrv1.Pool) {
 		return
 	}
 	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
+		// Release is the generation that a wave has given to this machine.
 		if release := m.GetStatus().GetRelease(); release == before.GetMetadata().GetGeneration() && release > before.GetRollout().GetSettled() {
 			m = proto.CloneOf(m)
 			m.Status.Release, m.Metadata.Version = pool.GetMetadata().GetGeneration(), a.version

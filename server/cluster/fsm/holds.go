@@ -52,6 +52,7 @@ func (a *applier) refuseHold(m *provisionrv1.Machine, c *raftlogv1.HoldMachine) 
 	case !a.CanHold(m):
 		return errs.New(errs.Conflict, "cannot hold %s: its agent is too old, and would go on repairing it", slot).
 			WithHint("run `%s`", feature.UpgradeCommand(m.GetSpec().GetPool()))
+	// A forced hold, or a change to an existing hold, skips the checks for workflow runs and availability.
 	case c.GetForce(), m.GetStatus().GetHold() != nil:
 		return nil
 	case run != "":

@@ -32,6 +32,7 @@ func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
 	key := clip(c.GetKeyFingerprint(), 128)
 	serial := clip(c.GetCertificateSerial(), 128)
 	switch s.GetKeyFingerprint() {
+	// The same agent has repeated its join or renewed its certificate.
 	case key:
 		if serial == "" || serial == s.GetCertificateSerial() {
 			return nil

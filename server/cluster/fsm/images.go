@@ -35,6 +35,7 @@ func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	switch {
 	case proto.Equal(present, image):
 		return nil
+	// Replaces is the image that the sender saw pinned, so another request has come first.
 	case present != nil && !same && present.GetId() != c.GetReplaces():
 		return errs.New(errs.Conflict, "pool %s has just pinned image %s", name, present.GetId()).WithHint("repeat the request if you still want it")
 	}
@@ -44,6 +45,7 @@ func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	switch {
 	case image.GetNewerId() != "" && image.GetNewerId() != present.GetNewerId():
 		a.event("NewerImage", state.NewerImage(name, image), false, name, nil)
+	// No image was replaced by a different one, so there is no event.
 	case same, c.GetReplaces() == "", c.GetReplaces() == image.GetId():
 	case c.GetGone() != "":
 		a.event("ImageGone", change+", which can no longer be used: "+c.GetGone(), true, name, nil)

@@ -65,6 +65,7 @@ func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	switch t.GetUsedBy() {
 	case c.GetMember():
 		return nil
+	// The token is unused.
 	case "":
 	default:
 		return errs.New(errs.Denied, "the join token was used by server %s", t.GetUsedBy()).WithHint("make a new one: provisionr cluster join-token")
@@ -105,6 +106,7 @@ func (a *applier) issueAdoptionToken(c *raftlogv1.IssueAdoptionToken) *errs.Erro
 
 func (a *applier) deleteJoinToken(id string) *errs.Error {
 	t := a.JoinToken(state.SafeKey(id))
+	// Of machines' tokens, only those for adopting an existing machine can be deleted.
 	if t == nil || (state.IsMachineToken(t) && a.AdoptionToken(id) == nil) {
 		return rules.NotFound("join token", id).WithHint("`provisionr cluster join-token list` shows the IDs")
 	}

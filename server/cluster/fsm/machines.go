@@ -29,6 +29,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 		return rules.NotFound("pool", c.GetPool())
 	case pool.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "pool %s is being deleted", c.GetPool())
+	// A machine may be created for the newest generation, or for the last one that was released to the whole pool (Wanted).
 	case c.GetPoolGeneration() != pool.GetMetadata().GetGeneration() && c.GetPoolGeneration() != state.Wanted(pool, nil):
 		return errs.New(errs.Conflict, "pool %s is at generation %d, the machine was planned for %d",
 			c.GetPool(), pool.GetMetadata().GetGeneration(), c.GetPoolGeneration())
@@ -71,6 +72,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 		Spec:   spec,
 		Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_PENDING, Reason: "recorded", Since: a.now, Release: release},
 	}
+	// A machine that is created after a restore cannot be newer than the restored state, so mark it as already compared.
 	if restore := a.RestoreID(); restore != 0 {
 		m.Status.Comparison = &provisionrv1.Comparison{Restore: restore}
 	}
@@ -84,6 +86,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	message := fmt.Sprintf("%s is machine %s", m.GetSpec().GetSlot(), c.GetId())
 	if c.GetHeir() {
 		both := replace.Slot{Pool: pool, Index: c.GetIndex(), Old: a.Machine(slot.GetHolder()), New: m}
+		// With StopThenRename, the replacement keeps its services stopped (Standby) until the old machine has stopped its own.
 		if a.FeatureLevel() >= state.LevelMoves && replace.Decide(&a.Snapshot, both).Order == replace.StopThenRename {
 			m.Status.Standby = a.now
 		}
@@ -210,6 +213,7 @@ func (a *applier) releaseResources(m *provisionrv1.Machine) {
 			a.assignSlot(slot, slot.GetHolder(), "")
 		}
 		slot = a.Slot(m.GetSpec().GetSlot())
+		// The pool has shrunk, and the last machine of this surplus slot is gone.
 		if pool != nil && slot.GetHolder() == "" && !state.IsMember(pool, slot.GetIndex()) {
 			a.dropSlot(pool, slot)
 		}

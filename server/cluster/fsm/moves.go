@@ -27,13 +27,16 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 // allow the interruption.
 func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTurn bool) *errs.Error {
 	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
+	// The final pass of the copy runs after holder has stopped its services.
 	copied := state.FinalPass(holder) != 0 && state.CopyProgress(holder, replacement).GetDone()
 	if !copied && replace.Copies(&a.Snapshot, holder.GetSpec(), replacement.GetSpec()) {
 		return errs.New(errs.Conflict, "machine %s cannot take over %s: it has no verified copy of its data", replacement.GetMetadata().GetName(), slot)
 	}
+	// Ambiguous means that the pool's spec does not say where the data should go.
 	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && a.FeatureLevel() >= state.LevelMounts {
 		return errs.New(errs.Conflict, "machine %s cannot take over: %s", replacement.GetMetadata().GetName(), block.Why)
 	}
+	// Replacing a machine that does not work interrupts nothing. BudgetSurelyAllows is a fast path for the check below.
 	if !inTurn || !poolview.Works(holder) || poolview.BudgetSurelyAllows(&a.Snapshot, pool) {
 		return nil
 	}
@@ -52,6 +55,7 @@ func (a *applier) rememberDataLocation(slot *provisionrv1.Slot, holder *provisio
 		return slot
 	}
 	slot = proto.CloneOf(slot)
+	// Served means that the machine has been ready at some time, so its disks may contain data.
 	if state.Served(holder) {
 		a.recordDisks(holder)
 	}

@@ -153,6 +153,7 @@ func (a *applier) deleteObject(kind, name string) *errs.Error {
 	case "pools":
 		return a.deletePool(name)
 	case "machines":
+		// An unknown instance exists at a provider, but is missing from the snapshot that the cluster was restored from.
 		if u := a.UnknownInstance(name); u != nil {
 			a.deleteUnknown(u)
 			return nil
@@ -225,6 +226,7 @@ func (a *applier) releaseDroppedNames(objects []*provisionrv1.Object) {
 			continue
 		}
 		a.releaseNames(present, pool)
+		// Work out which slots remain at the new size, and drop the other empty slots, which have DNS names too.
 		size := pool.GetSpec().GetSize()
 		after := &provisionrv1.Pool{Spec: pool.GetSpec(), Rollout: &provisionrv1.Rollout{Members: size}}
 		after.Rollout.Away, after.Rollout.Top = a.chooseLeavers(present, size, size, 0)

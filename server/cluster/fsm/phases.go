@@ -34,12 +34,15 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if !rules.MayMove(before, c.GetTo(), m.GetStatus().GetAttempt()) {
 		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
 	}
+	// The phases that rank above UNREACHABLE are FAILED, DRAINING, TERMINATING and GONE. Permission is needed only once, when the
+	// machine's removal begins.
 	if leaves := rules.Rank(c.GetTo()) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE); leaves && !findings.Leaves(m) {
 		if err := a.permitLeaving(m); err != nil {
 			return err
 		}
 		a.endHold(m)
 	}
+	// InTurn means that the change must fit the pool's limit of unavailable machines.
 	if c.GetInTurn() {
 		if err := a.checkBudget(m); err != nil {
 			return err
@@ -54,6 +57,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	s.Reason = clip(c.GetReason(), maxMessage)
 	s.Deadline = c.GetDeadline()
 	a.setFailures(m, c)
+	// A machine on standby keeps its services stopped.
 	if c.GetStandBy() && s.Standby == nil {
 		s.Standby = a.now
 	}
@@ -107,6 +111,7 @@ func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 	if c.GetGeneration() == 0 || len(c.GetMachines()) > state.MaxProvenTogether {
 		return errs.New(errs.Invalid, "a record of proofs needs a generation and at most %d machines", state.MaxProvenTogether)
 	}
+	// After a resize, the command covers the whole pool instead of naming machines.
 	if c.GetResizedFrom() != 0 {
 		return a.carryProofs(c)
 	}
@@ -137,6 +142,7 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 	if a.DiskHome(m.GetSpec().GetSlot()) != nil && a.FeatureLevel() >= state.LevelMounts {
 		a.recordDisks(m)
 	}
+	// DisksWith says which machine last had the slot's persistent disks. It is needed only until the next machine is ready.
 	if slot.GetServed() && slot.GetDisksWith() == nil {
 		return
 	}

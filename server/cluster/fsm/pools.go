@@ -109,6 +109,7 @@ func (a *applier) releaseNames(present, pool *provisionrv1.Pool) {
 			a.ReleaseName(n)
 		}
 	}
+	// The slots' names are in the old zone. syncSlots creates the slots again in the new one.
 	if a.ZoneName(present) != a.ZoneName(pool) {
 		a.dropSlots(present, func(uint32) bool { return true })
 	}

@@ -24,15 +24,17 @@ func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1
 	}
 	current := a.CurrentRevision(present)
 	for _, e := range next.GetSpec().GetEndpoints() {
-		name := state.EndpointAssumption(e)
-		if a.enforcesEndpoint(current, next, name) {
-			next.EnforcedEndpoints = append(next.EnforcedEndpoints, name)
+		// A check name identifies the port and protocol, as in "endpoint.53.udp". EndpointName is the DNS name of the service.
+		checkName := state.EndpointAssumption(e)
+		if a.enforcesEndpoint(current, next, checkName) {
+			next.EnforcedEndpoints = append(next.EnforcedEndpoints, checkName)
 		}
 		for _, old := range current.GetSpec().GetEndpoints() {
-			oldName := state.EndpointAssumption(old)
+			oldCheckName := state.EndpointAssumption(old)
 			sameService := state.EndpointName(next.GetPool(), old) == state.EndpointName(next.GetPool(), e)
-			if (sameService || oldName == name) && a.mustStayOpen(current, next, oldName) {
-				next.OpenEndpoints = append(next.OpenEndpoints, name)
+			// An endpoint continues an old one if it keeps either the service name or the port.
+			if (sameService || oldCheckName == checkName) && a.mustStayOpen(current, next, oldCheckName) {
+				next.OpenEndpoints = append(next.OpenEndpoints, checkName)
 				break
 			}
 		}
@@ -40,28 +42,33 @@ func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1
 }
 
 // enforcesEndpoint reports whether the next revision is to blame if a port listens only on wrong addresses.
-func (a *applier) enforcesEndpoint(current, next *provisionrv1.Revision, name string) bool {
-	if !state.Publishes(current.GetSpec(), name) {
+func (a *applier) enforcesEndpoint(current, next *provisionrv1.Revision, checkName string) bool {
+	// The endpoint is new, so it is enforced, unless an undo is merely bringing it back.
+	if !state.Publishes(current.GetSpec(), checkName) {
 		return next.GetUndo() == nil
 	}
-	enforced := slices.Contains(current.GetEnforcedEndpoints(), name)
-	serving, proven, _ := a.countEndpoint(next.GetPool(), name)
+	enforced := slices.Contains(current.GetEnforcedEndpoints(), checkName)
+	serving, passing, _ := a.countEndpoint(next.GetPool(), checkName)
+	// No machine can show whether the endpoint works, so keep the previous decision.
 	if serving == 0 {
 		return enforced
 	}
+	// A revision is proven once its rollout has finished on all machines.
 	inherited := enforced && !current.GetProven()
-	return proven == serving || inherited
+	return passing == serving || inherited
 }
 
 // mustStayOpen reports whether the next revision is to blame if an endpoint of the current one is closed.
-func (a *applier) mustStayOpen(current, next *provisionrv1.Revision, name string) bool {
-	if !current.GetProven() && slices.Contains(current.GetOpenEndpoints(), name) {
+func (a *applier) mustStayOpen(current, next *provisionrv1.Revision, checkName string) bool {
+	// The current rollout is unfinished and may itself have closed the port, so inherit its requirement.
+	if !current.GetProven() && slices.Contains(current.GetOpenEndpoints(), checkName) {
 		return true
 	}
-	if state.SameOnMachines(current, next) && state.Publishes(next.GetSpec(), name) {
+	// A revision that changes nothing on machines, such as a resize, cannot have closed the port.
+	if state.SameOnMachines(current, next) && state.Publishes(next.GetSpec(), checkName) {
 		return false
 	}
-	serving, _, open := a.countEndpoint(next.GetPool(), name)
+	serving, _, open := a.countEndpoint(next.GetPool(), checkName)
 	// Some services open a port only on their elected leader, so one machine does not show that the port must be open on all.
 	mayBeLeader := serving == 1 && next.GetSpec().GetSize() > 1
 	return serving > 0 && open == serving && !mayBeLeader
@@ -69,20 +76,21 @@ func (a *applier) mustStayOpen(current, next *provisionrv1.Revision, name string
 
 // countEndpoint returns how many of a pool's machines serve, on how many of them an endpoint is proven, and on how many its port is
 // open.
-func (a *applier) countEndpoint(pool, name string) (serving, proven, open int) {
+func (a *applier) countEndpoint(pool, checkName string) (serving, passing, open int) {
 	for m := range a.MachinesOf(pool) {
 		if !poolview.Serves(m) {
 			continue
 		}
 		id := m.GetMetadata().GetName()
-		proof := a.Proof(id, name, id)
+		proof := a.Proof(id, checkName, id)
 		serving++
 		if proof.GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN {
-			proven++
+			passing++
 		}
+		// For an endpoint, Holds means that the port is open at the machine's address.
 		if proof.GetHolds() {
 			open++
 		}
 	}
-	return serving, proven, open
+	return serving, passing, open
 }

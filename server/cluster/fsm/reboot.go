@@ -19,6 +19,7 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	a.endReboot(m)
 	slot, s := m.GetSpec().GetSlot(), m.Status
 	switch boot := s.GetAgent().GetBootId(); {
+	// The phases of a running machine (converging, ready, degraded and unreachable) share READY's rank.
 	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
 		return errs.New(errs.Conflict, "machine %s is %s: it is not rebooted", slot, state.PhaseName(s.GetPhase()))
 	case m.GetMetadata().GetDeleted() != nil:

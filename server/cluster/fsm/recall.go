@@ -15,6 +15,7 @@ func (a *applier) recallDraining(present, pool *provisionrv1.Pool) {
 	if hasHooks || a.FeatureLevel() < state.LevelLosses {
 		return
 	}
+	// InDoubt is a cheap upper bound on the slots that are out of service.
 	if a.InDoubt(name) == 0 {
 		return // No machine drains.
 	}

@@ -40,6 +40,7 @@ func (a *applier) endRecovery(c *raftlogv1.EndRecovery) *errs.Error {
 	caller := a.request.GetCaller()
 	byPerson := caller.GetKind() != "server"
 	remaining, _ := restored.Differences(&a.Snapshot)
+	// The fingerprint identifies the differences that the caller saw. Only a person may resume while differences remain.
 	stale := c.GetFingerprint() != restored.Fingerprint(&a.Snapshot) && (a.Recovering() || len(remaining) > 0)
 	if stale || (!byPerson && len(remaining) > 0) {
 		return errs.New(errs.Conflict, "cannot resume: the differences have changed since they were shown").
@@ -135,6 +136,7 @@ func forbiddenDuringRecovery(c *raftlogv1.Command) bool {
 		start := c.GetStartRun()
 		isChild := start.GetRun().GetParent() != ""
 		isTriggered := start != nil && start.Trigger != nil
+		// A user may still start a run, which then waits for the recovery to end.
 		return isChild || isTriggered
 	}
 	to := c.GetSetPhase().GetTo()

@@ -40,6 +40,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 	}
 	phase := replacement.GetStatus().GetPhase()
 	switch {
+	// The replacement has failed, or is draining, terminating or gone.
 	case rules.Rank(phase) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE):
 		return errs.New(errs.Conflict, "machine %s is %s: it cannot take over %s", c.GetHeir(), state.PhaseName(phase), name)
 	case replacement.GetMetadata().GetDeleted() != nil:
@@ -149,9 +150,11 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	if m.GetMetadata().GetDeleted() != nil || rules.Rank(m.GetStatus().GetPhase()) > rules.Rank(provisionrv1.Phase_PHASE_FAILED) {
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
+	// Replace stores the reason for the request, and an empty reason cancels it. An equal reason changes nothing.
 	if m.GetStatus().GetReplace() == c.GetReason() {
 		return nil
 	}
+	// Recovers means that the machine is starting at the old provider only to recover the slot's data. Replacing it gives up that data.
 	if c.GetReason() != "" && replace.Of(&a.Snapshot, m, time.Time{}).Recovers {
 		return a.abandonData(m, clip(c.GetReason(), maxDetail))
 	}

@@ -34,6 +34,7 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 		return errs.New(errs.Conflict, "machine %s is gone", c.GetId())
 	}
+	// Follows is the timestamp of the stored report that the sender saw. It keeps a delayed report from replacing a newer one.
 	if c.GetFollows() != nil && !proto.Equal(c.GetFollows(), m.GetStatus().GetAgent().GetReported()) {
 		return errs.New(errs.Stale, "another report of machine %s came first", c.GetId())
 	}

@@ -90,6 +90,7 @@ func (a *applier) recordListing(c *raftlogv1.RecordListing) *errs.Error {
 	for _, listed := range c.GetUnknown() {
 		id := clip(listed.GetId(), maxName)
 		u := proto.CloneOf(cmp.Or(a.UnknownInstance(id), &provisionrv1.UnknownInstance{Id: id, Provider: name}))
+		// Unaccounted means that the instance may have lost its machine record in the restore.
 		if a.Unaccounted(id) && u.GetProvider() == name {
 			u.Address = cmp.Or(clip(listed.GetAddress(), maxName), u.GetAddress())
 			// A temporary machine that baked an image has no user data, so delete it. It is listed only to reserve its address until it
@@ -100,6 +101,7 @@ func (a *applier) recordListing(c *raftlogv1.RecordListing) *errs.Error {
 	}
 	a.replaceUnknown(func(u *provisionrv1.UnknownInstance) bool { return u.GetProvider() == name }, unknown...)
 	for _, id := range c.GetGone() {
+		// Compared is true once the machine's agent has connected since the restore. Such a machine is not retired.
 		if a.Recovering() && !a.Compared(a.Machine(id)) {
 			a.retire(id, "its provider no longer has it")
 		}
@@ -131,6 +133,7 @@ func (a *applier) recordComparison(c *raftlogv1.RecordComparison) *errs.Error {
 		return err
 	}
 	pool, status := a.Pool(m.GetSpec().GetPool()), m.Status
+	// A generation is given if the machine was compared with the pool's newest one, which is then released to it.
 	if generation := c.GetGeneration(); generation != 0 {
 		if generation != pool.GetMetadata().GetGeneration() {
 			return errs.New(errs.Conflict, "pool %s has changed since the comparison", m.GetSpec().GetPool())
@@ -143,6 +146,7 @@ func (a *applier) recordComparison(c *raftlogv1.RecordComparison) *errs.Error {
 		status.Agent.PoolGeneration = c.GetGeneration()
 	}
 	a.Put(m)
+	// The machine has been ready, and matches its target generation, so that generation's services were initialized.
 	if !a.Ahead(m) && state.Served(m) && (c.GetGeneration() != 0 || status.GetProvenGeneration() == state.Wanted(pool, m)) {
 		a.restoreInitializations(m)
 	}
@@ -170,6 +174,7 @@ func (a *applier) overruleComparisons() {
 		if a.Ahead(m) {
 			m = proto.CloneOf(m)
 			m.Status.Comparison.Overruled, m.Metadata.Version = true, a.version
+			// The machine gets the pool's newest generation directly, so that it is not first reverted to an older one.
 			if restored.SkipsToNewest(&a.Snapshot, m, m.Status.Comparison.GetDiffers()) {
 				pool := a.Pool(m.GetSpec().GetPool())
 				m.Status.Release = pool.GetMetadata().GetGeneration()

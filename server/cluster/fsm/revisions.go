@@ -36,19 +36,19 @@ func (a *applier) pruneRevisions(pool *provisionrv1.Pool) {
 		oldest = oldestChange(all)
 	}
 	// Suppose that revision 5 is proven and retained, and revision 6 undid it by returning to 4. Then 6 must be retained too, or 5
-	// would look like a valid target for the next undo. unmarked is the newest proven, retained generation (here 5) that no retained
+	// would look like a valid target for the next undo. notUndone is the newest proven, retained generation (here 5) that no retained
 	// undo has rolled back yet.
-	var unmarked uint64
+	var notUndone uint64
 	for _, r := range all[:oldest] {
 		switch {
-		case r.GetUndo() != nil && r.GetUndo().GetTo() < unmarked && a.FeatureLevel() >= state.LevelUndone:
-			unmarked = r.GetUndo().GetTo()
+		case r.GetUndo() != nil && r.GetUndo().GetTo() < notUndone && a.FeatureLevel() >= state.LevelUndone:
+			notUndone = r.GetUndo().GetTo()
 		case !retain[r.GetGeneration()]:
 			a.deleteRevision(r)
 			continue
 		}
 		if r.GetProven() && retain[r.GetGeneration()] {
-			unmarked = r.GetGeneration()
+			notUndone = r.GetGeneration()
 		}
 	}
 }
@@ -79,6 +79,7 @@ func (a *applier) pruneResizes(pool *provisionrv1.Pool, keepLatest int) {
 			continue
 		}
 		a.deleteRevision(r)
+		// Resizes counts only an unbroken sequence of generations directly after lastRetained.
 		if a.FeatureLevel() >= state.LevelBrakes && lastRetained.GetGeneration()+lastRetained.GetResizes()+1 == r.GetGeneration() {
 			lastRetained = state.ShallowCopy(lastRetained)
 			lastRetained.Resizes += r.GetResizes() + 1

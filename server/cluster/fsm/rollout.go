@@ -88,6 +88,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	switch {
 	case pool == nil || m.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "machine %s is being deleted", slot)
+	// The phases of a running machine (converging, ready, degraded and unreachable) share READY's rank.
 	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
 		return errs.New(errs.Conflict, "machine %s is %s: it has no turns", slot, state.PhaseName(s.GetPhase()))
 	case s.GetTurn() != nil:
@@ -101,12 +102,14 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	if err := a.checkBudget(m); err != nil {
 		return err
 	}
+	// The turn of a machine that does not work is a repair. BudgetSurelyAllows is a fast path that avoids computing the view.
 	if !poolview.Works(m) && !poolview.BudgetSurelyAllows(&a.Snapshot, pool) {
 		if budget := a.view(pool).Budget; !budget.MayRepair() {
 			return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, budget.Repairing)
 		}
 	}
 	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
+	// The machine must leave its load balancers before it may interrupt its services.
 	if len(s.GetLoadBalancers()) > 0 {
 		s.Turn.Stage = provisionrv1.Turn_STAGE_LEAVING
 	}
@@ -155,6 +158,7 @@ func (a *applier) machineWithIdleTurn(id string, since *timestamppb.Timestamp) (
 	if turn := m.GetStatus().GetTurn(); turn == nil || !proto.Equal(turn.GetSince(), since) {
 		return nil, errs.New(errs.Conflict, "machine %s does not have that turn any more", m.GetSpec().GetSlot())
 	}
+	// Works lists what workflow runs are doing on each machine. Action is empty for a command, as opposed to a reboot or replacement.
 	if w := a.Works()[id]; w.Running() && w.Action == "" && state.MayInterrupt(m) {
 		return nil, errs.New(errs.Conflict, "run %s is using the turn of machine %s", w.Run.GetMetadata().GetName(), m.GetSpec().GetSlot())
 	}
@@ -190,6 +194,7 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 		return nil
 	}
 	record := func(reason, message string, warning bool) { a.event(reason, message, warning, name, nil) }
+	// Halted and Paused contain reasons. In the command, nil leaves the state unchanged, and "" ends the halt or pause.
 	if c.Halted != nil && r.GetHalted() != c.GetHalted() {
 		r.Failed, r.Failure = clip(c.GetFailed(), maxName), rules.CleanFailure(c.GetFailure())
 		if r.Halted = clip(c.GetHalted(), maxMessage); r.Halted != "" {

@@ -40,6 +40,7 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	case present == nil && atLimit(a.Secrets(), maxSecrets):
 		return errTableFull("secrets", maxSecrets)
 	}
+	// The value is unchanged, so no revision is stored. Pools that are pinned to an earlier value still get the current one.
 	if c.GetSameValue() && present != nil {
 		a.attributeToCaller(lasting.SecretValue(present))
 		return a.rollOutSecret(name)

@@ -30,6 +30,7 @@ func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
 	var own []*provisionrv1.Token
 	for t := range a.Tokens() {
 		switch {
+		// An API token, which is not a session.
 		case t.GetSession() == nil:
 		case t.GetExpires().AsTime().Before(a.now.AsTime()):
 			a.Delete(t)

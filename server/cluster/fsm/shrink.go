@@ -32,6 +32,7 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 	switch {
 	case present == nil || present.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "pool %s is being deleted, with %s", name, slot)
+	// The pool has already shrunk, but this machine's deletion was not permitted. The command approves it without shrinking again.
 	case loss.AwaitsRemoval(&a.Snapshot, m, a.now.AsTime()):
 		a.approveRemoval(present, number)
 		return a.permitLeaving(m) // Fails if a hold or safety.protect still blocks the removal.
@@ -91,6 +92,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {
+	// The pool is not shrinking, and is large enough to fill any gaps in its numbering.
 	case size >= before && min(size, members) >= r.GetTop():
 		return nil, 0
 	// A pool that is still growing has no machines yet for the numbers that it gives up.

@@ -29,6 +29,7 @@ func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
 	// Reuse the assignment of an earlier generation with the same list: the list is unchanged, or a change is being undone or
 	// withdrawn.
 	for _, earlier := range []*provisionrv1.Pool{undoneTo, present, settled, proven} {
+		// A pool that FallsBack uses its providers in order of preference, so it has no assignment to reuse.
 		if !state.FallsBack(earlier) && slices.Equal(earlier.GetSpec().GetProviders(), providers) {
 			return earlier.GetSlotProviders()
 		}
@@ -100,6 +101,7 @@ func (s spread) shares() []int {
 	for range unplaced {
 		shares[emptiest(shares)]++
 	}
+	// Shift slots from the fullest provider to the emptiest added one, until they differ by at most one.
 	for len(s.added) > 0 {
 		from := slices.Index(shares, slices.Max(shares))
 		to := slices.MinFunc(s.added, func(x, y int) int { return cmp.Compare(shares[x], shares[y]) })
@@ -142,7 +144,7 @@ func (s spread) moveSurplus() {
 // providers, so that the pool stays balanced when it grows. Trailing entries that equal the round-robin default are omitted.
 func (s spread) table() (table []uint32) {
 	counts, _ := s.counts()
-	needed := 0
+	neededLength := 0
 	for number, left := uint32(1), len(s.providerOf); left > 0 || s.roundRobin(number) != 0; number++ {
 		provider, placed := s.providerOf[number]
 		if placed {
@@ -155,10 +157,10 @@ func (s spread) table() (table []uint32) {
 		}
 		table = append(table, uint32(provider))
 		if provider != s.roundRobin(number) {
-			needed = len(table)
+			neededLength = len(table)
 		}
 	}
-	return table[:needed]
+	return table[:neededLength]
 }
 
 func emptiest(counts []int) int { return slices.Index(counts, slices.Min(counts)) }

@@ -68,6 +68,7 @@ func (a *applier) ensureSlot(pool *provisionrv1.Pool, number uint32) *errs.Error
 	if number == 0 || number > MaxPoolSize {
 		return errs.New(errs.Invalid, "no pool has a slot %d", number)
 	}
+	// IsMember is about the pool's current size, and Stays about its final size. They differ during a stepwise resize.
 	grows := !state.Stays(pool, number)
 	if grows {
 		if err := a.resize(pool, pool.GetSpec().GetSize()+1, 0); err != nil {
@@ -114,6 +115,7 @@ func (a *applier) returnSlot(r *raftlogv1.Receipt) {
 		slot = proto.CloneOf(a.Slot(machineSpec.GetSlot()))
 	}
 	slot.Fallback = ""
+	// Served means that the machine has been ready. Until then, DisksWith says which machine last had the slot's kept disks.
 	if state.Served(r.GetMachine()) {
 		slot.Served, slot.DisksWith = true, nil
 	} else if slot.DisksWith != nil && r.GetDisks().GetMachine() != nil {

@@ -77,6 +77,7 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 		return errTableFull("vpn peers", maxObjects)
 	}
 	address := present.GetAddress()
+	// The peer is new, or moves to another VPN.
 	if present.GetSpec().GetVpn() != spec.GetVpn() {
 		if address, err = a.freeVpnAddress(vpn); err != nil {
 			return err
@@ -181,6 +182,7 @@ func (a *applier) syncVpn(present, pool *provisionrv1.Pool) {
 			currentVpn := m.GetStatus().GetVpn()
 			return (currentVpn != "" || waitsForVpn(m)) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && currentVpn != a.VpnOf(pool, m)
 		})
+	// At older feature levels, all machines switch as soon as the spec names another VPN.
 	case present != nil && present.GetSpec().GetVpn().GetName() != pool.GetSpec().GetVpn().GetName():
 		a.assignVpnAddresses(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
 	}

@@ -39,6 +39,7 @@ func (a *Audience) Split(c *Compiler, s *state.Snapshot, changes Changes) (urgen
 	urgent, others = map[string]bool{}, map[string][]uint32{}
 	for pool := range changes.Pools {
 		r, err := c.roster(s, pool)
+		// A small pool has no ring (see [Neighbourhood]), so its changes are never deferred.
 		if err != nil || !roster.HasRing(r.Members) {
 			urgent[pool] = true
 			delete(a.pools, pool)
@@ -65,6 +66,7 @@ func (a announcedPool) compare(members []*agentv1.Member, cidrs []string) (index
 	for was, is := range roster.Pairs(a.members, members) {
 		wrongAnswer := was.GetAddress() != "" && !roster.SameNames(was, is)
 		leavesSharedNames := was.GetReady() && !is.GetReady() && zone.Rank(was.Name) <= a.sharedRank
+		// MaxUint64 means that the shared names have room, so every ready member belongs in them.
 		extendsSharedNames := is.GetReady() && !was.GetReady() && a.sharedRank == math.MaxUint64
 		changesFirewalls := outside(is) || !slices.Equal(was.GetOtherAddresses(), is.GetOtherAddresses())
 		// Agents ask only for names that look like those of their peers.
@@ -140,6 +142,7 @@ func (c *State) Neighbourhood() Neighbourhood {
 	}
 	n := Neighbourhood{pool: c.common.ring.Pool, last: math.MaxUint32}
 	n.IsAllItReads = len(c.common.rosters) == 1 && !c.common.readsDistantPeers()
+	// neighbours lists the RingPeers probed peers, followed by the predecessor. With fewer entries, the range covers the whole pool.
 	if len(c.neighbours) > roster.RingPeers {
 		n.first, n.last = c.neighbours[roster.RingPeers].GetIndex(), c.neighbours[roster.RingPeers-1].GetIndex()
 		n.wraps = n.last < c.index

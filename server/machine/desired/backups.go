@@ -39,6 +39,7 @@ func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 		c.Backups.StartFrom = cmp.Or(source, c.Name)
 	}
 	for _, s := range c.Services {
+		// A name such as app@.service is a systemd template, which cannot run itself.
 		if s.Running && !isSystemUnit(s.Name) && !strings.Contains(s.Name, "@.") {
 			c.Backups.Services = append(c.Backups.Services, s.Name)
 		}

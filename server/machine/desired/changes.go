@@ -61,6 +61,7 @@ func (c *Compiler) Changes(before, after *state.Snapshot) Changes {
 		tables |= w.Table
 		d.markWrite(w)
 	}
+	// Every desired state lists the cluster's DNS zones (Origins), so a change to that list affects all machines.
 	if (tables&state.TableZones != 0 || d.wroteIPv6Claim) && !d.all {
 		d.all = !slices.Equal(dnszone.Origins(before), dnszone.Origins(after))
 	}
@@ -118,6 +119,7 @@ func (d *comparison) markWrite(w state.Write) {
 // cache.
 func (d *comparison) markRow(row any) {
 	switch row := row.(type) {
+	// The row does not exist in this snapshot.
 	case nil:
 	case *provisionrv1.AddressClaim:
 		d.wroteIPv6Claim = d.wroteIPv6Claim || strings.Contains(row.GetAddress(), ":")
@@ -199,6 +201,7 @@ func (d *comparison) markMachine(id string) {
 	samePublic := was.GetStatus().GetPublicAddress() == is.GetStatus().GetPublicAddress()
 	endpointChanged := node != nil && !(sameVpn && samePublic)
 	nodeChanged := !proto.Equal(d.was.vpnNode(was), node) || endpointChanged
+	// VPN routes prefer reliable relays and gateways, so a change in their health can reroute other machines.
 	reroutes := (node.GetRelay() || node.GetGateway()) && isReliable(was) != isReliable(is)
 	d.all = d.all || nodeChanged || reroutes
 	pool := cmp.Or(is, was).GetSpec().GetPool()

@@ -114,8 +114,10 @@ func (j *joinedNetworks) addRoutes(w viewer, n *agentv1.VpnNode, home bool) {
 	network, status := j.networkOf(n.MachineId), j.machines[n.MachineId].GetStatus()
 	joined := routes.Joins(j.vpn, w.network, network)
 	switch own, _ := netip.ParseAddr(status.GetAddress()); {
+	// The home relay carries the traffic for all other joined networks.
 	case home && listsNetwork(j.vpn, w.network):
 		n.Joined = joinedRanges(j.s, j.vpn, w.network)
+	// Route the node's ordinary address to it if its network is joined to w's, or if w must forward to it as a relay.
 	case own.Is4() && (joined || w.isRelay() && listsNetwork(j.vpn, network)):
 		n.Joined = []string{netip.PrefixFrom(own, own.BitLen()).String()}
 	}

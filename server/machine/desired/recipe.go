@@ -107,6 +107,7 @@ func canBakeDownload(d *agentv1.Download, pool *agentv1.PoolComponent) bool {
 	owns := func(account string) bool {
 		return account != defaultOwner && (account == d.GetOwner() || account == d.GetGroup())
 	}
+	// Each empty case is a reason not to bake the download.
 	switch {
 	case !within("/opt") && !within("/usr"), slices.ContainsFunc(d.GetUrls(), mayContainSecret):
 	case slices.ContainsFunc(pool.GetFilesystems(), func(f *agentv1.Filesystem) bool { return within(f.GetPath()) }):

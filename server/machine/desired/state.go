@@ -69,6 +69,7 @@ func (c *State) withShared(shared *sharedState) *State {
 	if shared.ring != nil {
 		neighbours = appendNeighbours(neighbours, shared.ring.Members, c.index, c.machine)
 	}
+	// All inputs of the hash are unchanged, so reuse it.
 	if c.common != nil && slices.Equal(neighbours, c.neighbours) && bytes.Equal(c.common.hashInput, shared.hashInput) {
 		return &next
 	}

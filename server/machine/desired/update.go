@@ -107,6 +107,7 @@ func (c *State) Reconfigures(before *State) bool {
 // if the agent needs a whole [State.Desired] instead.
 func (c *State) Update(before *State) (components []*agentv1.Component, u *agentv1.Update) {
 	was, is, d := before.settings(), c.settings(), c.common.diffSince(before.common)
+	// The number of settings changes when the machine joins or leaves a VPN.
 	if len(was) != len(is) || d.size > maxUpdateBytes {
 		return nil, nil
 	}

@@ -132,6 +132,7 @@ func (v *view) compile(machineID string) (*State, error) {
 	if known.pool != nil && known.epoch == v.epoch {
 		return known.State, nil
 	}
+	// stale means that the machine's own inputs or its pool have changed. Otherwise only the shared components need refreshing.
 	stale := known.pool == nil || known.epoch < v.written[known.key.name]
 	var m *provisionrv1.Machine
 	if stale {
@@ -149,6 +150,7 @@ func (v *view) compile(machineID string) (*State, error) {
 		return nil, err
 	}
 	if stale {
+		// The machine's own component is still valid. States are immutable, so copy the state before setting its fields.
 		if known.basis != nil && known.basis.digest == shared.basis.digest {
 			known.State = new(*known.State)
 		} else if known.State, err = v.compileOwn(m, shared.basis, known.State); err != nil {
@@ -189,12 +191,13 @@ func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *
 	if old != nil && old.narrow == c.narrow && slices.Equal(old.rosters, c.rosters) && slices.EqualFunc(old.settings, c.settings, samePart) {
 		return old, nil
 	}
-	wanted := slices.Clone(c.settings)
+	// Choose what the hash covers: the settings, and for each roster either all of it or only the members that the machines depend on.
+	hashedParts := slices.Clone(c.settings)
 	var selected []*agentv1.Member
 	for _, r := range c.rosters {
 		some, all := cached.reads.selectMembers(r, name, in)
 		if all || !c.narrow {
-			wanted = append(wanted, r.Parts()...)
+			hashedParts = append(hashedParts, r.Parts()...)
 			continue
 		}
 		selected = append(selected, some...)
@@ -202,8 +205,8 @@ func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *
 			c.ring, c.namesPeers = r, cached.reads.namesSlotOf(name)
 		}
 	}
-	roster.Sort(wanted)
-	for _, p := range wanted {
+	roster.Sort(hashedParts)
+	for _, p := range hashedParts {
 		c.hashInput = appendHashInput(c.hashInput, p)
 		if !slices.ContainsFunc(c.settings, func(setting roster.Part) bool { return samePart(setting, p) }) {
 			c.members = appendHashInput(c.members, p)
@@ -217,6 +220,8 @@ func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *
 // needsTurn reports whether a machine must wait for the leader's permission (a turn) before it interrupts a service.
 func (v *view) needsTurn(m *provisionrv1.Machine) bool {
 	pool := v.s.Pool(m.GetSpec().GetPool())
+	// No turn is needed if an operator has forced the change onto all machines at once, if the machine has never been ready or has
+	// stopped its services (Standby), or if it already has its turn (MayInterrupt).
 	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
 	serves := state.Served(m) && m.GetStatus().GetStandby() == nil
 	return v.s.FeatureLevel() >= state.LevelProven && serves && !state.MayInterrupt(m) && !atOnce

@@ -229,10 +229,13 @@ func (a *vpnNodes) seenBy(w viewer) []*agentv1.VpnNode {
 			routes = a.vpn.GetSpec().GetRoutes()
 		}
 		switch {
+		// The viewer has no home relay, because the VPN is a mesh or the viewer is a relay itself.
 		case home == "":
 			via = a.via(w, n)
+		// The home relay gets the route to the VPN's whole range.
 		case n.MachineId == home:
 			routes = append([]string{a.vpn.GetSpec().GetCidr()}, routes...)
+		// The node has no extra routes, or is the viewing VpnPeer itself. Only VpnPeers have no MachineId.
 		case len(routes) == 0 || n.MachineId == "" && n.Name == w.peer:
 			continue // The home relay's route covers it.
 		default:
@@ -256,9 +259,11 @@ func (a *vpnNodes) via(w viewer, n *agentv1.VpnNode) string {
 		other.peer = n.Name
 	}
 	switch {
+	// The two cannot connect directly. Sorting their names makes both ends pick the same relay.
 	case a.mesh && (w.behindNAT && other.behindNAT || a.joined.needRelay(w, other)):
 		first, second := min(w.party(), other.party()), max(w.party(), other.party())
 		return pickByHash(a.joined.reachableRelays(a.relays, w, other), first+"\x00"+second)
+	// The viewer is a relay, and reaches an ordinary node through that node's home relay.
 	case !a.mesh && !n.Relay:
 		return pickByHash(a.joined.reachableRelays(a.relays, other), other.party())
 	}

@@ -23,6 +23,7 @@ func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
 	if !restored.ShouldReadopt(s, r) {
 		return nil
 	}
+	// The machine still cannot be taken back, for the reason that is already recorded.
 	if known := s.UnknownInstance(r.GetMachine().GetMetadata().GetName()).GetObstacle(); known != "" && known == restored.Obstacle(s, r) {
 		return nil
 	}
@@ -37,6 +38,7 @@ func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
 func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cached [][]byte) (*raftlogv1.Command, error) {
 	m := s.Machine(id)
 	pool := s.Pool(m.GetSpec().GetPool())
+	// KeepsConfiguration is true only while a restore keeps the machine from being sent desired states.
 	if pool == nil || !s.KeepsConfiguration(m) {
 		return nil, nil
 	}
@@ -74,6 +76,7 @@ func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Re
 			return spec.GroupName(known.GetGroup()) == spec.GroupName(shown.GetGroup())
 		})
 	})
+	// Memberships are recovered only before the machine's first comparison, and not if it has been withdrawn from service.
 	if len(lost) == 0 || s.Compared(m) || poolview.Withdrawn(m) {
 		return nil
 	}
@@ -127,6 +130,7 @@ func (n *Notary) Generation(s *state.Snapshot, id string, reported *provisionrv1
 		return wanted
 	case reported.GetDesiredHash() == stored.GetDesiredHash():
 		return stored.GetPoolGeneration()
+	// The agent's number may be from the history that the restore discarded, so use the last verified generation.
 	case s.KeepsConfiguration(m), reported.GetPoolGeneration() > wanted:
 		return m.GetStatus().GetProvenGeneration()
 	}

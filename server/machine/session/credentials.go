@@ -107,9 +107,11 @@ func (h *Hub) secrets(s *state.Snapshot, machineID string, refs []*agentv1.Secre
 			return nil, errs.New(errs.NotFound, "the secret %q is not set", name).WithHint("set it with `provisionr secret set %s`", name)
 		}
 		record := s.SecretAt(stored, ref.GetRevision())
+		// Besides the revision in its desired state, a machine may read one that another generation of its pool uses.
 		if record == nil || ref.GetRevision() != revision && !poolUsesRevision(s, s.Machine(machineID).GetSpec().GetPool(), ref) {
 			return nil, errs.New(errs.Conflict, "the secret %q has revision %d now, not %d", name, revision, ref.GetRevision())
 		}
+		// Revision numbers can be reused after a restore, so the ID of the restore must match too.
 		if record.GetRestore() != ref.GetRestore() {
 			return nil, errs.New(errs.Conflict, "revision %d of the secret %q was lost in a restore", ref.GetRevision(), name)
 		}

@@ -62,6 +62,8 @@ func (h *Hub) join(ctx context.Context, req *agentv1.JoinRequest) (*agentv1.Join
 		return nil, errs.New(errs.Unavailable, "the disks of %s (%s) are being attached", m.GetSpec().GetSlot(), req.GetMachineId())
 	}
 	s := m.GetStatus()
+	// The token is spent once the agent has opened a session. A different key is passed on, so that the state machine quarantines the
+	// machine.
 	if s.GetSessionSeen() && s.GetAttempt() == req.GetAttempt() && s.GetKeyFingerprint() == fingerprint {
 		return nil, errs.New(errs.Denied, "the join token of %s (%s) is used", m.GetSpec().GetSlot(), req.GetMachineId()).
 			WithHint("the agent has a certificate already, and renews it; a machine that lost it must be replaced")

@@ -27,6 +27,7 @@ func (h *Hub) requestNames(s *session) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s.awaitsNames.Store(true)
+	// A session in h.behind gets its answer once this server has caught up with the leader.
 	if h.sessions[s.machine] == s && !h.behind[s] {
 		h.caughtUp[s] = true
 		wake(h.fresh)

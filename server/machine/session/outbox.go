@@ -100,6 +100,7 @@ func (o *outbox) offer(c *desired.State) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !c.NeedsSending(o.sent) {
+		// Withdraw any earlier offer that has not been sent yet.
 		o.offered = o.sent
 		return false
 	}
@@ -116,6 +117,7 @@ func (o *outbox) transition() (messages []*agentv1.ServerMessage) {
 		components, update = o.offered.Update(o.sent)
 	}
 	last := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Update{Update: update}}
+	// No incremental update is possible. Send the whole state, except for the components that the agent has.
 	if update == nil {
 		if o.sent != nil {
 			for _, ref := range o.sent.Desired().GetComponents() {

@@ -48,6 +48,7 @@ func (h *Hub) endOverwritten() (read int) {
 // checkStatus sets s.overwritten if the stored status is not the one that the session committed last.
 func (s *session) checkStatus(snapshot *state.Snapshot) {
 	stored := snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported().AsTime()
+	// s.committed has the timestamps of the last committed report, and of later ones whose commit may have succeeded.
 	if len(s.committed) > 0 && !slices.ContainsFunc(s.committed, stored.Equal) {
 		s.overwritten = true
 	}

@@ -57,6 +57,7 @@ func (h *Hub) push(ctx context.Context) {
 		case <-batchDue:
 			batchDue = nil
 			p.serveBatch()
+		// This server has lost the leader and may soon send its agents away, so give them the pending names first.
 		case <-h.cutOff:
 			p.serveBatch()
 		case <-checks:
@@ -66,6 +67,7 @@ func (h *Hub) push(ctx context.Context) {
 		case <-sshChanged:
 			sshChanged = h.watchSSH()
 			p.refreshSSH()
+		// Stop watching, and handle this and any further changes together when the pause is over.
 		case <-changed:
 			changed, due = nil, rest.C
 		case <-due:
@@ -132,6 +134,7 @@ func (p *pusher) hasPendingRound() bool { return len(p.pendingForAll)+len(p.pend
 
 // check recompiles all desired states from scratch and offers them to the sessions, in case an incremental update was missed.
 func (p *pusher) check() {
+	// Checks are disabled, or nothing was written since the last one.
 	if p.cfg.Differs == nil || p.cfg.State.Read().Mark() == p.compared {
 		return
 	}
@@ -161,6 +164,7 @@ func (p *pusher) missedUpdates(sessions []*session) (machines []string) {
 		if err != nil || s.compiled.Reads(p.pendingForAll) || s.needsMembersNow(p.pendingForFollowers, time.Now()) {
 			continue
 		}
+		// Only a change of DNS names may be outstanding, and only if the batch will deliver it.
 		if now.Reconfigures(s.compiled) || now.NeedsSending(s.compiled) && !s.compiled.Reads(p.batch) {
 			machines = append(machines, s.machine)
 		}
@@ -190,41 +194,43 @@ func (p *pusher) serveNew() {
 func (p *pusher) serveChanged(now time.Time) int {
 	snapshot := p.cfg.State.Read()
 	changes := p.compiler.Changes(p.last, snapshot)
-	urgent, others := p.audience.Split(&p.compiler, snapshot, changes)
+	urgent, deferrable := p.audience.Split(&p.compiler, snapshot, changes)
 	maps.Copy(p.pendingForAll, urgent)
-	for pool := range others {
+	for pool := range deferrable {
 		p.pendingForFollowers[pool], p.batch[pool] = true, true
 	}
 	// Revisit the recent sessions, because they may have seen a change that has since been undone, and so is not in the diff.
 	maps.Copy(changes.Machines, p.recent)
+	// Shared means that a change affects other machines, and Names that it concerns only membership. Settings bypass the rate limit.
 	settingsChanged := changes.Shared && !changes.Names
 	roundIsDue := p.hasPendingRound() && !now.Before(p.nextRoundAt)
-	shared := settingsChanged || roundIsDue
+	sendsRound := settingsChanged || roundIsDue
 	var sessions []*session
 	for id := range changes.Machines {
 		if s := p.find(id); s != nil && s.current {
 			s.inputsWritten, sessions = true, append(sessions, s)
 		}
 	}
-	var round time.Duration
-	if shared || len(others) > 0 {
+	var roundCost time.Duration
+	if sendsRound || len(deferrable) > 0 {
 		sessions = p.served()
-		round = time.Duration(len(sessions)) * namesEvery
+		roundCost = time.Duration(len(sessions)) * namesEvery
+		// Keep the sessions that are in this round, whose own inputs were written, or whose neighbours have changed.
 		sessions = slices.DeleteFunc(sessions, func(s *session) bool {
 			s.inputsWritten = s.inputsWritten || changes.Everyone
-			inRound := shared && (len(p.pendingForAll) > 0 && s.compiled.Reads(p.pendingForAll) || s.needsMembersNow(p.pendingForFollowers, now))
-			return !inRound && !s.inputsWritten && !s.neighbourhood.Includes(others)
+			inRound := sendsRound && (len(p.pendingForAll) > 0 && s.compiled.Reads(p.pendingForAll) || s.needsMembersNow(p.pendingForFollowers, now))
+			return !inRound && !s.inputsWritten && !s.neighbourhood.Includes(deferrable)
 		})
 	}
 	p.last, p.recent = snapshot, map[string]bool{}
-	if sent := p.offer(snapshot, sessions); shared {
+	if sent := p.offer(snapshot, sessions); sendsRound {
 		maps.DeleteFunc(p.batch, func(pool string, _ bool) bool { return p.pendingForAll[pool] })
 		clear(p.pendingForAll)
 		clear(p.pendingForFollowers)
 		// Charge the sent messages to the rate limit. Credit is capped at namesBurst rounds. Debt is capped at one round, so rounds
 		// that bypassed the limit do not add up.
-		debt := max(p.nextRoundAt.Sub(now), -namesBurst*round) + time.Duration(sent)*namesEvery
-		p.nextRoundAt = now.Add(min(debt, round))
+		debt := max(p.nextRoundAt.Sub(now), -namesBurst*roundCost) + time.Duration(sent)*namesEvery
+		p.nextRoundAt = now.Add(min(debt, roundCost))
 	}
 	return len(sessions)
 }
@@ -235,12 +241,14 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 	trusts := map[string]*agentv1.Trust{}
 	for _, s := range sessions {
 		m := snapshot.Machine(s.machine)
+		// The machine's record has changed, so make offerReceipt rebuild the receipt, the signed copy of that record.
 		if s.inputsWritten && m.GetMetadata().GetVersion() != s.receiptBasis.record {
 			s.receiptBasis = receiptBasis{}
 		}
 		s.inputsWritten = false
 		if m == nil {
 			kind := errs.Denied
+			// The record may have been lost in a restore from a snapshot.
 			if snapshot.KeepsInstance(s.machine) {
 				kind = errs.Unavailable // The agent then returns soon, with its receipt.
 			}

@@ -31,6 +31,7 @@ func (h *Hub) readReceipt(ctx context.Context, id string, cert *x509.Certificate
 			return nil, err
 		}
 	}
+	// The receipt predates the last restore, and the machine's record could not be recreated.
 	if s := h.cfg.State.Read(); r != nil && r.GetRestore() != s.RestoreID() && s.KeepsInstance(id) {
 		why := cmp.Or(s.UnknownInstance(id).GetObstacle(), "its provider has not listed it")
 		return nil, errs.New(errs.Unavailable, "machine %s is not in the restored snapshot, and cannot be taken back yet: %s", id, why).

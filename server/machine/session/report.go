@@ -273,6 +273,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	} else if c.Facts.GetPackagesDigest() != known.GetPackagesDigest() {
 		rateLimitKey += "/packages"
 	}
+	// Omit facts that are unchanged or over the rate limit. The session's next report includes them again.
 	if c.Facts != nil && (proto.Equal(c.Facts, known) || !h.factsLimit.allow(rateLimitKey)) {
 		c.Facts = nil
 	}
@@ -284,6 +285,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	ack := &agentv1.ReportAck{Sequence: r.sequence}
 	switch reported := r.status.GetReported().AsTime(); errs.KindOf(err) {
 	case "":
+		// After the session's first report, a digest of the stored proofs lets the agent see whether it must resend them.
 		if len(s.committed) == 0 {
 			ack.ProofsDigest = proofsDigest(h.cfg.State.Read(), r)
 		}
@@ -291,6 +293,7 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	case errs.Invalid, errs.NotFound, errs.Conflict, errs.Denied, errs.Unsupported:
 		h.cfg.Logger.Warn("agent's report refused", "machine", s.machine, "error", err)
 	default:
+		// The commit may have succeeded despite the error, so checkStatus must accept either timestamp.
 		if len(s.committed) > 0 {
 			s.committed = slices.Compact(append(s.committed, reported))
 		}

@@ -39,8 +39,10 @@ func MayMove(from, to provisionrv1.Phase, attempts uint32) bool {
 	case to == provisionrv1.Phase_PHASE_LAUNCHING:
 		// Only the BeginLaunch command enters this phase, because the launch request must be committed with the transition.
 		return false
+	// A machine must be terminated first, unless it was never launched.
 	case to == provisionrv1.Phase_PHASE_GONE:
 		return from == provisionrv1.Phase_PHASE_TERMINATING || attempts == 0
+	// A machine that was never launched cannot be booting or running. It can only fail or be removed.
 	case attempts == 0 && Rank(to) <= Rank(provisionrv1.Phase_PHASE_UNREACHABLE):
 		return false
 	}

@@ -15,6 +15,7 @@ func Zone(present, zone *provisionrv1.Zone) *errs.Error {
 	name, spec := zone.GetMetadata().GetName(), zone.GetSpec()
 	domain := spec.GetDomain()
 	switch reverse := domain == "arpa" || strings.HasSuffix(domain, ".arpa"); {
+	// An existing zone may keep its reverse domain.
 	case reverse && (present == nil || present.GetSpec().GetDomain() != domain):
 		return errs.New(errs.Invalid, "zone %s: the domain %s is reserved for reverse DNS", name, domain).
 			WithHint("the reverse zones of all networks are created automatically")
@@ -45,6 +46,7 @@ func DomainIsFree(s *state.Snapshot, name, domain string) *errs.Error {
 	for z := range s.Zones() {
 		switch other := z.GetMetadata().GetName(); {
 		case z.GetSpec().GetDomain() != domain || other == name:
+		// Errors are part of the replicated state, so use the same text as older servers.
 		case s.FeatureLevel() < state.LevelWholeRequest:
 			return errs.New(errs.Conflict, "zone %s has the domain %s already", other, domain)
 		default:

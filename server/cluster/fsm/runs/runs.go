@@ -46,6 +46,7 @@ func (a *Applier) StartRun(c *raftlogv1.StartRun) *errs.Error {
 		return errs.New(errs.Conflict, "workflow %s changed while the run was being started", r.GetWorkflow()).WithHint("review it and start it again")
 	case a.scheduleIsSuspended(w, c):
 		return errs.New(errs.Conflict, "the schedules of workflow %s are suspended", r.GetWorkflow())
+	// A run gets its outcome before its undo steps run, so the parent is being undone or has ended.
 	case r.GetParent() != "" && a.Run(r.GetParent()).GetOutcome() != "":
 		return errs.New(errs.Conflict, "cannot start a run for run %s: it is ending", r.GetParent())
 	case r.GetParent() == "" && a.RunLimitReached():
@@ -127,15 +128,18 @@ func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	if err != nil {
 		return err
 	}
+	// editRun has already incremented the revision. RestoredState is set while a restore from a snapshot keeps the run paused.
 	if c.GetRevision() != r.GetRevision()-1 || r.GetRestoredState() != "" {
 		return errs.New(errs.Conflict, "run %s has changed since revision %d", c.GetRun(), c.GetRevision())
 	}
 	switch current := state.CurrentStep(r); {
+	// The command changes no step.
 	case c.GetStep() == nil:
 	case int(c.GetStep().GetStep()) >= len(r.GetSpec().GetSteps()):
 		return errs.New(errs.Invalid, "run %s has no step %d", c.GetRun(), c.GetStep().GetStep())
 	case c.GetBegins():
 		r.Steps = append(r.Steps, state.ShallowCopy(c.GetStep()))
+	// The command updates the current step. Its machines are updated separately below.
 	case current != nil:
 		step := state.ShallowCopy(c.GetStep())
 		step.Machines = current.GetMachines()

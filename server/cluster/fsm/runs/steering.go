@@ -46,6 +46,7 @@ func (a *Applier) checkAnswer(r *provisionrv1.WorkflowRun, c *raftlogv1.AnswerGa
 	rejected := slices.ContainsFunc(answers, func(x *provisionrv1.ApprovalAnswer) bool { return !x.GetApproved() })
 	decided := rejected || len(answers) >= state.Quorum(gate.GetApproval())
 	switch denied := state.MayAnswer(r, gate.GetApproval(), caller); {
+	// An active run that has an outcome is being undone.
 	case step.GetState() != runstate.Waiting || r.GetOutcome() != "" || decided:
 		return errs.New(errs.Conflict, "run %s is not waiting for approval%s", name, lastAnswerClause(r))
 	case !a.Now.AsTime().Before(gate.GetExpires().AsTime()):
@@ -88,6 +89,7 @@ func (a *Applier) SteerRun(c *raftlogv1.SteerRun) *errs.Error {
 		return err
 	}
 	by := strings.TrimSuffix("by "+a.Caller.GetName()+": "+c.GetReason(), ": ")
+	// RestoredState is set while a restore from a snapshot keeps the run paused.
 	if r.GetRestoredState() != "" && c.GetAction() != "pause" {
 		if c.GetAction() == "cancel" {
 			a.cancelRestored(r, by)
@@ -112,6 +114,7 @@ func (a *Applier) SteerRun(c *raftlogv1.SteerRun) *errs.Error {
 		if r.GetState() != runstate.Paused {
 			return nil
 		}
+		// Blocked means that a failure or an unknown result has paused the run, and not a person.
 		if state.Blocked(r) {
 			return errs.New(errs.Conflict, "cannot resume run %s: %s", c.GetRun(), r.GetReason()).
 				WithHint("decide with `provisionr workflow retry %s`, or with skip or cancel", c.GetRun())
