@@ -43,6 +43,7 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
 	sized := snapshot.WithSizes(objects)
 	for i, o := range objects {
+		// WithSizes returns a different pointer only for an object whose size it has filled in.
 		if level := snapshot.FeatureLevel(); sized[i] != o && level < state.LevelWholeRequest {
 			return nil, errs.New(errs.Unsupported, "cannot apply Pool %q without spec.size: the cluster is at feature level %s",
 				spec.Name(o), version.Level(level)).WithHint("give spec.size, or " + state.LevelHint)
@@ -77,6 +78,7 @@ func keepOldDefaults(snapshot *state.Snapshot, o *provisionrv1.Object) {
 	stored, wanted := snapshot.Pool(spec.Name(o)).GetSpec(), o.GetPool().GetSpec()
 	for _, f := range wanted.GetFiles() {
 		i := slices.IndexFunc(stored.GetFiles(), func(old *provisionrv1.File) bool { return old.GetPath() == f.GetPath() })
+		// Skip new entries, and those that do not manage a whole file or directory.
 		if i < 0 || f.GetAbsent() || f.GetLink() != "" || spec.IsPart(f) {
 			continue
 		}

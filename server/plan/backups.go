@@ -28,6 +28,7 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 		c.Warnings = append(c.Warnings, ages...)
 		OverviewOf(c).Backups = append(ages, backupScope(before))
 	}
+	// Machines lose their data while the backups move away from the server that stores their snapshots.
 	if host := repository.Host(r.Before, before); host != "" && len(slots) > 0 && after != nil && host != repository.Host(r.After, after) {
 		c.Warnings = append(c.Warnings, "the snapshots stay on server "+host+", where new machines cannot restore them")
 	}
@@ -75,6 +76,7 @@ func (l *lineList) addBackupLosses(oldSettings, newSettings *provisionrv1.Backup
 	case oldSettings.Repository != newSettings.Repository:
 		l.add("the snapshots stay in the earlier repository, where restores no longer look")
 	case newSettings.AppendOnly: // No snapshot is deleted.
+	// appendOnly is turned off, so the retention limits begin to apply.
 	case oldSettings.AppendOnly:
 		l.add("the snapshots beyond backups.keep are deleted after the next backup")
 	case len(fewer) > 0:

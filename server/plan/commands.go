@@ -31,8 +31,10 @@ func describeCommands(oldSpec, newSpec *provisionrv1.PoolSpec, c *provisionrv1.C
 			old.GetUser() != command.User || old.GetDirectory() != command.Directory
 		guardChanged := old == nil || old.Creates != command.Creates || old.Test != command.Test
 		switch {
+		// A command with runOn runs again if it was edited or if something that it watches changes.
 		case len(command.RunOn) > 0 && (edited || !slices.EqualFunc(watchedEntries(oldSpec, old), watchedEntries(newSpec, command), proto.Equal)):
 			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s", command.Name, where, restartClause(command)))
+		// The command is new, or has another guard or scope, so the guard decides whether it runs.
 		case guardChanged || old.OncePer != command.OncePer:
 			c.Outlook = append(c.Outlook, fmt.Sprintf("command %s runs on %s%s, unless %s", command.Name, where, restartClause(command), unless))
 		case edited:

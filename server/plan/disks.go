@@ -26,6 +26,8 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporte
 	getsNewMachine := o.stays && (o.machine == nil || o.Differs != "")
 	machineOrProviderChanges := getsNewMachine || o.To.GetProvider() != o.baseline.To.GetProvider()
 	switch {
+	// Block is why the next machine cannot get the slot's data. Report it if the machine or provider changes, or if this request causes
+	// it.
 	case o.Block != nil && (machineOrProviderChanges || o.baseline.Block == nil):
 		say(&c.Warnings, "the next machine of SLOTS has to wait: %s", o.Block)
 	case o.Via != nil && machineOrProviderChanges:
@@ -55,9 +57,11 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporte
 				say(&c.Losses, "if SLOTS loses its machine before it has moved, it may serve from its old disks again, "+
 					"with data that may be outdated on kept %s", d)
 			}
+		// A disk that the slot gave up earlier is attached again.
 		case d.Fate == replace.Returns && (getsNewMachine || causedByRequest):
 			reportLoss(DiskReturned, o.To.GetProvider(),
 				"the next machine of SLOTS gets the outdated kept %s back, unless you have deleted it: see `provisionr audit cloud %s`")
+		// The new spec keeps this disk, but the current machine was launched without that setting.
 		case d.Fate == replace.Deleted && o.stays && !o.Misplaced && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
 			say(&c.Warnings, "keep applies only to new machines: %s of SLOTS is still deleted with the machine, so copy its data first", d)
 		case d.Fate == replace.Reattached && expectsDifferentLabel(pool, d):
@@ -101,6 +105,7 @@ func (r *Plan) describeUncopied(o outcome, say slotReporter, c *provisionrv1.Cha
 // the slot's next machine may be launched at any of those providers, and would then get the outdated disks back.
 func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, getsNewMachine bool, say slotReporter, c *provisionrv1.Change) {
 	home := replace.Data(r.After, o.slot)
+	// Only disks that the slot has given up (Released) are outdated. describeDisks covers those at the next machine's own provider.
 	if !home.GetReleased() || home.GetProvider() == o.To.GetProvider() {
 		return
 	}

@@ -34,6 +34,7 @@ func (l *lineList) addFileLosses(was, is []*provisionrv1.File) {
 	before := byKey(was, fileKey)
 	for _, f := range is {
 		switch old := before[fileKey(f)]; {
+		// The entry was already absent, so nothing more is lost.
 		case f.GetAbsent() && old.GetAbsent():
 		case f.GetAbsent() && spec.IsPart(f):
 			l.add("file %s loses the lines that %s", f.GetPath(), spec.PartName(f))

@@ -106,6 +106,7 @@ func (n *indirectEffects) diffFirewall(was, is *provisionrv1.Pool) (lost lineLis
 	}
 	reportDifference(IngressOpened, "%s is opened to %s", oldIn, newIn)
 	reportDifference(IngressClosed, "%s is no longer open to %s", newIn, oldIn)
+	// A cloud firewall group can block more than the rules do (KeptOut). Traffic that it stops blocking counts as opened.
 	if HasGroup(n.before, was) {
 		for _, blocked := range difference(reach.KeptOut(n.before, was), reach.KeptOut(n.after, is), stringKey) {
 			n.recordLoss(IngressOpened, is.GetMetadata().GetName(), blocked)

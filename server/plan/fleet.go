@@ -30,6 +30,7 @@ func describeFleetPolicies(snapshot *state.Snapshot, before, after *provisionrv1
 	switch ttl, end := state.TTL(s).AsDuration(), before.GetFleet().GetExpires(); {
 	case ttl == 0 && end != nil:
 		report(false, "the pool no longer expires")
+	// The pool does not expire, before or after the change.
 	case ttl == 0:
 	case proto.Equal(s.GetTtl(), state.TTL(old)):
 		report(false, "the pool still expires at %s: an unchanged ttl does not extend its life", state.Moment(end.AsTime()))
@@ -40,6 +41,7 @@ func describeFleetPolicies(snapshot *state.Snapshot, before, after *provisionrv1
 	if expiresBelowMinimum(s) {
 		line := fmt.Sprintf("the ttl deletes all machines although safety.keepAtLeast is %d: to keep them, remove ttl or set safety.protect",
 			s.GetSafety().GetKeepAtLeast())
+		// This is a loss only for the change that introduces the conflict. Later changes get a warning.
 		if expiresBelowMinimum(old) {
 			c.Warnings = append(c.Warnings, line)
 		} else {

@@ -77,6 +77,7 @@ func (e *Sample) addResponse(p *provisionrv1.MachinePlan) {
 	}
 	interrupts := slices.ContainsFunc(p.Resources, func(r *provisionrv1.ResourcePlan) bool { return r.Interrupts != "" })
 	unchecked := slices.ContainsFunc(p.Resources, func(r *provisionrv1.ResourcePlan) bool { return r.Error != "" })
+	// A resource that could not be checked might interrupt a service, so "no interruption" would not be a reliable answer.
 	if unchecked && !interrupts {
 		e.markUnknown(p.GetMachine(), "some settings could not be checked, which `provisionr plan --machines` lists")
 		return
@@ -179,6 +180,7 @@ func (e *Sample) formatScope(n int, byTurns bool, turns []time.Duration) string 
 	line := "on " + text.Count(n, "machine")
 	if e.notSampled > 0 {
 		line = fmt.Sprintf("on %d of %d sampled machines (%d in total)", n, e.answered, e.answered+e.notSampled+len(e.unknown))
+		// Extrapolate from the sample to the machines that were not sampled.
 		n = n * (e.answered + e.notSampled) / e.answered
 	}
 	if n == 1 {
@@ -188,6 +190,7 @@ func (e *Sample) formatScope(n int, byTurns bool, turns []time.Duration) string 
 	if byTurns {
 		line += ", " + atATime(together)
 	}
+	// The generation is not released to the whole pool (settled) yet, so it rolls out in waves.
 	if r := e.pool.GetRollout(); r.GetSettled() != e.pool.GetMetadata().GetGeneration() {
 		line += fmt.Sprintf(", in %d waves", waveplan.Count(e.pool.GetSpec().GetRollout().GetWaves(), int(state.Members(e.pool))))
 	}

@@ -38,6 +38,7 @@ func (r *Plan) describeLock(before *provisionrv1.Pool, c *provisionrv1.Change) {
 	}
 	after, warnings := r.After.Pool(c.Name), (*lineList)(&c.Warnings)
 	wasLocked, isLocked := state.Locked(before.GetSpec()), state.Locked(after.GetSpec())
+	// Existing machines, including those that a static provider adopts, may already upgrade their packages automatically.
 	hasOwnUpgrades := r.Before.HasMachines(c.Name) || r.After.Provider(state.ProviderFor(after, 1)).GetSpec().GetStatic() != nil
 	if isLocked && !wasLocked && hasOwnUpgrades && after.GetSpec().GetOsPolicy().GetUnattendedUpgrades() == "" {
 		warnings.add("the lock turns off the machines' own automatic upgrades: run `provisionr lock update %s`, or set osPolicy.unattendedUpgrades", c.Name)
@@ -59,6 +60,7 @@ func (r *Plan) describePendingLock(before, after *provisionrv1.Pool, c *provisio
 	switch {
 	case !r.Before.HasMachines(c.Name):
 		outlook.add("the first machine resolves the packages, and every later one gets the same versions")
+	// At most the size or the protection changes, which does not affect the packages.
 	case !reconfigured(r.Before, r.After, c.Name):
 	case !state.SamePlatform(before.GetSpec(), after.GetSpec()):
 		c.Warnings = append(c.Warnings, "only a machine with the new operating system and architecture can resolve the packages, "+

@@ -230,6 +230,7 @@ func (l *lineList) addUserChanges(was, is *provisionrv1.User) {
 	case now.GetDisabled() && was != nil && !before.GetDisabled():
 		l.add("user %s is disabled", name)
 		return
+	// A user who stays disabled, or is created disabled, has no access to gain or lose.
 	case now.GetDisabled():
 		return
 	case before.GetDisabled():
@@ -250,6 +251,7 @@ func (l *lineList) addPermissionDifference(verb, can string, has, lacks *provisi
 		if state.RoleOnPool(lacks, g.GetPool()) < g.GetRole() {
 			l.add("user %s %s the role %s on pool %s", name, verb, state.RoleName(g.GetRole()), g.GetPool())
 		}
+		// An operator or admin of the whole cluster already has every right that a grant can give.
 		if other := state.NewRights(lacks.GetSpec().GetRole(), lacks.GetSpec().GetGrants()...); !other.OperatesCluster() {
 			for _, right := range state.GrantBeyond(g, other.Grant(g.GetPool())) {
 				l.add("user %s %s %s in its grant on pool %s", name, verb, right, g.GetPool())

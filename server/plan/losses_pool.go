@@ -23,6 +23,7 @@ func (l *lineList) addAccountChanges(was, is *provisionrv1.PoolSpec) {
 	for _, u := range slices.Concat(was.GetUsers(), difference(is.GetUsers(), was.GetUsers(), (*provisionrv1.UserAccount).GetName)) {
 		name := u.GetName()
 		switch old, now := before[name], listed[name]; {
+		// The account was already marked absent, and does not come back.
 		case old.GetAbsent() && (now == nil || now.GetAbsent()):
 		case now == nil:
 			l.add("account %s is deleted, or reverted if Provisionr did not create it; a home directory that contains data is kept", name)
@@ -222,6 +223,7 @@ func (l *lineList) addSoftwareLosses(was, is *provisionrv1.PoolSpec) {
 		if old.GetOverride() != "" && s.Override == nil {
 			l.add("service %s loses its override", s.GetName())
 		}
+		// Raising the epoch allows the service's data to be initialized once more.
 		if old != nil && old.GetInitialize().GetEpoch() < s.GetInitialize().GetEpoch() {
 			l.add("service %s starts empty if %s has no data", s.GetName(), s.GetInitialize().GetCreates())
 		}

@@ -115,6 +115,7 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slot
 		r.permitLoss(loss.Replace, o)
 	}
 	for _, d := range o.With(replace.Copied) {
+		// The slot has no current data on record: it has had no kept disks yet, or has given them up (Released).
 		if data := replace.Data(r.After, o.slot); data == nil || data.GetReleased() {
 			say(&c.Losses, "if the move reaches SLOTS before it has ever been ready, the next machine starts without the data on kept %s", d)
 			r.recordLoss(DiskLeftBehind, c.Name, fmt.Sprint(o.slot, d))
@@ -127,6 +128,7 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slot
 // generation that was fully rolled out. For example, db-1 has moved from east to west and db-2 has not, when a second change is
 // applied. If db-1 then dies, its next machine belongs in the east at first, and has to move again.
 func (r *Plan) describeRepairDuringRollout(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
+	// A slot with neither a machine nor kept disks has nothing to lose.
 	if o.machine == nil && r.Before.DiskHome(o.slot) == nil {
 		return
 	}
@@ -135,6 +137,7 @@ func (r *Plan) describeRepairDuringRollout(pool *provisionrv1.Pool, o outcome, s
 		return
 	}
 	next.Decision, next.baseline = decide(r.After, pool, next.machine), replace.Of(r.After, next.machine, time.Time{})
+	// Warn only if the plan does not already show a replacement of this slot's machine.
 	if why := cmp.Or(next.Differs, next.baseline.Differs); why != "" && o.Differs == "" {
 		say(&c.Warnings, "if SLOTS needs a new machine before the rollout ends, that one may be replaced again because %s, and %s", why, next.Lost())
 		r.permitLoss(loss.Replace, o)

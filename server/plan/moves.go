@@ -29,10 +29,12 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say slotReporter
 	switch pendingProvider := pendingReplacement.GetSpec().GetProvider(); {
 	case state.FallsBack(pool) && state.UsesProvider(pool, pendingProvider) && pendingProvider != to.Provider:
 		caveat = ", or to " + pendingProvider + " if the move that is under way gets there first"
+	// Only the network changes. Unless kept disks tie the slot to this provider, a repair may choose another one.
 	case from.Provider == to.Provider:
 		if repairProvider := state.ProviderFor(pool, oldSpec.GetIndex()); repairProvider != to.Provider && len(o.With(replace.Reattached)) == 0 {
 			caveat = ", or to " + repairProvider + " if the machine dies first"
 		}
+	// The slot leaves a provider that the pool still uses.
 	case state.UsesProvider(pool, from.Provider):
 		caveat = ", because machines are spread evenly; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
@@ -61,6 +63,7 @@ func formatMoveOrder(pool *provisionrv1.Pool) string {
 		order += ", but those that rollout.last picks go last"
 	}
 	waves := waveplan.Count(policy.GetWaves(), int(pool.GetSpec().GetSize()))
+	// Without a machine, Wanted returns the generation that is released to the whole pool. Any newer generation rolls out in waves.
 	if waves > 1 && state.Wanted(pool, nil) != pool.GetMetadata().GetGeneration() {
 		order += fmt.Sprintf(", in %d waves", waves)
 		if policy.GetPause() {
@@ -76,6 +79,7 @@ func (o outcome) describeReplacementOrder(pool *provisionrv1.Pool, say slotRepor
 	switch atOnce := max(1, state.MaxUnavailable(pool)); {
 	case o.Order != replace.DeleteFirst:
 		say(&c.Moves, "each replacement starts before the old machine goes, with at most %s", text.Count(o.Surge, "extra machine"))
+	// From here on, the old machine is deleted first. In this case that happens although extra machines (Surge) are allowed.
 	case o.Surge > 0:
 		say(&c.Moves, "a machine that is not in service is deleted before its replacement starts, which applies to SLOTS")
 	case o.Exclusive:
@@ -114,9 +118,11 @@ func describeProviders(future *state.Snapshot, pool *provisionrv1.Pool, c *provi
 	}
 	all := pool.GetSpec().GetProviders()
 	switch {
+	// With a single provider, there is no distribution to describe.
 	case len(all) < 2:
 	case state.FallsBack(pool):
 		c.Outlook = append(c.Outlook, "a new machine goes to the first of "+strings.Join(all, ", ")+" that has capacity, and stays there")
+	// The pool records a provider for each slot. Without that record, the slot's number determines the provider.
 	case len(pool.GetSlotProviders()) > 0:
 		counts := map[string]int{}
 		for number := range state.FinalNumbers(pool) {

@@ -65,6 +65,7 @@ func addReferences(all map[firewall.Source][]reference, p *provisionrv1.Pool) {
 	}
 	for _, site := range sites.Templates(spec) {
 		listed := tmpl.Pools(site.Text)
+		// .Members lists the machines of the template's own pool.
 		if strings.Contains(site.Text, ".Members") {
 			listed = append(listed, name)
 		}

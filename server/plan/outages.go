@@ -50,6 +50,7 @@ func (r *Plan) describeOutage(pool *provisionrv1.Pool, o outcome, say slotReport
 		pace = ", " + atATime(state.MaxUnavailable(pool))
 	}
 	switch {
+	// A machine that cannot have an agent, such as one that is not launched yet, has no services to interrupt.
 	case !state.Living(o.machine):
 	case o.Order == replace.DeleteFirst:
 		say(list, "this interrupts %s on SLOTS%s, from the deletion of the old machine until the new one is ready", services, pace)

@@ -29,6 +29,7 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 	snapshot, future := r.Before, r.After
 	name := after.GetMetadata().GetName()
 	newPool := future.Pool(name)
+	// The simulated apply was refused, so use the pool from the request.
 	if r.Refused != nil {
 		newPool = after
 	}
@@ -41,9 +42,12 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 	// List the machines that are created, replaced or updated in place.
 	for _, o := range outcomes {
 		switch {
+		// The slot is scaled away. The next loop describes deletions.
 		case !o.stays:
+		// The slot is empty, or will be once its machine is gone.
 		case o.machine == nil, o.Differs == "" && isBeingRemoved(o.machine):
 			lines.add("create %s", o.slot)
+			// Served means that the machine has been ready at some time, so it may have data.
 			if state.Served(o.machine) {
 				messages.forSlot(o.slot)(&c.Warnings, "it is too late to keep SLOTS: the deletion has begun, and %s", o.Lost())
 			}
@@ -51,15 +55,19 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 		case o.Differs != "": // The machine differs from the spec in a way that cannot be changed in place.
 			lines.add("replace %s", o.slot)
 			membersChange = true
+			// Record the loss only if this request causes it. The baseline is the decision without the request.
 			if o.baseline.Differs == "" {
 				r.recordMachineLoss(MachineReplaced, o.machine)
 			}
 			lost.add("%s", loss.Of(newPool, o.machine, o.Decision))
 			r.permitLoss(loss.Replace, o)
 			r.describeOutage(newPool, o, messages.forSlot(o.slot), c)
+			// An adopted machine keeps its data, because no provider can delete it.
 			if !o.Adopted {
 				r.wipedSlots[name] = append(r.wipedSlots[name], o.slot)
 			}
+			// Misplaced means at the wrong provider or network. That replacement is described as a move, unless the machine was never
+			// launched.
 			if !o.Misplaced && !o.Adopted {
 				replaced++
 			} else if o.Misplaced && o.machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_PENDING {
@@ -83,6 +91,7 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 			r.describeUndo(newPool, undone, o, messages.forSlot(o.slot), c)
 		}
 		removed := !o.stays && o.machine != nil
+		// Omit a machine that an earlier request scaled away and that is already being removed.
 		if removed && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !isBeingRemoved(o.machine)) {
 			r.describeMachineDeletion(newPool, o.machine, messages.forSlot(o.slot), c)
 			r.permitLoss(loss.Remove, o)
@@ -91,6 +100,7 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 				deleted++
 			}
 		}
+		// A replacement that is already starting (the heir) is deleted if its slot is scaled away or it does not match the new spec.
 		replacement := snapshot.Machine(snapshot.Slot(o.slot).GetHeir())
 		if replacement == nil || isBeingRemoved(replacement) {
 			continue

@@ -34,6 +34,7 @@ func setOwners(snapshot *state.Snapshot, objects []*provisionrv1.Object) error {
 			return errs.New(errs.Invalid, "cannot apply Provider %q: spec.%s.owner is missing: it runs on the host of one member",
 				spec.Name(o), spec.ProviderKind(p)).
 				WithHint("set owner to one of %s", strings.Join(members, ", "))
+		// An unchanged owner is accepted even if that server has left the cluster.
 		case !slices.Contains(members, owner) && owner != spec.Owner(before):
 			return errs.New(errs.Invalid, "cannot apply Provider %q: there is no member %q", spec.Name(o), owner).
 				WithHint("set owner to one of %s", strings.Join(members, ", "))

@@ -36,6 +36,7 @@ func (r *Plan) describeRoutes(changes []*provisionrv1.Change) (refusal error) {
 			if refusal == nil {
 				refusal = errs.New(errs.Invalid, "cannot apply: %s", why).WithHint("%s", route.Remedy)
 			}
+		// An existing route is mentioned only if the request changes one of its two pools.
 		case i >= 0:
 			c.Moves = append(c.Moves, markAsDetail(c, fmt.Sprintf("%s reaches %s %s", from, to, route.How)))
 		}

@@ -20,6 +20,7 @@ func NotUndone(snapshot *state.Snapshot, p *provisionrv1.Pool, to *provisionrv1.
 	var notReverted lineList
 	for _, r := range snapshot.RevisionsOf(p) {
 		if r.GetGeneration() > to.GetGeneration() {
+			// A revision whose package lock was never resolved has installed no packages.
 			if unresolved := state.Locked(r.GetSpec()) && r.GetPackageLock() == ""; !unresolved {
 				notReverted.addUnrevertedPackages(r.GetSpec(), to.GetSpec())
 			}
@@ -38,6 +39,7 @@ func NotUndone(snapshot *state.Snapshot, p *provisionrv1.Pool, to *provisionrv1.
 	asObject := func(s *provisionrv1.PoolSpec) *provisionrv1.Object {
 		return state.ObjectOf(&provisionrv1.Pool{Spec: s})
 	}
+	// Reverted is the spec that an undo really applies. It keeps some current settings, such as the size.
 	for _, f := range spec.Diff(asObject(to.GetSpec()), asObject(state.Reverted(p.GetSpec(), to.GetSpec()))) {
 		notReverted.add("%s stays as it is now", f.GetPath())
 	}
@@ -84,6 +86,8 @@ func (l *lineList) addUnrevertedPackages(from, to *provisionrv1.PoolSpec) {
 		case back.Absent, back.Version != "", state.Locked(to): // The earlier spec determines the result.
 		case p.Absent:
 			l.add("package %s comes back in its newest version (give it a `version` to get the earlier one)", p.Name)
+		// The abandoned spec may have changed the version: it pinned one, named a repository, or lifted an apt hold. The earlier spec
+		// names no version to return to.
 		case p.Version != "", p.Repository != "" && back.Repository == "", back.Hold && !p.Hold:
 			l.add("package %s keeps its installed version (give it a `version` to get the earlier one)", p.Name)
 		}

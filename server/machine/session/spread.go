@@ -80,6 +80,8 @@ func (h *Hub) sendAway(surplus int, now time.Time) {
 	for _, s := range sessions {
 		_, inRun := works[s.machine]
 		recentlyActive := now.Sub(s.lastMessageAt()) < settledAfter
+		// Keep an agent that has work in a workflow run or is still active. Also keep one that came back after it was sent away,
+		// because it reached no other server.
 		if inRun || s.cameBack || recentlyActive {
 			continue
 		}
@@ -100,6 +102,8 @@ func (h *Hub) sendAway(surplus int, now time.Time) {
 func (h *Hub) atRest(snapshot *state.Snapshot, id string) bool {
 	m := snapshot.Machine(id)
 	status, agent := m.GetStatus(), m.GetStatus().GetAgent()
+	// Leave the machine alone unless it is ready, has no turn (permission to interrupt its service), and its slot has no heir (a
+	// replacement that is to take over).
 	if status.GetPhase() != provisionrv1.Phase_PHASE_READY || status.GetTurn() != nil || snapshot.Slot(m.GetSpec().GetSlot()).GetHeir() != "" {
 		return false
 	}

@@ -36,6 +36,8 @@ func (n *Notifier) notifySilence(ctx context.Context, snapshot *state.Snapshot) 
 		first := slices.MinFunc(pools[pool], byUrgency)
 		key, last, since := silenceKey(first, len(pools[pool])), n.silenceNotices[pool], first.GetStatus().GetSince().AsTime()
 		remembered := last.key == key && !last.at.Before(since) // An outage can push the event out of the log.
+		// Skip the pool if this leader remembers sending the same notice, if its last notice is too recent, or if the event log shows
+		// that the notice was sent.
 		if remembered || time.Since(last.at) < silenceNoticeInterval || n.notified(snapshot, pool, key, since) {
 			continue
 		}
@@ -68,6 +70,7 @@ func (n *Notifier) updateUnreachable(snapshot *state.Snapshot) {
 		}
 	}
 	writes, known := snapshot.Diff(n.mark)
+	// On the first call, or if the writes since the last call are not known, scan all machines.
 	if !known || n.unreachable == nil {
 		n.unreachable = map[string]*provisionrv1.Machine{}
 		for m := range snapshot.Machines() {

@@ -57,11 +57,13 @@ func parseSMTP(u *url.URL) (targets []Target, _ error) {
 	}
 	address, _ := netip.ParseAddr(r.host) // A name is not an address.
 	local, policy := r.host == "localhost" || address.IsLoopback(), query.Get("tls")
+	// Without a tls setting, smtp:// requires STARTTLS unless the relay is on this host.
 	r.startTLS = !r.implicitTLS && (policy == "required" || policy == "" && !local)
 	r.port = cmp.Or(u.Port(), r.defaultPort())
 	switch _, badSender := mail.ParseAddress(r.from); {
 	case badSender != nil:
 		return nil, invalid("it has no valid sender")
+	// The tls setting is unknown, or is "none" with smtps://, which always uses TLS.
 	case policy != "" && policy != "required" && (policy != "none" || r.implicitTLS):
 		return nil, invalid("tls must be required or, with smtp://, none")
 	case policy == "none" && r.user != "" && !local:
@@ -70,6 +72,7 @@ func parseSMTP(u *url.URL) (targets []Target, _ error) {
 		return nil, invalid("it has a password but no user")
 	}
 	recipients, err := parseRecipients(strings.Join(query["to"], ","))
+	// Each recipient gets its own copy of the relay.
 	for _, r.to = range recipients {
 		targets = append(targets, r)
 	}

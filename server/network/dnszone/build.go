@@ -135,6 +135,7 @@ func (v *view) zoneConfigs() []zone.Config {
 	for z := range v.s.Zones() {
 		object := z.GetMetadata().GetName()
 		for r := range v.s.Records(object).All() {
+			// apexRecords has already added the records of the zone's own name.
 			if r.GetName() != apexName {
 				add(object, func(z *origin) []zone.Record { return staticData(z.name, r) })
 			}
@@ -168,6 +169,7 @@ func (v *view) zoneConfigs() []zone.Config {
 		addPTR(addr, target)
 	}
 	for addr, target := range v.layout.statics.all() {
+		// A machine's name takes precedence over a static record with the same address.
 		if _, machine := pointers[addr]; !machine {
 			addPTR(addr, target)
 		}
@@ -207,6 +209,7 @@ func (v *view) addMachineRecords(configs map[string]*zone.Config) map[netip.Addr
 // zoneOf returns the zone of a slot's name, or nil if the zone was deleted.
 func (v *view) zoneOf(slot *provisionrv1.Slot) *origin {
 	_, domain, _ := strings.Cut(slot.GetFqdn(), ".")
+	// A zone without a Zone object is an automatic reverse zone, which has no slot names.
 	if z := v.layout.zones[domain]; z != nil && z.object != "" {
 		return z
 	}

@@ -71,6 +71,7 @@ func (t *tracker) markRow(row state.Row) bool {
 	case state.TableNetworks:
 		before, _ := row.Before.(*provisionrv1.Network)
 		after := t.s.Network(row.Name)
+		// Networks determine the reverse zones, so adding or deleting one changes the layout.
 		if before == nil || after == nil {
 			return false
 		}
@@ -79,8 +80,10 @@ func (t *tracker) markRow(row state.Row) bool {
 	case state.TableMembers:
 		before, _ := row.Before.(*provisionrv1.Member)
 		after := t.s.Member(row.Name)
+		// The servers are the name servers of every zone, so their addresses are part of the layout.
 		return before != nil && after != nil && slices.Equal(MemberHosts(before), MemberHosts(after))
 	case state.TablePools:
+		// If the pool changed several times, keep the earlier value from its first row.
 		if _, known := t.pools[row.Name]; !known {
 			t.pools[row.Name], _ = row.Before.(*provisionrv1.Pool)
 		}
@@ -145,9 +148,11 @@ func (t *tracker) markClaim(network, address string, before *provisionrv1.Addres
 		t.addrs[addr.Unmap()] = true
 	}
 	prefix, ok := extraRangeOf(t.layout.networks, cmp.Or(after, before))
+	// The layout stays valid if the address needs no extra range, or is reserved in a range that the layout already has.
 	if !ok || after != nil && t.layout.extraRanges[prefix] {
 		return true
 	}
+	// Otherwise the layout must have the range if, and only if, some address in the range is still reserved.
 	for _, name := range unmanagedNetworks(t.s) {
 		for range t.s.ClaimsIn(name, prefix) {
 			return t.layout.extraRanges[prefix]
@@ -176,6 +181,7 @@ func (t *tracker) updatePool(name string, before, after *provisionrv1.Pool) {
 	if len(before.GetSpec().GetRecords())+len(after.GetSpec().GetRecords()) > 0 {
 		t.statics = true
 	}
+	// The pool kept its zone and roles, so the names of its roles and machines are unaffected.
 	if before != nil && after != nil && !moved && slices.Equal(before.GetSpec().GetRoles(), after.GetSpec().GetRoles()) {
 		return
 	}

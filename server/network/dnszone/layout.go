@@ -68,6 +68,7 @@ func newLayout(s *state.Snapshot, cfg Config) *layout {
 	}
 	defaultZone := s.Zone(s.DefaultZoneName())
 	domain := defaultZone.GetSpec().GetDomain()
+	// Reverse zones take their name servers from the default zone, so there are none without it.
 	if domain == "" {
 		return l
 	}
@@ -79,6 +80,7 @@ func newLayout(s *state.Snapshot, cfg Config) *layout {
 	}
 	l.extraRanges = extraRanges(s, l.networks)
 	for _, name := range reverseOrigins(l.networks, l.classless, l.extraRanges) {
+		// A zone that the user defined takes precedence over the automatic reverse zone of the same name.
 		if l.zones[name] == nil {
 			l.zones[name] = &origin{
 				name: name, ttl: defaultTTL, wanted: requestedSigning(defaultZone), signing: cfg.mode(s, name, requestedSigning(defaultZone)), servers: servers,
@@ -238,6 +240,7 @@ func (l *layout) pointerName(addr netip.Addr) (*origin, string) {
 		octets := addr.As4()
 		return l.zones[own], fmt.Sprintf("%d.%s", octets[3], own)
 	}
+	// An address outside all networks has a PTR record only if it is in one of the extra IPv6 ranges.
 	if !ok {
 		if prefix, err := addr.Prefix(64); err != nil || !addr.Is6() || !l.extraRanges[prefix] {
 			return nil, ""

@@ -78,6 +78,7 @@ func typeText(t zone.Type) string {
 func Data(r zone.Record) string {
 	d := r.Data
 	u16 := binary.BigEndian.Uint16
+	// The length checks make sure that the type's fixed fields are present. Shorter data gets the generic form.
 	switch {
 	case r.Type == zone.TypeA, r.Type == zone.TypeAAAA:
 		if addr, ok := netip.AddrFromSlice(d); ok {

@@ -39,7 +39,7 @@ func List(s *state.Snapshot, q *provisionrv1.ListReachRequest, sees func(pool st
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", q.GetTo()).WithHint("`provisionr get pools` lists them")
 	}
 	var all []*provisionrv1.Reach
-	known := q.GetFrom() == ""
+	sourceFound := q.GetFrom() == ""
 	for pool := range s.Pools() {
 		if name := pool.GetMetadata().GetName(); !sees(name) || q.GetTo() != "" && name != q.GetTo() {
 			continue
@@ -51,12 +51,13 @@ func List(s *state.Snapshot, q *provisionrv1.ListReachRequest, sees func(pool st
 		var hiddenRows []*provisionrv1.Reach
 		for _, from := range t.sources(q.GetFrom()) {
 			if t.hides(from, sees) {
+				// If the request names a hidden source, it gets no rows, exactly like a source that does not exist.
 				if q.GetFrom() == "" {
 					hiddenRows = appendNew(hiddenRows, t.reachRows(source{otherPools, from.Packet}, q))
 				}
 				continue
 			}
-			known = true
+			sourceFound = true
 			all = append(all, t.reachRows(from, q)...)
 			if len(all) > Max {
 				return nil, errs.New(errs.Exhausted, "the answer has more than %d lines", Max).WithHint("ask about one source or one pool")
@@ -64,7 +65,7 @@ func List(s *state.Snapshot, q *provisionrv1.ListReachRequest, sees func(pool st
 		}
 		all = append(all, hiddenRows...)
 	}
-	if !known {
+	if !sourceFound {
 		return nil, errs.New(errs.NotFound, "cannot find source %q", q.GetFrom()).WithHint("give a pool, a machine, network, vpn, outside, or an address")
 	}
 	return all, nil
@@ -77,6 +78,7 @@ func (t *target) hides(from source, sees func(pool string) bool) bool {
 		return false
 	}
 	return !slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
+		// Own marks the rules that Provisionr adds itself. Only the user's rules reveal a pool.
 		return !r.Own && slices.Contains(r.From, firewall.Source{Kind: firewall.Pool, Name: from.Pool})
 	})
 }
@@ -126,6 +128,7 @@ func (t *target) sources(wanted string) []source {
 	if a, err := netip.ParseAddr(wanted); err == nil {
 		return []source{{wanted, t.packetFrom(a.Unmap())}}
 	}
+	// wanted has the form of a slot name, such as web-1.
 	if pool, index := firewall.SplitSlot(wanted); index > 0 {
 		for _, h := range t.topology.Machines(pool) {
 			if h.Slot == wanted {
@@ -180,8 +183,8 @@ func (t *target) ranges() (all []netip.Prefix) {
 }
 
 // poolSources returns a pool as one source, or its machines separately if the rules treat them differently.
-func (t *target) poolSources(p firewall.Peer, apart bool) []source {
-	apart = apart || p.Spread() || slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
+func (t *target) poolSources(p firewall.Peer, mayDiffer bool) []source {
+	mayDiffer = mayDiffer || p.Spread() || slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
 		return slices.ContainsFunc(r.From, func(s firewall.Source) bool { return s.Kind == firewall.Machine })
 	})
 	whole := source{p.Name, firewall.Packet{Pool: p.Name, From: p.Network.Addr()}}
@@ -190,7 +193,7 @@ func (t *target) poolSources(p firewall.Peer, apart bool) []source {
 		whole.From = h.Addresses[0]
 		all = append(all, source{h.Slot, firewall.Packet{Pool: p.Name, Slot: h.Slot, From: h.Addresses[0]}})
 	}
-	if !apart || len(all) < 2 || !t.rulesDistinguish(all) {
+	if !mayDiffer || len(all) < 2 || !t.rulesDistinguish(all) {
 		return []source{whole}
 	}
 	return all
@@ -259,12 +262,15 @@ func (t *target) reachRows(from source, q *provisionrv1.ListReachRequest) (all [
 			if protocol == firewall.All {
 				r.Protocol = otherProtocols
 			}
+			// A cloud firewall must admit the packet too, unless the packet travels inside the VPN tunnel.
 			if len(t.groups) > 0 && !packet.VPN {
 				r.Cloud = t.cloudVerdict(packet)
 				r.Open = r.Open && r.Cloud == "open"
 			}
 			switch {
+			// Omit closed ports, unless the request asks about a specific port.
 			case !r.Open && q.GetPort() == 0:
+			// These ports directly follow those of the previous row, with the same result: extend that row.
 			case last != nil && last.Last+1 == r.First && last.Rule == r.Rule && last.Cloud == r.Cloud:
 				last.Last = r.Last
 			default:

@@ -44,6 +44,7 @@ func Judge(before, after *state.Snapshot) (verdicts []Verdict) {
 		}
 		for i, from := range own {
 			oldFrom, hadFrom := endBefore(from)
+			// A missing route to the servers is reported only for a place that the change adds.
 			if route := toServers(after, from.At); !route.Exists && !hadFrom {
 				verdicts = append(verdicts, Verdict{From: from, Route: route})
 			}
@@ -69,6 +70,7 @@ func toServers(s *state.Snapshot, at state.Place) Route {
 	}
 	var home string
 	for _, endpoint := range endpoints {
+		// An endpoint that is in no known network, such as a public address or a host name, is assumed to be reachable.
 		if home = networkOf(s, endpoint); home == "" || Routed(s, home, at.Network) {
 			return Route{Exists: true}
 		}

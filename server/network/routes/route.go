@@ -40,6 +40,7 @@ func endsOf(s *state.Snapshot, p *provisionrv1.Pool) (ends []End) {
 		ends = append(ends, End{name, at, there.GetVpn(), hasPublicAddress(there.GetPlacement())})
 	}
 	for _, at := range s.OccupiedPlaces(name) {
+		// The first machine represents all of the pool's machines in this place.
 		for m := range s.MachinesIn(name, at) {
 			if !slices.Contains(named, at) {
 				ends = append(ends, EndOf(s, m))
@@ -111,6 +112,7 @@ func routeThroughVpn(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) Route {
 		return Route{true, "through vpn " + name, check}
 	case slices.ContainsFunc(relays, func(r End) bool { return CanConnect(s, vpn, r, a) && CanConnect(s, vpn, r, b) }):
 		return Route{true, "through a relay of vpn " + name, check}
+	// The machines would connect directly (a full mesh), but neither side can accept the connection.
 	case mesh:
 		return Route{
 			How:    fmt.Sprintf("neither side can open a connection of vpn %s to the other, and no relay is within reach of both", name),
@@ -132,6 +134,8 @@ func Joins(vpn *provisionrv1.Vpn, x, y string) bool {
 // CanConnect reports whether one of two ends can open a WireGuard connection to the other.
 func CanConnect(s *state.Snapshot, vpn *provisionrv1.Vpn, a, b End) bool {
 	routed, joined := Routed(s, a.At.Network, b.At.Network), Joins(vpn, a.At.Network, b.At.Network)
+	// An end accepts connections if it is not behind NAT and the other end can reach it: over routes, or at its public address if the
+	// Vpn joins the two networks.
 	accepts := func(e End) bool { return !e.Vpn.GetBehindNat() && (routed || joined && e.Public) }
 	return accepts(a) || accepts(b)
 }

@@ -34,12 +34,14 @@ func (q *objectCheck) checkAccount(ctx context.Context) {
 	switch {
 	case err != nil && !errs.Is(err, errs.Unsupported):
 		q.warn("cannot tell whether provider %s would stay in its account: %s", name, err)
+	// The account stays the same.
 	case newAccount == oldAccount:
 	case machines == 0:
 		left, err := q.checker.RemainsAt(ctx, q.snapshot, name)
 		if what := left.Describe(err); what != "" {
 			q.change.Losses = append(q.change.Losses, fmt.Sprintf("it leaves behind in account %s: %s", oldAccount, what))
 		}
+	// The accounts differ, which is acceptable only if the new settings still find the machines.
 	case !findsMachines(ctx, q.snapshot, name, trial):
 		q.fail(errs.Invalid, "these settings reach account %s, but its %d machines are in %s and would no longer be found; "+
 			"create another Provider and move the pools to it", newAccount, machines, oldAccount)

@@ -146,6 +146,7 @@ func verdictOf(m *provisionrv1.Machine, i provider.Instance, duplicate bool) str
 	switch {
 	case i.State == provider.Gone, m != nil && phase == provisionrv1.Phase_PHASE_TERMINATING:
 		return verdictExpected
+	// No instance should exist: the machine is unknown, gone or not launched yet, or already has another instance.
 	case m == nil, phase == provisionrv1.Phase_PHASE_GONE, duplicate, phase == provisionrv1.Phase_PHASE_PENDING:
 		return verdictOrphan
 	case !strings.EqualFold(m.GetStatus().GetProviderId(), i.ProviderID) && m.GetStatus().GetProviderId() != "":

@@ -54,6 +54,7 @@ func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.
 		if i.GetReady() {
 			e.State = fmt.Sprintf("image, %d GiB", i.GetSizeGib())
 		}
+		// The image is being built or is ready (the later phases mean discarded), and a pool can use it.
 		if b, need := snapshot.Bake(i.GetMachine()), needs[i.GetKey()]; b != nil && b.GetPhase() <= raftlogv1.Bake_PHASE_READY && need != nil {
 			e.Verdict, e.Pools = verdictCached, need.Pools
 		}
@@ -75,6 +76,7 @@ func (q *objectCheck) checkBake(ctx context.Context, p provider.Provider, wish *
 	}
 	wish = proto.CloneOf(wish)
 	wish.Bakes = true
+	// If the pool's offer uses its pinned base image, check baking on that same image.
 	if pinned := q.pinnedImage(); pinned != nil && len(base.GetChoices()) > 0 && base.GetChoices()[0].GetImage() == pinned.GetId() {
 		wish = provider.WithImage(wish, pinned.GetId())
 	}

@@ -220,6 +220,7 @@ func (c *accountCheck) checkRouteToServers(seed *provisionrv1.Seed, err error) {
 	}
 	dialled := "machines dial " + strings.Join(seed.GetApiEndpoints(), ", ") + " and " + strings.Join(seed.GetAgentEndpoints(), ", ")
 	switch stranded := state.CheckServersReachable(c.wish.GetNetwork().GetMetadata().GetName(), seed); {
+	// The machines run on a server's own host, so they need no route to it.
 	case c.provider.Capabilities().HostBound:
 		c.findings.OK(provider.Route, subject, dialled)
 	case stranded != nil:

@@ -38,6 +38,7 @@ func (q *objectCheck) checkFirewallGroup(ctx context.Context, p provider.Provide
 	for _, line := range plan.Lines() {
 		q.addInfo("firewall: %s", line)
 	}
+	// The request changes no rule, so the difference is drift at the provider.
 	if q.unchanged && maps.Equal(was, wanted.Texts()) {
 		q.warn("its firewall group at %s differs from the manifest; the servers correct that within ten minutes, with or without an apply", name)
 		return
@@ -126,10 +127,13 @@ func (d *Checker) checkUnchangedPools(ctx context.Context, m *plan.Plan) {
 		switch {
 		case !plan.HasGroup(after, pool), pool.GetMetadata().GetDeleted() != nil:
 			continue
+		// The request lists the pool. If it also changes the pool, Check has already covered it.
 		case changeOfPool[name] != nil:
 			if changeOfPool[name].Action != plan.None {
 				continue
 			}
+		// The request does not list the pool. Skip it if nothing changes, time has run out, the caller may not see it, or its rules
+		// stay the same.
 		case cause == nil, ctx.Err() != nil, !m.Sees(name), sameGroups(snapshot, after, pool):
 			continue
 		}

@@ -199,6 +199,7 @@ func (q *objectCheck) checkOffer(ctx context.Context, p provider.Provider, netwo
 	wish := q.snapshot.WishOf(q.pool, network)
 	wish.Count = shareOf(q.wholePool, name)
 	offer, err := q.pinnedOffer(ctx, p, wish)
+	// A pool that can fall back to other providers need not fit into this one's quota, so retry without the number of machines.
 	if provider.KindOf(err) == provider.QuotaExceeded && state.FallsBack(q.wholePool) {
 		quotaErr := err
 		if offer, err = q.pinnedOffer(ctx, p, q.snapshot.WishOf(q.pool, network)); err == nil {
@@ -258,6 +259,7 @@ func (q *objectCheck) recordProviderError(name, what string, err error) {
 		q.warn("provider %s: %s", name, why) // No machine is launched yet, and the servers may get credentials later.
 	case errs.Is(err, errs.Invalid), kind == provider.Invalid, kind == provider.NotFound, kind == provider.Unauthorized:
 		q.fail(errs.Invalid, "provider %s: %s", name, why)
+	// An exceeded quota rejects the plan only if machines must be launched and cannot go to another provider.
 	case kind == provider.QuotaExceeded && q.grows && !state.FallsBack(q.wholePool):
 		q.fail(errs.Exhausted, "provider %s: %s", name, why)
 	case kind == provider.QuotaExceeded, kind == provider.NoCapacity:

@@ -48,6 +48,7 @@ func (d *Checker) RemainsAt(ctx context.Context, snapshot *state.Snapshot, name 
 		if err != nil {
 			return r, err
 		}
+		// An instance without a machine record counts as this provider's.
 		if at := snapshot.Machine(i.MachineID).GetSpec().GetProvider(); i.State != provider.Gone && cmp.Or(at, name) == name {
 			r.instances = append(r.instances, i.ProviderID)
 		}

@@ -24,6 +24,7 @@ func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 			predecessorEvents, poolEvents = nil, []*provisionrv1.Event{e} // Earlier events concern another pool of this name.
 		case reason == "PoolChanged", reason == "PoolScaled":
 			poolEvents = append(poolEvents, e)
+		// Before the machine's own first event, events about its slot concern a predecessor.
 		case len(own) == 0 && e.GetSlot() == m.GetSpec().GetSlot() && explainsDeparture(reason):
 			// Keep only the events of the most recent predecessor.
 			predecessorEvents = append(slices.DeleteFunc(predecessorEvents, func(p *provisionrv1.Event) bool { return p.GetMachine() != e.GetMachine() }), e)

@@ -15,6 +15,7 @@ import (
 func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	slot, r := m.GetSpec().GetSlot(), replace.Of(snapshot, m, time.Time{})
 	switch {
+	// Recovers means that m is a recovery machine: see abandonRecoveryEffect.
 	case r.Recovers:
 		return fmt.Sprintf("%s is replaced now, and %s", slot, abandonRecoveryEffect(snapshot, m))
 	case r.Block != nil:
@@ -50,6 +51,7 @@ func abandonRecoveryEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) st
 func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, decision replace.Decision) {
 	holder, replacement := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
 	switch {
+	// The holder was started where the slot's data is (Recovers), but the spec does not say where that data should go.
 	case decision.Recovers && decision.Block.Ambiguous():
 		line.Reason += "; " + decision.Block.String()
 	case decision.Recovers:
@@ -67,6 +69,7 @@ func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot
 	}
 	status, wait := replacement.GetStatus(), p.GetRollout().GetWait()
 	progress := fmt.Sprintf("its replacement at %s is %s", state.PlaceOf(replacement), state.PhaseName(status.GetPhase()))
+	// The leader removes a replacement's deadline once it is prepared to take over.
 	prepared := status.GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && status.GetDeadline() == nil && status.GetFailure() == nil
 	switch {
 	case status.GetFailure() != nil:

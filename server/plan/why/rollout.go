@@ -124,6 +124,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		}
 	}
 	for slot := range view.Slots() {
+		// Pick one slot that a person holds, preferably one that still lacks the change.
 		if slot.HeldByHand() && (e.held.Hold == nil || !slot.UpToDate) {
 			e.held = slot
 		}
@@ -169,8 +170,10 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		out.State, out.Reason, out.Since = machineProven, findings.Held(slot.Hold), s.GetProvenAt()
 	case slot.HeldByHand():
 		out.State, out.Reason, out.Since, out.Deadline = machineHeld, findings.Held(slot.Hold), slot.Hold.GetSince(), nil
+	// A hold that no person has placed belongs to the workflow run that has the machine's turn.
 	case slot.Hold != nil:
 		out.State, out.Reason, out.Since, out.Deadline = machineTurn, findings.Held(slot.Hold), slot.Turn.GetSince(), nil
+	// The machine is in audit mode, in which its agent only reports differences.
 	case findings.Audits(slot.Failure):
 		out.State, out.Reason = machineWaiting, slot.Failure.GetCause()
 	case slot.Down && starting == nil:
@@ -182,6 +185,7 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		out.State, out.Reason, out.Since = machineFailing, message, slot.Failure.GetSince()
 	case slot.Turn != nil:
 		out.State, out.Reason, out.Since = machineTurn, slot.Turn.GetReason(), slot.Turn.GetSince()
+	// A service is not up yet, but still has time to start.
 	case starting != nil:
 		out.State, out.Reason, out.Since, out.Deadline = machineChanging, message, slot.Failure.GetSince(), starting
 	case s.GetReboot() != nil:
@@ -195,8 +199,10 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		}
 	case interrupts != "":
 		out.State, out.Reason, out.Since = machineWaiting, interrupts, nil
+	// No wave has reached this machine yet.
 	case slot.Wanted != generation:
 		out.State, out.Reason, out.Since = machineHeld, "it keeps its previous configuration for now", nil
+	// The machine is not healthy in one of its load balancers yet.
 	case slot.Unbalanced != nil:
 		out.State, out.Reason, out.Since = machineChanging, "it is ready", slot.Unbalanced.GetSince()
 	case !slot.UpToDate:
@@ -284,6 +290,7 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		e.setState(RolloutPaused, r.GetPaused(), e.history.paused)
 		e.Next = untilResumed
 		e.addRemedy("continues the rollout", "provisionr rollout resume %s", e.Pool)
+	// The cluster was restored from a snapshot, and waits for an operator to resume it.
 	case e.snapshot.Recovering() && !complete:
 		e.setState(RolloutPaused, state.RecoveryWait, e.snapshot.Cluster().GetRecovery().GetStarted())
 		e.addRemedy("shows what differs from the snapshot, and asks", "provisionr cluster resume")
@@ -339,6 +346,7 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		if m := e.snapshot.Machine(changing.GetId()); findings.Leaves(m) {
 			e.Next = afterLeaving(e.pool, m)
 		}
+	// The hold is the obstacle if the leader waits for that slot, or if it has published no reason and the slot lacks the change.
 	case e.held.Hold != nil && (wait.GetSlot() == e.held.Name || (wait == nil && !e.held.UpToDate)):
 		e.setState(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
 		e.Next = "the rollout continues when the hold ends"
@@ -352,6 +360,7 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 	case waiter != nil:
 		e.setState(RolloutProgressing, fmt.Sprintf("%s waits until it may be interrupted: %s", waiter.GetMachine(), waiter.GetReason()), nil)
 		e.Next = "that happens as soon as the pool's safety, checks and windows allow"
+	// All machines have the change, but the pool is not settled yet, for example because a removed machine still exists.
 	case e.Done == e.Size:
 		e.setState(RolloutProgressing, settled.GetMessage(), nil)
 		e.Next = "the rollout ends once that has changed"

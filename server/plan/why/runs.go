@@ -49,6 +49,7 @@ func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineSte
 	s, slot, name := t.Snapshot, findings.Name(m), m.GetSpec().GetPool()
 	pool, status := s.Pool(name), m.GetStatus()
 	switch {
+	// The machine is already being interrupted or removed, so only a load balancer can be delaying it.
 	case pool == nil, status.GetTurn() != nil, status.GetReboot() != nil, findings.Leaves(m):
 		return TurnWait{Cause: poolview.BalancerWait(s, m)}
 	case status.GetHold() != nil:
@@ -89,6 +90,7 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 	limit := fmt.Sprintf("safety.maxUnavailable is %d", view.Budget.Max)
 	for slot := range view.Slots() {
 		switch {
+		// A slot is the cause only if the disruption budget is used up and the slot is out of service.
 		case view.Budget.MayInterrupt(), !slot.OutOfService():
 		case slot.HeldByHand():
 			return TurnWait{limit + ", and " + slot.Name + " is held", findings.HoldRemedy(slot.Name, slot.Hold)}
@@ -118,6 +120,7 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 // describe returns a sentence that explains why w's run is waiting for a machine's turn, or "" if it is not. It also appends the
 // suggested command to remedies.
 func (t *TurnWaits) describe(w state.Work, remedies *[]*provisionrv1.Remedy) string {
+	// No run wants the machine, or the run has finished with it (Settles).
 	if w.Run == nil || w.Settles {
 		return ""
 	}

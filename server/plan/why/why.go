@@ -180,10 +180,12 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{replace}
 	case status.GetHold() != nil:
 		return []*provisionrv1.Remedy{findings.HoldRemedy(id, status.GetHold())}
+	// The machine should be deleted, but that loss has not been approved.
 	case refusal >= 0:
 		return []*provisionrv1.Remedy{{Command: status.GetWarnings()[refusal].GetCommand(), Effect: "lets it be deleted"}}
 	case findings.Audits(status.GetFailure()):
 		return findings.AuditRemedies(id)
+	// A static provider launches nothing: it waits for an operator to adopt a machine.
 	case phase <= provisionrv1.Phase_PHASE_BOOTING && s.Provider(m.GetSpec().GetProvider()).GetSpec().GetStatic() != nil:
 		return []*provisionrv1.Remedy{remedy("machine adopt "+id+" --address ADDRESS", "prints the command that joins an existing machine")}
 	case phase <= provisionrv1.Phase_PHASE_LAUNCHING:
@@ -213,6 +215,7 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 			all = append(all, audit, remedy("delete machine "+id, effect))
 		}
 		return all
+	// This machine's failure has halted the rollout.
 	case phase == provisionrv1.Phase_PHASE_DEGRADED && s.Pool(pool).GetRollout().GetFailed() == m.GetSpec().GetSlot():
 		// A replacement would get the same generation.
 		return []*provisionrv1.Remedy{rollout, remedy("rollout undo "+pool, "takes the change back that it fails with"), logs}

@@ -32,6 +32,7 @@ func (t *providerWorker) advance(ctx context.Context, s *state.Snapshot, b *raft
 	switch phase := b.GetPhase(); {
 	case phase < raftlogv1.Bake_PHASE_READY:
 		return t.build(ctx, s, b, need)
+	// The bake has ended, but its temporary machine may still exist. terminate clears Launch.
 	case b.GetLaunch() != nil:
 		return t.terminate(ctx, b)
 	case phase == raftlogv1.Bake_PHASE_READY:
@@ -60,6 +61,7 @@ func (t *providerWorker) build(ctx context.Context, s *state.Snapshot, b *raftlo
 		return t.discard(ctx, b, true, t.timeoutReason(ctx, b))
 	case b.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING && t.poolMachineNeedsCapacity(s):
 		return t.discard(ctx, b, false, "a pool's machine may need its room")
+	// The remaining cases are the steps of a bake, one in each pass. None applies while the machine is installing.
 	case b.GetLaunch().GetChoice() == nil:
 		err = t.completeLaunchRequest(ctx, s, b, need.Recipe)
 	case b.GetProviderId() == "":
@@ -102,6 +104,7 @@ func (t *providerWorker) capture(ctx context.Context, s *state.Snapshot, b *raft
 		MachineID: b.GetId(), ProviderID: b.GetProviderId(), Key: b.GetKey(), Labels: s.Provider(t.providerName).GetSpec().GetTags(),
 	})
 	switch {
+	// Held means that the caller only has to wait: the image is not finished yet.
 	case provider.KindOf(err) == provider.Held:
 		t.captureAt = time.Now().Add(cmp.Or(provider.AfterOf(err), pollInterval))
 		t.dueOrSchedule(t.captureAt)
@@ -114,6 +117,7 @@ func (t *providerWorker) capture(ctx context.Context, s *state.Snapshot, b *raft
 
 // terminate deletes the baking machine. The control loop then deletes its firewall group.
 func (t *providerWorker) terminate(ctx context.Context, b *raftlogv1.Bake) error {
+	// Without a chosen offer, no launch was ever requested.
 	if b.GetLaunch().GetChoice() != nil {
 		p, err := t.provider(ctx)
 		if err == nil && t.Store.Read().FeatureLevel() >= state.LevelLosses {
@@ -149,6 +153,7 @@ func (t *providerWorker) obsoleteReason(s *state.Snapshot, b *raftlogv1.Bake, ne
 		return reasonUnneeded
 	case ready != b:
 		return "a newer one is ready"
+	// The image has expired, and either no successor will be baked or the latest attempt has failed.
 	case t.dueOrSchedule(b.GetCreated().AsTime().Add(need.RebakeAfter)) && (need.Recipe == nil || latest.GetFailed()):
 		return "it is older than rebakeAfter"
 	}
@@ -172,6 +177,7 @@ func (t *providerWorker) cleanUp(ctx context.Context, s *state.Snapshot, b *raft
 			return t.retryIfBlocked(err)
 		}
 	}
+	// Only a failed bake is kept on record, because it delays the next attempt.
 	if !b.GetFailed() {
 		return t.record(ctx, &raftlogv1.RecordBake{Bake: b, Forget: true})
 	}

@@ -146,6 +146,7 @@ func (e *examiner) addIndex(ctx context.Context, index *agentv1.SignedIndex) err
 		e.rejections = append(e.rejections, fmt.Sprintf("a package list of suite %.64q is not valid: %v", suite, err))
 		return nil
 	}
+	// A package for which the manifest names a repository is accepted only from a list that this repository has signed.
 	maps.DeleteFunc(found, func(name string, _ []byte) bool {
 		origin := e.packages[name].repository
 		return origin != "" && !slices.Contains(signers, origin)

@@ -97,6 +97,7 @@ func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
 		if p.GetMetadata().GetDeleted() != nil {
 			continue
 		}
+		// Automatic upgrades are suspended while the cluster waits to be resumed after a restore (Recovering).
 		if wantsAutoUpgrades(p) && !s.Recovering() {
 			needed[t] = true
 			if l.isDue(t, maxUpgrading) && mayUpgrade(s, p) && len(candidates(s, p, connected())) > 0 {
@@ -121,6 +122,7 @@ func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
 			}
 		}
 	}
+	// Cancel a running task that is not needed any more. A later pass deletes it, once finish has cleared its cancel function.
 	maps.DeleteFunc(l.tasks, func(t task, p *taskState) bool {
 		if !needed[t] && p.cancel != nil {
 			p.cancel()
@@ -160,6 +162,8 @@ func (l *loop) finish(o outcome) {
 	p := l.tasks[o.task]
 	delete(l.busy, o.pool)
 	pause := upgradeEvery
+	// Generation 0 is an automatic upgrade. Any other task always backs off as if it had failed, because a successful one is not run
+	// again.
 	if o.generation != 0 {
 		pause = min(firstRetry<<min(p.failures, 10), lastRetry)
 		p.failures++

@@ -126,6 +126,7 @@ func (r *Resolver) resolve(ctx context.Context, p *provisionrv1.Pool, q *agentv1
 		switch {
 		case err != nil:
 			firstErr = cmp.Or(firstErr, err)
+		// The previous lock still matches the spec, and the result has no new versions.
 		case state.LockFits(previous, p.GetSpec()) && !hasUpgrades(previous, lock):
 			return previous, nil
 		default:

@@ -30,6 +30,8 @@ func (ps *poolState) upgradeOldAgents(p *planner) {
 			continue
 		}
 		id, pool := m.GetMetadata().GetName(), ps.name
+		// This agent has already been asked to upgrade. Wait for it, or warn once its time is up. In both cases, start no other
+		// upgrade.
 		if asked := p.memoryOf(id).Upgraded; !asked.IsZero() {
 			if ps.upgrading = !p.due(asked.Add(UpgradeGrace)); !ps.upgrading {
 				p.warn("AgentOutdated", pool, m, fmt.Sprintf("the agent of %s is of an earlier release and could not be upgraded: %s; run `%s`",
@@ -38,6 +40,7 @@ func (ps *poolState) upgradeOldAgents(p *planner) {
 			return
 		}
 		program := p.AgentProgram(state.Architecture(m))
+		// Pick the first connected agent for which the servers have a different binary than the one that it runs.
 		if next == nil && p.Presence[id].Connected && program != nil && hex.EncodeToString(program) != m.GetStatus().GetAgent().GetProgram() {
 			next = m
 		}
@@ -68,6 +71,7 @@ func (ps *poolState) agentTooOld(p *planner, m *provisionrv1.Machine) bool {
 	if agent == nil || agent.GetLevel() >= p.Snapshot.FeatureLevel() {
 		return false
 	}
+	// The machine has disks to enlarge, which this agent cannot do.
 	if agent.GetLevel() < state.LevelGrowth && len(p.replaceDecision(ps, m).Growths) > 0 {
 		return true
 	}

@@ -30,6 +30,7 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 		switch stage := s.Turn.GetStage(); {
 		case p.busy[s.Machine]: // The plan already has an action for this machine.
 		case stage == provisionrv1.Turn_STAGE_LEAVING && balanced && s.Works() && healthyInBalancer(s.Holder): // It still serves, so wait.
+		// The connections have drained, so the machine may apply its change.
 		case stage == provisionrv1.Turn_STAGE_LEAVING && p.due(poolview.DrainedAt(p.Snapshot, s.Holder, s.Turn.GetSince().AsTime())):
 			p.addTurnAction(StageTurn, s.Holder, provisionrv1.Turn_STAGE_UNSPECIFIED)
 		case stage == provisionrv1.Turn_STAGE_RETURNING && s.Want.Kind == rollout.InPlace:
@@ -49,6 +50,7 @@ func healthyInBalancer(m *provisionrv1.Machine) bool {
 // turn moves to the RETURNING stage instead.
 func (p *planner) endTurn(ps *poolState, m *provisionrv1.Machine) {
 	switch {
+	// No load balancer is still missing the machine.
 	case ps.view.Slot(m.GetSpec().GetIndex()).Unbalanced == nil:
 		p.addTurnAction(EndTurn, m, provisionrv1.Turn_STAGE_UNSPECIFIED)
 	case m.GetStatus().GetTurn().GetStage() != provisionrv1.Turn_STAGE_RETURNING:
@@ -72,6 +74,7 @@ func (p *planner) awaitsBalancerDrain(m *provisionrv1.Machine) bool {
 // machine, which is marked as deleted but still gets requests.
 func (p *planner) mustDrainBeforeHandOver(s *slot) bool {
 	justDeleted := poolview.Serves(s.holder) && healthyInBalancer(s.holder)
+	// A replacement in standby may not run its services beside the holder, so the hand-over would stop the holder's.
 	return s.replacement.GetStatus().GetStandby() != nil && s.holder.GetMetadata().GetDeleted() != nil &&
 		(justDeleted || p.awaitsBalancerDrain(s.holder))
 }

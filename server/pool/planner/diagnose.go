@@ -100,6 +100,7 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	// Some failed proofs do not affect readiness, such as a timer's failed job or a certificate that is about to expire.
 	for proof := range p.Snapshot.Proofs(id) {
 		if proof.GetFailure() != nil && proof.GetObserver() == id && poolview.Objection(proof, nil) == nil {
+			// A port problem that fails the change is reported as the machine's failure instead.
 			if v, _ := p.judgeEndpoint(ps.activePool(p, m), m, proof); v == proven {
 				add(state.ShallowCopy(proof.GetFailure()), proof.GetAt())
 			}

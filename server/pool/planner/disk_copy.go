@@ -91,6 +91,7 @@ func (s *slot) copyProgress() string {
 // planAbortCopy plans to return a holder to service if the final pass of its copy cannot start, has failed or has timed out. It reports
 // whether it planned that.
 func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
+	// Standby is when the holder was told to stop its services for the final pass. It is nil before that.
 	since := s.holder.GetStatus().GetStandby()
 	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed && p.Snapshot.FeatureLevel() >= state.LevelMounts
 	if since == nil && !cannotBegin {
@@ -110,6 +111,7 @@ func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
 		why = "its agent fell silent in the final pass; " + lostHolderAdvice
 	case c.GetError() != "":
 		why = c.GetError()
+	// Nothing has failed, and the final pass still has time. The cases below explain a timeout.
 	case !p.due(since.AsTime().Add(limit)):
 		return false
 	case !p.servicesStopped(ps, s):

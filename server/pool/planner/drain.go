@@ -52,6 +52,8 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	case !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()): // Wait for the drain.
 	case ps.needsReconfiguration(m) && !ps.allUpToDate(p): // Wait for the remaining members.
 	case !p.jobEnded(ps, m): // Wait for the running job.
+	// The slot is moving, so the machine stays until its replacement takes over. advanceMove continues from s.drained, unless the copy
+	// is aborted.
 	case s.awaitsReplacement(m) && !p.diedDraining(ps, m):
 		s.drained = !p.planAbortCopy(ps, s)
 	default:
@@ -92,7 +94,9 @@ func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Tim
 		return false, false
 	}
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
+	// The command is needed if there is one, it has not ended during this drain (Left), and leaveWithin has not passed.
 	runCommand = len(policy.GetBeforeLeaving()) > 0 && !p.memoryOf(id).Left.After(since) && !p.due(clientsGoneAt.Add(leaveWithin(policy)))
+	// Wait for the drain's workflows until leaveWithin has passed, or without limit if mustDrain is set.
 	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(clientsGoneAt.Add(leaveWithin(policy)))) {
 		if workflow, _ := p.Snapshot.PendingDrain(m); workflow != "" {
 			return false, runCommand && p.reclaimed(m) // Otherwise the command follows the workflows.

@@ -103,6 +103,7 @@ func (p *planner) planFirewalls() {
 // groups.
 func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, groups int) {
 	listing, network := p.Listings[c.Provider], p.Snapshot.Network(c.Network)
+	// Grouped means that the provider has firewall groups at all. That is known only once it has listed its instances.
 	if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.networkUsable(network) {
 		return
 	}
@@ -139,6 +140,7 @@ func (p *planner) groupUnused(providerName, name string) bool {
 			}
 			continue
 		}
+		// Keep the group until the machine has been gone for as long as the provider's lists may lag (SettleWindow).
 		if m.GetStatus().GetPhase() != gone || !p.due(m.GetStatus().GetSince().AsTime().Add(listing.Capabilities.SettleWindow)) {
 			return false
 		}

@@ -43,6 +43,7 @@ func (p *planner) planHold(m *provisionrv1.Machine) {
 		reason = "MachineUnreachable"
 	}
 	down := status.GetPhase() == degraded || status.GetPhase() == unreachable
+	// The machine went down before its maintenance ended (released), and the grace period has not brought it back.
 	if down && status.GetSince().AsTime().Before(released) && p.now.Before(released.Add(reportWithin)) && !p.inMaintenanceOrGrace(m) {
 		p.warn(reason, m.GetSpec().GetPool(), m, m.GetSpec().GetSlot()+" is still "+state.PhaseName(status.GetPhase())+" after its maintenance")
 	}
@@ -51,6 +52,7 @@ func (p *planner) planHold(m *provisionrv1.Machine) {
 // stepAwaitsAgentUpgrade reports whether a workflow step on m must wait for an agent upgrade, because the agent is too old to support holds.
 func (ps *poolState) stepAwaitsAgentUpgrade(p *planner, m *provisionrv1.Machine) bool {
 	w, wanted := p.works[m.GetMetadata().GetName()]
+	// The step has neither started nor finished (Settles) on this machine, which has no turn for it yet.
 	waits := wanted && !w.Running() && !w.Settles && m.GetStatus().GetTurn() == nil
 	return waits && p.Snapshot.FeatureLevel() >= state.LevelHolds && m.GetStatus().GetAgent() != nil && !p.Snapshot.CanHold(m)
 }

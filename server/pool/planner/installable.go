@@ -42,6 +42,8 @@ func (p *planner) awaitsInstallCheck(ps *poolState, m *provisionrv1.Machine) boo
 func (p *planner) installWarning(ps *poolState, s *slot) *provisionrv1.Failure {
 	m, id := s.holder, s.holder.GetMetadata().GetName()
 	work := p.works[id]
+	// The check matters only if the machine is deleted before its successor starts: by the rollout, or by a workflow's replace step
+	// that has not finished (Settles).
 	deletedFirst := s.Cause != replace.None && s.Order == replace.DeleteFirst || work.Action == "replace" && !work.Settles
 	if !deletedFirst || !poolview.Works(m) {
 		return nil

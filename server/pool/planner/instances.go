@@ -47,6 +47,7 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	if readdressed {
 		set.PublicAddress = instance.Public.String()
 	}
+	// In an unmanaged network the provider assigns the addresses, so copy those too.
 	if !p.Snapshot.Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged() && instance.Address.IsValid() {
 		set.Address, set.Address6 = instance.Address.Unmap().String(), Address6(instance)
 	}

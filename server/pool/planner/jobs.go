@@ -84,8 +84,11 @@ func (p *planner) diedDraining(ps *poolState, m *provisionrv1.Machine) bool {
 	if !known || seen.Connected || !listing.Known || !p.due(seen.SilentSince.Add(ps.safety.silentAfter)) {
 		return false
 	}
+	// The agent has been disconnected for silentAfter, and the provider confirms that the machine is not running.
 	if p.stopped(m) && p.dueWithRecentList(listing, seen.SilentSince.Add(ps.safety.silentAfter)) {
 		return true
 	}
+	// Without that confirmation, wait much longer. Also rule out an outage, and that the agent is connected to an unresponsive server
+	// (Unsure).
 	return !seen.Unsure && p.due(seen.SilentSince.Add(runningSilenceFactor*ps.safety.silentAfter)) && p.outageWaitReason(ps, m) == ""
 }

@@ -39,6 +39,8 @@ func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine)
 // because the replacement starts from that backup. It also plans the backup.
 func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
 	m := s.holder
+	// Do not wait if the provider has announced that it will take the machine away, or if the replacement does not restore a backup
+	// while the holder still serves.
 	if s.Announced != "" || !poolview.RestoresEarly(ps.pool, s.Decision) {
 		return false
 	}
@@ -119,6 +121,7 @@ func (p *planner) addBackUp(m *provisionrv1.Machine, deadline time.Time) {
 // nextBackupAttempt returns when an attempt that has failed may be repeated.
 func (p *planner) nextBackupAttempt(m *provisionrv1.Machine) time.Time {
 	ended := m.GetStatus().GetLastBackup().GetEnded().AsTime()
+	// The backup stops services (backups.stop) on a machine that is not leaving yet, so retry less often.
 	if len(p.backupsOf(m).GetStop()) > 0 && !poolview.StaysForLastBackup(p.Snapshot, m) {
 		return ended.Add(stopAgainAfter)
 	}
@@ -132,6 +135,7 @@ func (p *planner) lastBackupWarning(m *provisionrv1.Machine) *provisionrv1.Failu
 	if cause == "" || !poolview.GetsLastBackup(p.Snapshot, m) || poolview.DataOutlives(p.Snapshot, m) {
 		return nil
 	}
+	// The retry is long overdue, so nothing is asking for this backup any more.
 	if !state.LastBackupRuns(m) && p.due(p.nextBackupAttempt(m).Add(backUpAgainAfter)) {
 		return nil
 	}

@@ -56,6 +56,7 @@ func (p *planner) launch(ps *poolState, m *provisionrv1.Machine) {
 		p.beginLaunch(ps, m)
 	case !p.passed(m.GetStatus().GetDeadline()):
 		p.add(Action{Op: Launch, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Attempt: m.GetStatus().GetAttempt()})
+	// The deadline has passed. If the record was restored from a snapshot, this call plans a new deadline. Otherwise the machine fails.
 	case !p.extendAfterRestore(m):
 		p.fail(m, "the provider did not launch it in time")
 	}

@@ -25,6 +25,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	case gone:
 		// Until the slot serves again, the record says which disks it last served from.
 		needed := state.Served(m) && ps.slots[m.GetSpec().GetIndex()].row.GetDisksWith() != nil
+		// Keep the record for a while if the machine may still be registered with a load balancer.
 		if !needed && len(status.GetLoadBalancers()) > 0 {
 			needed = !p.due(status.GetSince().AsTime().Add(forgetMemberAfter))
 		}
@@ -53,10 +54,13 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		p.recordNotice(m)
 		p.drain(ps, m)
 		return
+	// Each call handles a special case, and reports whether it applied: the provider is taking a spot machine back, or the machine has
+	// a newer configuration than the restored state.
 	case p.planReclaim(ps, m), p.planAheadOfRestore(m):
 		return
 	case status.GetHold() != nil:
 		p.recordNotice(m) // A machine on hold is not removed, but its phase is still updated below.
+	// The slot was scaled away, the pool has not grown back to include it, and the deletion lacks no approval.
 	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && !ps.rejoins(m) && p.missingApproval(ps, m) == nil:
 		if !poolview.Works(m) && ps.needsReconfiguration(m) && !ps.allUpToDate(p) {
 			return // The remaining members are reconfigured first.
@@ -67,6 +71,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		// A single-use worker that has finished its job serves nobody, so it is removed regardless of the disruption budget.
 		p.removeMachine(ps, m, "replaced: it has served its job", false)
 		return
+	// The machine has been launched: compare its record with the provider's list, and grow its disks if necessary.
 	case status.GetPhase() != pending && status.GetPhase() != launching:
 		p.recordNotice(m)
 		if p.duplicated(m) {
@@ -118,6 +123,7 @@ func (p *planner) outdatedReason(ps *poolState, m *provisionrv1.Machine) string 
 func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	switch {
+	// The agent has connected at least once (SessionSeen).
 	case status.GetPhase() != converging && status.GetSessionSeen():
 		p.move(m, converging, "the agent is applying the configuration", p.now.Add(ps.safety.convergeDeadline))
 		return
@@ -139,6 +145,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 	if status.GetPhase() == converging && ps.replacements[id] && ps.slots[m.GetSpec().GetIndex()].Moves {
 		d = p.diagnoseReplacement(ps, m)
 	}
+	// Only a machine that has its slot's name can become ready. A replacement must take over first.
 	if status.GetPhase() == converging && !ps.replacements[id] {
 		v, proofFailure := p.evaluateProofs(ps.activePool(p, m), m)
 		if v == proven && p.serves(m) {
@@ -153,6 +160,8 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		if v != refuted || !p.converged(m) && poolview.SeverityOf(proofFailure) != poolview.Final {
 			proofFailure = nil
 		}
+		// A failing machine that has the slot's data, or is getting it from a backup, becomes degraded. That phase has no deadline, so
+		// the machine is not discarded as a failed launch.
 		if d = p.diagnose(ps, m, proofFailure); p.stranded(ps, m, d.failure) || d.failure != nil && p.beingRestored(m) {
 			p.moveWithDiagnosis(m, degraded, d, time.Time{})
 			return
@@ -167,9 +176,12 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		p.fail(m, "the machine stopped while "+state.PhaseName(status.GetPhase()))
 		return
 	}
+	// The deadline is not enforced while the machine waits for its pool's package versions to be resolved.
 	if p.passed(status.GetDeadline()) && !(status.GetPhase() == converging && p.awaitsLock(ps, m)) {
 		switch {
+		// The record was restored from a snapshot, and this call has planned a new deadline.
 		case p.extendAfterRestore(m):
+		// The machine has been ready before (Served), was adopted, or is starting on the slot's existing disks (Recovers).
 		case state.Served(m), status.GetPhase() == converging && (p.adopted(m) || p.replaceDecision(ps, m).Recovers):
 			// It may have data, so it is not failed. Replacing it is subject to the budget.
 			d.failure = bootFailure(m, p.missedDeadline(ps, m), p.now)
@@ -181,6 +193,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		return
 	}
 	switch {
+	// A booting or joining machine has no connected agent to diagnose yet.
 	case status.GetPhase() != converging:
 	case p.agentMissing(m, ps.safety):
 		p.markUnreachable(ps, m)
@@ -255,8 +268,10 @@ func (p *planner) converged(m *provisionrv1.Machine) bool {
 	switch {
 	case !agent.GetConverged() || agent.GetDesiredHash() == "":
 		return false
+	// The agent has applied its desired state, but has not repeated its proofs yet.
 	case agent.ProvenHash != nil && agent.GetProvenHash() != agent.GetDesiredHash():
 		return false
+	// The agent's report is about a different desired state than the current one.
 	case agent.GetDesiredHash() != p.DesiredHash(m.GetMetadata().GetName()):
 		return false
 	}
@@ -269,6 +284,7 @@ func (p *planner) serves(m *provisionrv1.Machine) bool {
 	agent := m.GetStatus().GetAgent()
 	// If a systemd unit has failed although the current proofs pass, its new files must have been rejected.
 	refused := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT && agent.GetProvenHash() == agent.GetDesiredHash()
+	// Interrupts lists the disruptive changes that the agent postpones until the machine's turn.
 	return p.converged(m) || state.Served(m) && (len(agent.GetInterrupts()) > 0 || refused)
 }
 
@@ -298,6 +314,8 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 		p.markUnreachable(ps, m)
 		return
 	}
+	// The verdict v is proven, refuted (a proof fails), waiting (a proof is missing) or unmet (a requirement of a change fails, but the
+	// machine stays in service).
 	v, proofFailure := p.evaluateProofs(ps.activePool(p, m), m)
 	if late := p.overdueRebootFailure(m); late != nil {
 		v, proofFailure = refuted, late
@@ -310,6 +328,7 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
 		p.markReady(ps, m, "every assumption is proven again")
+	// The phase stays the same. markReady records the newly proven generation.
 	case phase == ready && v == proven && p.provesGeneration(ps, m):
 		p.markReady(ps, m, allProven)
 	case phase == degraded:
@@ -350,6 +369,7 @@ func (p *planner) planUnreachable(ps *poolState, m *provisionrv1.Machine) {
 	switch v, proofFailure := p.evaluateProofs(ps.activePool(p, m), m); {
 	case v == refuted:
 		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
+	// StillServes means that the machine stayed in service while its agent was away.
 	case m.GetStatus().GetStillServes(), v == proven && p.serves(m):
 		p.markReady(ps, m, "the agent is back")
 	default:

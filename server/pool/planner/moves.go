@@ -35,6 +35,8 @@ func (s *slot) awaitsReplacement(m *provisionrv1.Machine) bool {
 func (p *planner) planArrival(ps *poolState, s *slot) {
 	m := s.replacement
 	if s.prepared = p.prepared(ps, m); !s.prepared {
+		// A connected replacement without a deadline was prepared before, and is only applying a later change. Leave it alone unless it
+		// is outdated or failing.
 		catchesUp := m.GetStatus().GetDeadline() == nil && p.Presence[m.GetMetadata().GetName()].Connected
 		if !catchesUp || p.outdatedReason(ps, m) != "" || p.diagnoseReplacement(ps, m).failure != nil {
 			p.planStartup(ps, m)
@@ -80,11 +82,14 @@ func (p *planner) stopsWithoutWaiting(m *provisionrv1.Machine) bool {
 	}
 	alone := pool.GetSpec().GetSize() == 1 && state.IsMember(pool, slot.GetIndex()) && len(pool.GetSpec().GetRoles()) == 0
 	stopsFirst := p.Snapshot.Machine(slot.GetHeir()).GetStatus().GetStandby() != nil
+	// A holder in standby is already stopping its services, so waiting would not help its clients either.
 	return alone && stopsFirst || m.GetStatus().GetStandby() != nil
 }
 
 // advanceMove plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
 func (ps *poolState) advanceMove(p *planner, s *slot) {
+	// A move takes several plans, each of which gets further down this function. Standby means that the holder has been told to keep
+	// its services stopped.
 	phase, standsBy := s.holder.GetStatus().GetPhase(), s.holder.GetStatus().GetStandby() != nil
 	if !s.prepared || phase == draining && !s.drained {
 		return
@@ -96,6 +101,7 @@ func (ps *poolState) advanceMove(p *planner, s *slot) {
 	if s.doing = p.copyObstacle(ps, s); s.doing != "" {
 		return
 	}
+	// The holder has drained, and its services must stop before the replacement takes over. Tell it to stop them.
 	if phase == draining && !standsBy && s.Order == replace.StopThenRename {
 		set := keepPhase(s.holder)
 		set.StandBy = true
@@ -148,13 +154,17 @@ func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int
 		for _, s := range slots {
 			wanted := state.Wanted(ps.pool, s.holder)
 			drains := s.holder.GetStatus().GetPhase() == draining
+			// A halt does not stop the slot that caused it (r.Failed), whose recovery resumes the rollout.
 			rolloutStopped := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
 			switch {
+			// The slot belongs to the other pass.
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
 				if !rolloutStopped && drains { // The next wave waits for this drain, so release the change here.
 					p.add(Action{Op: Release, Pool: ps.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
 				}
+			// Wait if the rollout is stopped, unless the holder is already draining. A serving holder also waits while no extra machine
+			// is allowed, and until rollout.last has selected its machines.
 			case rolloutStopped && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
 			case !serves(s) && !drains && repairs >= max(1, ps.safety.maxUnavailable): // Repairs wait for one that drains.
 			case !ps.hasRoom(p, s, wanted):
@@ -217,6 +227,7 @@ func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time 
 	}
 	since := replacement.GetMetadata().GetCreated().AsTime()
 	for _, m := range s.machines {
+		// Evidence is the diagnostics of a failed boot, so m is an earlier, failed attempt with the same generation.
 		if m.GetStatus().GetEvidence() != nil && m.GetSpec().GetPoolGeneration() == replacement.GetSpec().GetPoolGeneration() {
 			since = times.Earliest(since, m.GetMetadata().GetCreated().AsTime())
 		}

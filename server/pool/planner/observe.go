@@ -62,6 +62,8 @@ func (known *MachineMemory) trackDown(m *provisionrv1.Machine, l Listing) bool {
 // trackOrphans notes since when the complete lists of a provider have shown instances without a record.
 func (mem *Memory) trackOrphans(s *state.Snapshot, providerName string, l Listing) {
 	for id := range l.Instances {
+		// The instance is explained: it has a record, is baking an image, or was found after a restore and awaits an operator's
+		// decision.
 		if LiveRecord(s.Machine(id)) || s.Baking(id) || s.KeepsInstance(id) {
 			continue
 		}
@@ -85,6 +87,7 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 		s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName())
 	// The wait for an upgrade of the agent, which is long in a large wave, does not count towards the change's deadline.
 	awaitsAgentUpgrade := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
+	// Ahead means that the machine has a newer configuration than the restored state, so it is not behind either.
 	if arrived || awaitsAgentUpgrade || s.Ahead(m) {
 		known.BehindSince = time.Time{}
 	} else if known.BehindSince.IsZero() {
@@ -92,6 +95,7 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 	}
 	known.trackMaintenance(s.InMaintenance(m), now)
 	mem.trackServices(pool, m, desiredHash, now)
+	// At its first observation, a new leader must assume that any agent may still have that permission.
 	known.MayInterrupt = mayInterrupt(m, desiredHash, known.MayInterrupt || mem.observed.IsZero())
 	if status.GetReboot() == nil {
 		known.RebootAsked = time.Time{}
@@ -112,6 +116,7 @@ func (mem *Memory) trackServices(pool *provisionrv1.Pool, m *provisionrv1.Machin
 	hasTurnForGeneration := status.GetTurn() != nil && status.GetProvenGeneration() != wanted
 	startedServices := agent.GetPoolGeneration() == wanted && agent.GetStartedServices()
 	restarts := hasTurnForGeneration || startedServices
+	// Count only an update in place, not the first start on a machine that was launched with this generation.
 	if restarts && state.Served(m) && m.GetSpec().GetPoolGeneration() != wanted {
 		known.RestartedFor = wanted
 	}
@@ -139,6 +144,7 @@ func mayInterrupt(m *provisionrv1.Machine, desiredHash func(machineID string) st
 	switch {
 	case status.GetTurn() != nil:
 		return true
+	// A machine that has never been ready has no clients, so it may restart services freely.
 	case !poolview.Works(m):
 		return !state.Served(m)
 	}
@@ -170,11 +176,13 @@ func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now t
 		if phase == unreachable && !before.Connected {
 			seen.Returned = now
 		}
+	// The silence begins. At a new leader's first observation, the agent may just be waiting to reconnect (BacksOff).
 	case seen.SilentSince.IsZero():
 		seen = Presence{SilentSince: now, Unsure: !agents.complete, BacksOff: mem.observed.IsZero(), Returned: seen.Returned}
 	default:
 		seen.Unsure = !agents.complete
 	}
+	// Invalidate the cached counts by which outages are detected.
 	if !known || seen.Connected != before.Connected || !seen.Returned.Equal(before.Returned) {
 		mem.agentCounts = nil
 	}

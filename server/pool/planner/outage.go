@@ -70,11 +70,13 @@ func inOutage(s *state.Snapshot, all map[failureDomain]*agentCount, m *provision
 	for _, domain := range failureDomainsOf(m) {
 		c := all[domain]
 		switch {
+		// No agent is counted in this domain, or the machine has no domain of this kind.
 		case c == nil || domain.name == "":
 		case domain.kind == "pool":
 			if pool := s.Pool(domain.name); pool != nil && c.silent > state.MaxUnavailable(pool) {
 				return true
 			}
+		// The domain is a provider or a network.
 		case c.silent > 1 && 2*c.silent > c.agents:
 			return true
 		}
@@ -89,10 +91,10 @@ func (mem *Memory) trackOutage(s *state.Snapshot, m *provisionrv1.Machine, now t
 	if !stillUnreachable(m, seen) {
 		return
 	}
-	if seen.cutOff {
+	if seen.inOutage {
 		seen.CutOff += now.Sub(later(mem.observed, seen.SilentSince))
 	}
-	seen.cutOff = inOutage(s, mem.agentCountsByDomain(s), m)
+	seen.inOutage = inOutage(s, mem.agentCountsByDomain(s), m)
 	mem.Presence[id] = seen
 }
 
@@ -113,6 +115,7 @@ func (p *planner) outageWaitReason(ps *poolState, m *provisionrv1.Machine) strin
 		return "many machines are silent at once, so an outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, ps.safety.silentAfter)
+	// None of this machine's silence fell into an outage, so it gets no grace period.
 	if seen.CutOff == 0 {
 		return ""
 	}

@@ -34,6 +34,7 @@ func (p *planner) planPool(ps *poolState) {
 				p.planMachine(ps, m)
 			}
 		})
+		// The queue of machines to replace (ps.lost) lasts for one plan, so a slot that added to it must be planned again.
 		s.staysStale = s.staysStale || len(ps.lost) > lost
 	}
 	if ps.pool != nil && ps.pool.GetMetadata().GetDeleted() == nil {
@@ -124,11 +125,14 @@ func (p *planner) beginRound(ps *poolState) {
 			continue
 		}
 		p.withinSlot(s, func() { p.decideSlot(ps, s) })
+		// The machine has no turn, but its agent may still have permission to restart services. Count it as interrupted.
 		if view := ps.view.Slot(s.index); view.Works() && view.Turn == nil && p.memoryOf(view.Holder.GetMetadata().GetName()).MayInterrupt {
 			view.Interrupting = true
 			ps.view.Set(view)
 		}
 	}
+	// needsAll means that pool-wide decisions read every slot. Maintain the shorter list of unsettled slots if they do not, or if they
+	// do so only because the rollout may be ending.
 	if !ps.needsAll || ps.ending {
 		for _, s := range ps.stale {
 			if !s.unsettled {
@@ -181,6 +185,7 @@ func (p *planner) endRound(ps *poolState) {
 // planFreeSlots plans to create a machine for each member slot that has none.
 func (p *planner) planFreeSlots(ps *poolState) {
 	for _, s := range ps.stale {
+		// UnknownInSlot means that an instance found after a restore already runs under the slot's name.
 		if !s.member || s.row == nil || s.row.GetHolder() != "" || p.Snapshot.UnknownInSlot(s.row.GetMetadata().GetName()) {
 			continue
 		}

@@ -152,6 +152,7 @@ func (ps *poolState) activePool(p *planner, m *provisionrv1.Machine) *provisionr
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
 func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
+	// Skip a slot that is scaled away, is waiting for its replacement in another place, or cannot be replaced yet.
 	if s := ps.slots[m.GetSpec().GetIndex()]; !s.member || s.awaitsReplacement(m) || s.mustStay() {
 		return
 	}
@@ -161,6 +162,7 @@ func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
 	if requested := m.GetStatus().GetReplace() != ""; poolview.Mismatched(m) && !(requested && stopped) {
 		return
 	}
+	// awaitsInstallCheck comes last because it also plans the check.
 	if why := p.outdatedReason(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.inMaintenanceOrGrace(m) && !p.awaitsInstallCheck(ps, m) {
 		ps.lost = append(ps.lost, lostMachine{m, why, m.GetStatus().GetSince().AsTime()})
 	}
@@ -176,6 +178,7 @@ func (ps *poolState) spendBudget(p *planner) {
 	postponed := 0
 	for _, c := range ps.provableFirst(ps.lost) {
 		s := ps.slots[c.machine.GetSpec().GetIndex()]
+		// A replacement is already starting, and needs no copy of this machine's disks.
 		if s.replacement != nil && s.replacementViable() && !s.copying() {
 			if c.machine.GetStatus().GetPhase() == unreachable {
 				p.handOver(s, c.why)

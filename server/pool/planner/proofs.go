@@ -53,15 +53,19 @@ func (p *planner) evaluateProofs(pool *provisionrv1.Pool, m *provisionrv1.Machin
 	for _, o := range peers {
 		peer := p.current.holders[o.observer]
 		switch {
+		// Ignore the report of a peer that is itself disconnected, quarantined or leaving.
 		case !p.probesPeers(peer):
 		case o.failure == nil:
 			return proven, nil
+		// A peer that may only be overloaded does not take a ready machine out of service.
 		case m.GetStatus().GetPhase() == ready && p.mayBeOverloaded(o):
+		// Keep the first failure that is not explained by an absence of m's agent or by a recent change of its firewall.
 		case objection == nil && !p.missedAgent(id, o.failure) && !p.predatesRules(m, o.failure):
 			objection = o.failure
 			objection.Cause = fmt.Sprintf("as seen by %s: %s", peer.GetSpec().GetSlot(), o.failure.GetCause())
 		}
 	}
+	// live counts the peers, other than m itself, that could confirm m.
 	live := p.current.peers
 	if p.probesPeers(p.current.holders[id]) {
 		live--
@@ -145,6 +149,7 @@ func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Mac
 	for proof := range p.Snapshot.Proofs(id) {
 		bad := poolview.Objection(proof, allowed)
 		switch {
+		// A peer's proof. Keep one report for each peer, with its first failure.
 		case proof.GetObserver() != id:
 			if bad != nil && p.expectsOtherRules(proof, m) {
 				bad = nil
@@ -161,6 +166,7 @@ func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Mac
 			} else {
 				unmetFailure = cmp.Or(unmetFailure, f)
 			}
+		// A failure of a newly added check, or of added disk space, fails the change but leaves the machine in service.
 		case bad != nil && (p.isNewCheck(pool, m, proof) || proof.GetAssumption() == "disks"):
 			unmetFailure = cmp.Or(unmetFailure, bad)
 		case bad != nil:

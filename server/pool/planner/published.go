@@ -31,6 +31,8 @@ func (p *planner) judgeEndpoint(pool *provisionrv1.Pool, m *provisionrv1.Machine
 	if proof.GetFailure() != nil && slices.Contains(revision.GetEnforcedEndpoints(), name) {
 		f := state.ShallowCopy(proof.GetFailure())
 		f.Kind, f.Since = provisionrv1.FailureKind_FAILURE_KIND_PROOF, proof.GetAt()
+		// Keep the machine out of service if it has never been ready (Served), or if the change broke a port that was open and that its
+		// last proven generation published too.
 		if !state.Served(m) || wasOpen && state.Publishes(p.Snapshot.Revision(revision.GetPool(), provenGeneration).GetSpec(), name) {
 			return refuted, f
 		}

@@ -36,6 +36,8 @@ func (p *planner) requestReboot(ps *poolState, m *provisionrv1.Machine) {
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
 		return
 	}
+	// Drain first, if the cluster's feature level supports turns. advanceDrain plans the drain's next step, and reports whether it is
+	// complete.
 	if p.hasTurns && !p.advanceDrain(ps, m, r.GetSince().AsTime()) {
 		return
 	}
@@ -49,7 +51,9 @@ func (p *planner) requestReboot(ps *poolState, m *provisionrv1.Machine) {
 func (p *planner) overdueRebootFailure(m *provisionrv1.Machine) *provisionrv1.Failure {
 	r, last := m.GetStatus().GetReboot(), m.GetStatus().GetLastReboot()
 	switch {
+	// The request is still open, and its deadline has passed.
 	case r != nil && !p.rebooting(m):
+	// The request was closed, but the machine never rebooted and still needs to.
 	case r == nil && last != nil && last.GetBootId() == m.GetStatus().GetAgent().GetBootId() && m.GetStatus().GetFacts().GetRebootRequired() != "":
 		r = last
 	default:
@@ -67,8 +71,11 @@ func (ps *poolState) rebootReason(p *planner, m *provisionrv1.Machine) string {
 	status := m.GetStatus()
 	why, boot, last := status.GetFacts().GetRebootRequired(), status.GetAgent().GetBootId(), status.GetLastReboot()
 	switch {
+	// No reboot is required, or the pool does not leave reboots to the leader.
 	case why == "" || ps.targetPool(p, m).GetSpec().GetOsPolicy().GetReboot() != "coordinated":
+	// The machine is not ready and idle, or has reported no boot ID by which to recognize a completed reboot.
 	case status.GetPhase() != ready || status.GetReboot() != nil || boot == "" || !p.connectedAndConverged(m):
+	// The last request did not reboot the machine, or is too recent.
 	case last != nil && (last.GetBootId() == boot || !p.due(last.GetSince().AsTime().Add(minRebootInterval))):
 	default:
 		return why

@@ -39,6 +39,7 @@ func (r repair) deadline() time.Time {
 
 // repairOf returns the next step for a silent machine. serves is set if it seems to serve.
 func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) repair {
+	// Repairs are disabled, or the machine was adopted, so that no provider can replace it.
 	if !ps.safety.repair || p.Listings[m.GetSpec().GetProvider()].Capabilities.Adopted {
 		return repair{}
 	}
@@ -52,9 +53,12 @@ func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) 
 	}
 	r.restarts, r.blockedBy = p.needsRestart(m), p.repairWaitReason(ps, m, serves)
 	switch status := m.GetStatus(); {
+	// The machine is not recorded as unreachable yet, or the repair is blocked. The time needs no adjustment.
 	case status.GetPhase() != unreachable, r.blockedBy != "":
 	case status.GetDeadline() != nil:
 		r.at = later(r.at, status.GetDeadline().AsTime()) // Nothing happens earlier than it was announced.
+	// No time has been announced, which means that the repair was blocked until this plan. storesFailures only excludes clusters at an
+	// older feature level.
 	case p.storesFailures:
 		r.at = later(r.at, p.now.Add(p.cacheTime(m))) // The repair was just unblocked: allow time to leave DNS.
 	}
@@ -67,11 +71,15 @@ func (p *planner) repairDueAt(ps *poolState, m *provisionrv1.Machine) time.Time 
 	seen, notice := p.Presence[id], status.GetNotice()
 	wait := runningSilenceFactor * ps.safety.silentAfter
 	switch {
+	// The provider has announced maintenance that the machine survives, and its time has come.
 	case notice != nil && !provider.TakesAway(notice) && p.due(notice.GetAt().AsTime()):
 		wait = max(wait, ps.safety.bootDeadline) // Some clouds list a machine as stopped while they reboot it.
+	// The short wait is enough for a machine that is not running, and for a replacement, which has no clients yet.
 	case p.stopped(m), ps.replacements[id]:
 		wait = ps.safety.silentAfter
 	}
+	// Count from the disconnection or from the end of the machine's maintenance (Released), whichever is later. Then allow time for any
+	// restart, start or reboot that is under way.
 	end := later(seen.SilentSince, p.memoryOf(id).Released).Add(wait)
 	if restart := status.GetRestart(); restart != nil {
 		end = later(end, restart.GetSince().AsTime().Add(ps.safety.bootDeadline))
@@ -91,6 +99,8 @@ func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 	restart := m.GetStatus().GetRestart()
 	lifeless := p.memoryOf(m.GetMetadata().GetName()).PortProbe.unanswered() && !m.GetStatus().GetStillServes()
 	switch {
+	// Skip the restart if the cluster is at an older feature level (!storesFailures), if the machine has never been ready (!Served), or
+	// if the provider has already accepted a restart.
 	case !p.storesFailures, !state.Served(m), restart.GetAccepted():
 		return false
 	case restart.GetError() != "":
@@ -114,6 +124,7 @@ func (p *planner) repairWaitReason(ps *poolState, m *provisionrv1.Machine, serve
 		return "the provider cannot be reached"
 	case p.Presence[m.GetMetadata().GetName()].Unsure && !p.surelyDown(m):
 		return "the agent may be connected to a server that does not answer or is behind"
+	// Simulated machines all end with their server. That looks like an outage, but they will not return.
 	case outage != "" && !p.simulationEnded(m):
 		return outage
 	case serves && !others.MayInterrupt():
@@ -127,12 +138,20 @@ func (p *planner) repairWaitReason(ps *poolState, m *provisionrv1.Machine, serve
 func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
+	// planStart plans the next attempt to start the machine. It returns true only once starting has failed for good.
 	if known && r.starts && !p.planStart(ps, m, r) {
 		return
 	}
 	switch {
-	// A provider that is down could not confirm a termination, and the machine may return with it.
+	// Wait without a warning if:
+	//
+	//   - this leader has not observed the agent yet;
+	//   - the provider's list is unavailable: a provider that is down could not confirm a termination, and the machine may return with
+	//     it;
+	//   - the machine is on hold; or
+	//   - the machine is never repaired (r.at is zero).
 	case !known, !listing.Known, r.blockedBy != "" && p.Snapshot.HoldOf(m) != nil, r.at.IsZero():
+	// Something else blocks the repair. Warn once the repair would have been due.
 	case r.blockedBy != "":
 		if p.due(p.repairDueAt(ps, m)) {
 			p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.blockedBy)

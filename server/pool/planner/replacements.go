@@ -43,8 +43,10 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 	phase := m.GetStatus().GetPhase()
 	drainsForMove := phase == draining && s.Moves
 	waits := phase == ready || phase == degraded || drainsForMove || s.replacement != nil
+	// The holder can keep running beside a replacement only if the slot moves or the pool allows extra machines (Surge).
 	if waits && (s.Moves || s.Surge > 0) {
 		s.outdated = s.Why
+		// Recovers means that the holder was started at the old provider, which has the slot's data, and still has to move.
 		if s.Recovers && (phase != ready || s.replacement != nil) {
 			s.outdated = s.Differs
 		}
@@ -97,10 +99,14 @@ func handOverAction(s *slot, reason string) Action {
 // hand-over gives it the name web-1, and the old machine is removed.
 func (p *planner) planReplacement(ps *poolState, s *slot) {
 	m, status := s.replacement, s.replacement.GetStatus()
+	// No reason for the replacement is left: the holder stays, the provider has not announced its end, it is not outdated, and the slot
+	// is not returning to spot capacity.
 	if s.keepsName() && s.Announced == "" && s.outdated == "" && !s.returnsWithReplacement() {
 		p.move(m, p.exitPhase(ps, m), "this replacement is no longer needed", time.Time{})
 		return
 	}
+	// The holder is leaving anyway, so hand over without waiting until the replacement is prepared, unless a disk copy or a drain must
+	// come first.
 	if !s.keepsName() && s.replacementViable() && !s.copying() && !p.mustDrainBeforeHandOver(s) {
 		why := "its machine is " + state.PhaseName(s.holder.GetStatus().GetPhase())
 		if s.holder.GetMetadata().GetDeleted() != nil {
@@ -168,6 +174,7 @@ func (p *planner) judgeReplacement(ps *poolState, m *provisionrv1.Machine) (obje
 // maxSurge.
 func (ps *poolState) planReplacements(p *planner) {
 	announced, surge := 0, 0
+	// First count the replacements and the extra machines that already exist.
 	for _, s := range ps.considered {
 		surge += s.leaving
 		switch {
@@ -183,9 +190,13 @@ func (ps *poolState) planReplacements(p *planner) {
 	var movers []*slot
 	for _, s := range ps.considered {
 		switch {
+		// The slot neither has nor needs a replacement.
 		case s.replacement == nil && s.Announced == "" && s.outdated == "":
+		// The holder is missing or leaving anyway, or cannot be replaced yet.
 		case s.holder == nil || !s.keepsName(), s.mustStay():
+		// A hold blocks the replacement, unless the provider is taking the spot machine back regardless.
 		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed:
+		// The replacement is at another provider or in another network.
 		case s.replacement != nil && s.awaitsReplacement(s.holder) && s.Announced == "":
 			ps.advanceMove(p, s)
 		case s.replacement != nil:

@@ -22,6 +22,7 @@ func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.Re
 	changed := !s.ListedSinceRestore(provider) || len(c.Gone) > 0
 	for id, instance := range l.Instances {
 		known := s.UnknownInstance(id)
+		// Skip an instance that the state accounts for, or that is already recorded as unknown at another provider.
 		if !s.Unaccounted(id) || known != nil && known.GetProvider() != provider {
 			continue
 		}
@@ -32,6 +33,7 @@ func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.Re
 		c.Unknown = append(c.Unknown, u)
 		changed = changed || known == nil || known.GetAddress() != u.Address
 	}
+	// An unknown instance that has disappeared from the list is a change too.
 	for _, u := range s.LastRestore().GetUnknown() {
 		_, listed := l.Instances[u.GetId()]
 		changed = changed || u.GetProvider() == provider && !listed
@@ -51,6 +53,7 @@ func goneSinceSnapshot(s *state.Snapshot, provider string, l Listing) (ids []str
 	}
 	for m := range s.Machines() {
 		id, status, slot := m.GetMetadata().GetName(), m.GetStatus(), s.Slot(m.GetSpec().GetSlot())
+		// Compared means that the machine's agent has connected since the restore.
 		if _, listed := l.Instances[id]; listed || m.GetSpec().GetProvider() != provider || !LiveRecord(m) || s.Compared(m) {
 			continue
 		}

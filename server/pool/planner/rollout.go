@@ -64,6 +64,8 @@ const waitMessageInterval = 10 * time.Second
 func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 	name, before := ps.name, ps.pool.GetRollout().GetWait()
 	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
+	// Store nothing if the cluster's feature level is too old for it, if nothing has changed, or if only the message has changed and
+	// the last update is recent.
 	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(waitMessageInterval))) {
 		return
 	}
@@ -75,6 +77,8 @@ func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 // interrupt starts a machine's turn: a replacement, a reboot or a change in place.
 func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	m := p.Snapshot.Machine(s.Machine)
+	// Leave alone a machine that has a newer configuration than the restored state (Ahead). A replacement waits for the machine's last
+	// backup, which awaitsBackupBeforeTurn also plans.
 	if p.Snapshot.Ahead(m) || s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m) {
 		return
 	}
@@ -92,6 +96,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
 			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
 		}
+		// Later means that the agent is asked to reboot only after the machine has drained, so the deadline must cover the drain too.
 		if a.Later {
 			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(ps.pool.GetSpec().GetRollout()))
 		}
@@ -123,6 +128,7 @@ func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	ps.reportMoveWithoutRoom(p, c.Slots)
 	ps.rollout.Slots = c.Slots
 	for _, m := range ps.leavers {
+		// Report a scaled-away machine that has not finished draining.
 		if done, _ := p.drained(ps, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
 			c.Leaver = m.GetSpec().GetSlot()
 		}
@@ -140,16 +146,23 @@ func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 func (ps *poolState) generationOf(p *planner, index uint32) uint64 {
 	r := ps.rollout
 	fails := func(index uint32) bool { return ps.slots[index].failedLaunches(r.Settled) > 0 }
+	// The empty cases choose the settled generation.
 	switch {
+	// The newest generation is already released to the whole pool.
 	case r.Settled == r.Generation:
+	// The settled generation would start the slot without its data, or put the data where the newest cannot use it.
 	case replace.NeedsNewest(p.Snapshot, ps.poolAt(p, r.Generation), ps.poolAt(p, r.Settled), index):
 		return r.Generation
+	// The newest generation has failed, so it must not spread.
 	case r.Halted != "":
+	// The slot already had the newest generation, or fails to launch with a settled generation that was never proven.
 	case ps.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
 		return r.Generation
+	// No launch with the settled generation has failed in this slot, or a pause forbids trying the newest.
 	case !fails(index), r.Paused != "":
 	case !r.NeedsApproval():
 		return r.Generation
+	// The rollout needs an approval to go beyond its first wave, but no machine has been in that wave yet.
 	case !ps.anyTried():
 		// The first of the failing slots stands in for the first wave.
 		if !ps.anySlot(func(s poolview.Slot) bool { return s.Index < index && s.Member && !s.Ready && fails(s.Index) }) {
@@ -195,6 +208,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}
+	// Settles means that a workflow run has finished with the machine, whose turn may end once it is healthy.
 	if w, ok := p.works[id]; ok && w.Settles {
 		// Check results from before the workflow step ended are stale.
 		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
@@ -211,6 +225,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	if out.Ready || status.GetPhase() == degraded {
 		want = ps.neededInterruption(p, s)
 	}
+	// p.busy marks the machines for which this plan already has an action. out.Busy, in contrast, is about a worker's job.
 	if !p.busy[id] {
 		out.Want = want
 	}
@@ -220,6 +235,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	// If a halted change fails on a machine that still serves, its turn must end anyway, or it would block the workflow run for ever.
 	yields := p.works[id].Settles && ps.rollout.Halted != "" && out.Failure != nil
 	out.AtRest = view.Ready && (converged && !pending || yields)
+	// A machine that differs from its manifest but still serves (Mismatched) is never AtRest. Finished lets its turn end anyway.
 	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.finishedAttempt(m)
 	if s.outdated != "" && s.failedLaunches(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
@@ -235,6 +251,8 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 func (ps *poolState) stillWatched(p *planner, m *provisionrv1.Machine) bool {
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
 	known := p.memoryOf(id)
+	// There is nothing to watch if no service has restarted since the last proven generation, or if a user let the machine apply the
+	// change without a turn (AtOnce).
 	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(ps.pool, m) {
 		return false
 	}
@@ -259,12 +277,15 @@ func (ps *poolState) stillWatched(p *planner, m *provisionrv1.Machine) bool {
 func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	m := s.holder
 	status := m.GetStatus()
+	// A workflow wants to replace the machine, but a new machine could not install the pool's packages.
 	if s.uninstallable != nil && p.works[m.GetMetadata().GetName()].Action == "replace" {
 		return rollout.Want{}
 	}
+	// The machine is on hold, or its agent must be upgraded before a workflow step can run.
 	if status.GetHold() != nil || ps.upgrading && ps.stepAwaitsAgentUpgrade(p, m) {
 		return rollout.Want{}
 	}
+	// An unfinished workflow step takes precedence over the pool's own changes.
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
 		want := interruptionForStep(w, m)
 		if want.Kind == rollout.Replace && p.awaitsLock(ps, m) {
@@ -275,12 +296,14 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 		want.PassesHalt = known && !rollout.HaltBlocksWorkflow(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
 		return want
 	}
+	// A workflow run still has the machine's turn, or the machine serves and the new package versions are not resolved yet.
 	if p.Snapshot.RunHold(m) != nil || poolview.Works(m) && p.awaitsLock(ps, m) {
 		return rollout.Want{}
 	}
 	if r := ps.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
 		return rollout.Want{} // A run's turn must not pass to the halted replacement.
 	}
+	// cleared means that a replacement in another place waits only for this machine's turn.
 	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
 		return s.moveTurn()
 	}
@@ -291,6 +314,7 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 		}
 		return rollout.Want{Kind: rollout.Replace, Reason: s.Why}
 	}
+	// The agent has postponed disruptive changes, such as restarts, until it gets a turn.
 	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
 		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
 	}

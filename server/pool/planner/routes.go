@@ -46,6 +46,7 @@ func (p *planner) routeObstacle(s *slot) (f *provisionrv1.Failure, proven bool) 
 		return nil, true
 	}
 	f = state.ShallowCopy(known.RouteFailure)
+	// The same kind of failure continues, so keep its start time.
 	if shown.GetKind() == f.GetKind() {
 		f.Since = shown.GetSince()
 	}
@@ -61,6 +62,7 @@ func (p *planner) routeWarning(ps *poolState, m *provisionrv1.Machine) (warning 
 	for proof := range p.Snapshot.Proofs(m.GetMetadata().GetName()) {
 		peer := ps.holders[proof.GetObserver()]
 		switch {
+		// Only connection probes by live peers in other places count.
 		case proof.GetAssumption() != "peer.firewall", !p.probesPeers(peer), state.PlaceOf(peer) == state.PlaceOf(m):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN:
 			return nil

@@ -27,6 +27,8 @@ func (p *planner) stillServes(ps *poolState, m *provisionrv1.Machine) bool {
 
 // ownProofsShowService reports whether a machine was proven once, and its services and checks give no reason to keep clients from it.
 func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) bool {
+	// A degraded machine stays in service only if the cluster's feature level supports that, it has been ready before (Served), and it
+	// has not stopped its services for a move (Standby).
 	if p.Snapshot.FeatureLevel() < state.LevelServing || !state.Served(m) || m.GetStatus().GetStandby() != nil {
 		return false
 	}
@@ -37,7 +39,9 @@ func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) b
 			if v, _ := p.judgeEndpoint(pool, m, proof); v == refuted {
 				return false
 			}
+		// Of the other proofs, only the machine's own proofs about its services and checks matter.
 		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
+		// Clients notice nothing, or the check was added or changed since the machine was last proven.
 		case showsService(proof), p.isNewCheck(pool, m, proof):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):
 			// A check that cannot be run neither removes a machine from service nor returns it.
@@ -67,7 +71,9 @@ func (p *planner) cutOffFromPeers(ps *poolState, m *provisionrv1.Machine) bool {
 		ps.slots[m.GetSpec().GetIndex()].staysStale = true // The answer depends on the proofs about another machine.
 		switch o := (peerReport{proof.GetObserver(), poolview.Objection(proof, nil)}); {
 		case p.expectsOtherRules(proof, m), p.predatesRules(m, o.failure), p.missedAgent(id, o.failure):
+		// The peer may only be overloaded, which does not take a serving machine out of service.
 		case poolview.Serves(m) && p.mayBeOverloaded(o):
+		// Others can reach the peer, so the fault is m's.
 		case p.reachedByPeer(o.observer):
 			return true
 		}

@@ -91,9 +91,11 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 		Kind: silent, Subject: "agent", Cause: cause, Since: timestamppb.New(p.Presence[id].SilentSince), Next: p.describeRepair(ps, m, r),
 		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent",
 	}
+	// Keep the stored start of the silence, which an earlier leader may have observed.
 	if status.GetFailure().GetKind() == silent {
 		f.Since = status.GetFailure().GetSince()
 	}
+	// SSH cannot work on a machine that is off or does not answer.
 	if p.stopped(m) || p.memoryOf(id).PortProbe.unanswered() {
 		f.Command = "provisionr console " + m.GetSpec().GetSlot()
 	}
@@ -112,6 +114,7 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	if p.missingApproval(ps, m) == nil {
 		warnings = slices.DeleteFunc(warnings, loss.IsRefusal)
 	}
+	// The last field of the diagnosis keeps the machine in service. A doubtful machine stays only if no other machine serves.
 	return diagnosis{f, warnings, s == serviceUp || s == serviceDoubtful && !ps.hasServingMachine(p)}, r
 }
 
@@ -121,9 +124,13 @@ func (p *planner) assessSilentMachine(ps *poolState, m *provisionrv1.Machine) (s
 	r, restart := p.repairOf(ps, m, s == serviceUp), m.GetStatus().GetRestart()
 	restarted, failed := restart != nil && restart.GetError() == "", restart.GetError() != ""
 	switch {
+	// After a restart the evidence is unreliable: the machine may still be booting, or may answer only because it has not shut down
+	// yet.
 	case restarted && (s == serviceDown || !p.due(restart.GetSince().AsTime().Add(shutdownGrace))):
 		s = serviceDoubtful
+	// Keep the estimate if the machine is not considered up anyway, or if no repair is expected to interrupt it.
 	case s != serviceUp, r.deadline().IsZero(), failed: // A restart that has failed will probably fail again.
+	// The repair is near. Leave DNS early enough for the clients' caches to expire before it.
 	case p.due(r.at.Add(-p.cacheTime(m))):
 		s = serviceDoubtful
 	}
@@ -136,6 +143,7 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	const cause = "the agent is silent"
 	status, probe := m.GetStatus(), p.memoryOf(m.GetMetadata().GetName()).PortProbe
 	switch unlisted := p.instanceState(m) == findings.InstanceUnlisted; {
+	// The provider does not list the machine, but its address answers, so let the probe decide.
 	case unlisted && p.portsAnswer(ps, m) && p.mayStillServe(ps, m):
 		s, why := probe.verdict(portsOf(ps.targetPool(p, m).GetSpec()))
 		return s, cause + "; the provider does not list the machine; " + why
@@ -143,8 +151,10 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 		return serviceDown, cause + "; the provider does not list the machine"
 	case p.stopped(m):
 		return serviceDown, cause + "; the provider says that the machine is not running"
+	// The machine is only just becoming unreachable, and was in service until then.
 	case status.GetPhase() == ready, status.GetPhase() == degraded && status.GetStillServes():
 		return serviceUp, cause
+	// The machine is only just becoming unreachable, and was already out of service.
 	case status.GetPhase() != unreachable:
 		return serviceDown, cause
 	case p.bootsAfterStart(ps, m):
@@ -152,6 +162,7 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	case probe != nil && p.mayStillServe(ps, m):
 		s, why := probe.verdict(portsOf(ps.targetPool(p, m).GetSpec()))
 		return s, cause + "; " + why
+	// Without a usable probe, keep the estimate that is stored in the machine's status.
 	case status.GetStillServes():
 		return serviceUp, cmp.Or(status.GetFailure().GetCause(), cause)
 	}

@@ -86,6 +86,7 @@ func portsOf(spec *provisionrv1.PoolSpec) (s servicePorts) {
 		}
 	}
 	for _, c := range spec.GetChecks() {
+		// A check with "any" or "one" need not pass on this particular machine.
 		if c.GetTcp() != 0 && c.GetOn() != "any" && c.GetOn() != "one" {
 			s.checked = append(s.checked, c.GetTcp())
 		}
@@ -125,6 +126,7 @@ func (k *PortProbe) verdict(ports servicePorts) (s serviceState, why string) {
 		return serviceUp, fmt.Sprintf("port %d takes connections", first(all, k.Open))
 	case first(all, k.Refused) != 0:
 		return serviceDoubtful, fmt.Sprintf(refuses, first(all, k.Refused))
+	// Only the SSH port or the agent's port has responded.
 	case len(k.Open)+len(k.Refused) > 0:
 		return serviceUp, "the machine answers, and has no service port that could be tried"
 	case k.unanswered():

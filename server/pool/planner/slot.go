@@ -82,6 +82,7 @@ func (s *slot) blocked() bool {
 // failedLaunches counts the slot's machines that failed to come up with a generation.
 func (s *slot) failedLaunches(generation uint64) (n int) {
 	for _, m := range s.machines {
+		// Evidence is the diagnostics of a failed boot.
 		if m.GetStatus().GetEvidence() != nil && m.GetSpec().GetPoolGeneration() == generation {
 			n++
 		}

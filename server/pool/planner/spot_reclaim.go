@@ -34,6 +34,7 @@ func (p *planner) planReclaim(ps *poolState, m *provisionrv1.Machine) bool {
 	switch phase := m.GetStatus().GetPhase(); {
 	case !p.reclaimed(m), phase == failed:
 		return false
+	// A machine that is still booting, or has not taken over its slot, has no clients to wait for.
 	case phase < converging, ps.replacements[m.GetMetadata().GetName()]:
 		p.move(m, p.exitPhase(ps, m), reclaimedReason, time.Time{})
 	case p.postponesReclaimDrain(ps, m):
@@ -53,8 +54,11 @@ func (p *planner) planReclaim(ps *poolState, m *provisionrv1.Machine) bool {
 func (p *planner) postponesReclaimDrain(ps *poolState, m *provisionrv1.Machine) bool {
 	end, policy := m.GetStatus().GetNotice().GetAt(), ps.pool.GetSpec().GetRollout()
 	switch {
+	// Drain at once if the time of the end is unknown, or if the machine is not serving normally anyway.
 	case end == nil, !ps.undisturbed(m), p.stopped(m):
 		return false
+	// Also drain at once if the replacement needs this machine's disks or address (Exclusive), if the machine could accept new jobs, or
+	// if another machine will go on serving.
 	case p.replaceDecision(ps, m).Exclusive, ps.pool.GetSpec().GetJobs() != nil, ps.hasLastingServer(p):
 		return false
 	}
@@ -87,6 +91,7 @@ func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 	forNotice := status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_NOTICE
 	notReplaced := forNotice && m == s.holder && !ps.safety.repair
 	switch taken := p.stopped(m) && !p.Presence[id].Connected; {
+	// The provider has taken the machine, but repairs are disabled. Keep the record, and only update its message.
 	case taken && notReplaced:
 		if next := p.describeReclaim(ps, m); next != status.GetFailure().GetNext() { // Repair was disabled after the notice.
 			set := keepPhase(m)
@@ -100,6 +105,7 @@ func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 			p.warn("LeaveFailed", ps.name, m, "the provider took "+m.GetSpec().GetSlot()+" away before beforeLeaving was seen to end")
 		}
 		p.add(Action{Op: Move, Machine: id, Phase: SetPhase(m, terminating, "the provider has reclaimed it", time.Time{}), EndsLeave: true})
+	// Continue the drain, but do not delete the machine when the drain is complete.
 	case notReplaced, forNotice && p.stillReachedBySlotName(ps, s, m):
 		p.advanceDrain(ps, m, since)
 	default:

@@ -101,8 +101,10 @@ func (p *planner) stoppedRepairWaitReason(ps *poolState, m *provisionrv1.Machine
 func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at time.Time) time.Time {
 	announced, latest := m.GetStatus().GetDeadline(), p.now.Add(ps.safety.silentAfter)
 	switch {
+	// A cluster at an older feature level gets no extra warning time.
 	case !p.storesFailures:
 		return at
+	// Users have already been shown a time that is at most silentAfter away. Do not act before it.
 	case m.GetStatus().GetPhase() == unreachable && announced != nil && !announced.AsTime().After(latest):
 		return later(at, announced.AsTime())
 	case at.After(p.now):
@@ -115,6 +117,7 @@ func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at tim
 // change of leader.
 func (p *planner) startDeadline(ps *poolState, m *provisionrv1.Machine) time.Time {
 	status, within := m.GetStatus(), ps.safety.startWithin()
+	// No deadline has been announced yet, so the whole period is still ahead.
 	if status.GetPhase() != unreachable || status.GetDeadline() == nil {
 		return p.now.Add(within)
 	}
@@ -131,9 +134,12 @@ func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (f
 	asked, answered := last.GetSince().AsTime(), last.GetAccepted() || last.GetError() != ""
 	next := asked.Add(Backoff(int(last.GetNumber()), ps.safety.unreachableAfter(), ps.safety.bootDeadline/2))
 	switch {
+	// The replacement is blocked, so the attempts continue without a deadline.
 	case r.blockedBy != "":
+	// The last attempt was before the deadline. Make another at the deadline at the latest.
 	case asked.Before(r.at):
 		next = times.Earliest(next, r.at)
+	// The provider has responded to an attempt that was made at or after the deadline.
 	case answered:
 		// Even a call that failed may have started the machine, and lists take a while to show that.
 		shownBy := asked.Add(ps.safety.silentAfter + listing.Capabilities.SettleWindow)
@@ -147,6 +153,7 @@ func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (f
 	if !findings.Stopped(m) || !p.due(next) {
 		return failed
 	}
+	// Try again only if the list that shows the machine as stopped is newer than the last attempt.
 	if listing.Started.After(asked) {
 		p.add(Action{Op: Start, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Since: last.GetSince()})
 	}

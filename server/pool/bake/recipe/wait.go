@@ -43,8 +43,10 @@ func Obstacle(s *state.Snapshot, r *Recipe, provider string, now time.Time) stri
 func Starting(s *state.Snapshot, provider string, lastPhase provisionrv1.Phase, now time.Time) (oldest *provisionrv1.Machine) {
 	for m := range s.Machines() {
 		switch phase := m.GetStatus().GetPhase(); {
+		// The empty cases skip m. Here it is at another provider, or does not count as starting.
 		case m.GetSpec().GetProvider() != provider, phase > lastPhase, now.Sub(createdAt(m)) >= machinePriorityPeriod:
 		case oldest != nil && !createdAt(m).Before(createdAt(oldest)):
+		// The machine cannot get its predecessor's disks.
 		case phase == provisionrv1.Phase_PHASE_PENDING && replace.By(s, m).Block != nil:
 		default:
 			oldest = m

@@ -76,6 +76,7 @@ func statusLine(s *state.Snapshot, p *provisionrv1.Pool, provider string) string
 	switch created := latest.GetCreated().AsTime(); {
 	case latest.GetFailed():
 		return fmt.Sprintf("%s; the bake is repeated after %s, because %s", line, state.Moment(RetryAt(latest)), latest.GetReason())
+	// There has been no bake, or the latest was discarded.
 	case latest == nil, latest.GetPhase() > raftlogv1.Bake_PHASE_READY:
 		return line + "; once the pool is proven, one more machine runs for some minutes to bake an image"
 	case latest == ready:
