@@ -94,7 +94,7 @@ func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Tim
 		return false, false
 	}
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
-	// The command is needed if there is one, it has not ended during this drain (Left), and leaveWithin has not passed.
+	// The command is needed if there is one, it has not succeeded during this drain (Left), and leaveWithin has not passed.
 	runCommand = len(policy.GetBeforeLeaving()) > 0 && !p.memoryOf(id).Left.After(since) && !p.due(clientsGoneAt.Add(leaveWithin(policy)))
 	// Wait for the drain's workflows until leaveWithin has passed, or without limit if mustDrain is set.
 	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(clientsGoneAt.Add(leaveWithin(policy)))) {
