@@ -55,7 +55,7 @@ func (l *notesCache) read() (*packageNotes, error) {
 func (p *packages) updateNotes(f func(*packageNotes)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	old, err := p.ledger.read()
+	old, err := p.notesCache.read()
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func (p *packages) updateNotes(f func(*packageNotes)) error {
 	if err := conffile.SaveJSON(p.host, ledgerPath, n); err != nil {
 		return err
 	}
-	p.ledger.last = n
+	p.notesCache.last = n
 	return nil
 }
 

@@ -25,7 +25,7 @@ func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 	phase := s.Machine(id).GetStatus().GetPhase()
 	size := uint32(rapid.IntRange(0, 4).Draw(t, "size"))
 	other := fmt.Sprintf("m-%d", rapid.IntRange(1, 12).Draw(t, "other machine"))
-	switch rapid.IntRange(0, 23).Draw(t, "command") {
+	switch rapid.IntRange(0, 24).Draw(t, "command") {
 	case 0, 1:
 		p := pool(poolName, size, rapid.SliceOfN(rapid.SampledFrom([]string{"web", "b", "x", "a-2"}), 0, 2).Draw(t, "aliases")...)
 		p.GetPool().Spec.Zone = rapid.SampledFrom([]string{"", "default", "other"}).Draw(t, "zone")
