@@ -31,6 +31,15 @@ func TestWaitStepFailsAfterAHalt(t *testing.T) {
 	})
 }
 
+func TestWaitOnAMachineFailsIfTheAwaitedPoolIsHalted(t *testing.T) {
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.Pool("db", 1)
+		w.steerRollout(&raftlogv1.SteerRollout{Pool: "db", Halted: new("asked for by ann")})
+		w.startWorkflowWithSteps(stepOnWeb(`steps: [{wait: {ready: 0s, pool: db}}]`))
+		w.waitForRun(runstate.Failed, "is halted")
+	})
+}
+
 func TestWaitStepFailsAtOnceIfADeletionIsRefused(t *testing.T) {
 	withWebPoolOfSize(t, 2, func(w *testEnv) {
 		// Shrink the pool while it is paused, and protect it before resuming, so that the pending deletion is refused.

@@ -271,6 +271,12 @@ func (p *machinePlanner) advanceWait(wait *provisionrv1.Wait) {
 		return
 	}
 	out := p.request(p.attemptID(), a)
+	// The wait has given up, for example because the pool that it waits for is halted or deleted. As in succeedOrWait, the result is
+	// left to the next pass if this pass's update of the run is full.
+	if gaveUp := out.done && out.problem != ""; gaveUp && p.addedBytes < maxChange {
+		p.fail(out.problem)
+		return
+	}
 	p.succeedOrWait(out.done, out.problem)
 }
 
