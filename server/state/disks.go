@@ -16,8 +16,9 @@ func KeptDisks(h *provisionrv1.Hardware) (numbers []uint32) {
 	return numbers
 }
 
-// MountsOtherDisks reports whether a pool's file systems do not fit a machine's disks. That is so if the pool puts a file system on a
-// disk that the machine lacks, or moves a file system from one of the machine's kept disks to another disk.
+// MountsOtherDisks reports whether a pool's spec mounts a file system from a disk other than those that the machine has for it. Either
+// the file system is on a disk that the pool's hardware declares but the machine lacks, or the spec moves the file system from one of
+// the machine's kept disks to another disk.
 func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	if len(p.GetSpec().GetFilesystems()) == 0 || s.FeatureLevel() < LevelMounts {
 		return false
@@ -46,8 +47,10 @@ func SizeOf(m *provisionrv1.MachineSpec, number uint32) uint32 {
 	return 0
 }
 
-// DiskGib returns the recorded size of a machine's disk at a 1-based position. A kept disk may really be larger, if it was enlarged by
-// hand or was inherited from an earlier machine while the feature level was below [LevelLosses].
+// DiskGib returns the recorded size in GiB of a machine's disk at a 1-based position. That is the largest of three records: the size in
+// the machine's spec ([SizeOf]), the size at launch, and the size after enlargement (MachineStatus.grown_disks). A kept disk may really
+// be larger, if it was enlarged by hand or was inherited from an earlier machine while the cluster's feature level was below 8
+// ([LevelLosses]).
 func DiskGib(m *provisionrv1.Machine, number uint32) uint32 {
 	launched := &provisionrv1.MachineSpec{Hardware: m.GetStatus().GetLaunch().GetHardware()}
 	gib := max(SizeOf(m.GetSpec(), number), SizeOf(launched, number))

@@ -28,7 +28,8 @@ const (
 )
 
 // Resolver creates package locks, which fix the package versions and files of a pool. It has one of the pool's agents resolve the
-// packages, and then verifies and stores the result. Only Run must be called on the leader. All fields are required.
+// packages, and then verifies and stores the result. Run must be called on the leader; the other methods work on any server.
+// All fields are required.
 type Resolver struct {
 	Store interface {
 		Read() *state.Snapshot
@@ -163,14 +164,16 @@ func (r *Resolver) resolveOn(
 	if err != nil {
 		return nil, err
 	}
-	private, err := files.verify(ctx, draft, &agentv1.PackageEvidence{
+	privateFiles, err := files.verify(ctx, draft, &agentv1.PackageEvidence{
 		Indexes: slices.Concat(resolution.GetEvidence().GetIndexes(), earlier.Indexes),
 		Keys:    slices.Concat(resolution.GetEvidence().GetKeys(), earlier.Keys),
 	})
 	if err != nil {
 		return nil, err
 	}
-	return draft, files.checkPossession(ctx, m.Spec.GetPool(), private, previous, resolution.GetPossessions())
+	// Files that the distribution has not signed may be private to another pool. Unless they are in the previous lock, the resolving
+	// machine must prove that it has their content.
+	return draft, files.checkPossession(ctx, m.Spec.GetPool(), privateFiles, previous, resolution.GetPossessions())
 }
 
 // fillDraft copies the resolved packages into an unverified lock. It adds both the previous and the new downloads, from which verify

@@ -119,9 +119,10 @@ type Action struct {
 	ProviderID string
 	Attempt    uint32
 	Deadline   time.Time
-	// AsReplacement makes Create add a machine beside the slot's holder. Replacement is the one to which HandOver gives the slot.
+	// AsReplacement makes Create add a machine beside the slot's holder.
 	AsReplacement bool
-	Replacement   string
+	// Replacement is the machine to which HandOver gives the slot.
+	Replacement string
 	// ResizedFrom is the generation whose proofs CarryProofs extends.
 	ResizedFrom uint64
 	// InTurn makes HandOver fail if it would exceed the pool's disruption budget.
@@ -146,8 +147,8 @@ type Action struct {
 	History  scaling.History
 	Growth   replace.Growth
 	Stage    provisionrv1.Turn_Stage
-	// Later makes Reboot only commit the intent. The agent is asked after the machine has drained.
-	Later bool
+	// AfterDrain makes Reboot only commit the intent. The agent is asked after the machine has drained.
+	AfterDrain bool
 }
 
 // Key returns a string that is equal for actions that must not run concurrently.

@@ -56,7 +56,7 @@ func BenchmarkTracker(b *testing.B) {
 			for id := range view.Presence {
 				connected[id] = true
 			}
-			tracker.Ensured = view.Ensured
+			tracker.EnsuredNetworks = view.EnsuredNetworks
 			tracker.ObserveSessions(connected, true)
 			tracker.Plan(view, epoch)
 			var written any = view.Snapshot.Machine("m-p0-1")
@@ -83,7 +83,7 @@ func largeFleetView(t testing.TB, pools int, size uint32, change func(*provision
 	view := planner.View{
 		Memory: ensuredLocal(), DesiredHash: func(string) string { return "h" },
 	}
-	listing := planner.Listing{Known: true, Started: epoch, Instances: map[string]provider.Instance{}}
+	listing := planner.Listing{Complete: true, Started: epoch, Instances: map[string]provider.Instance{}}
 	for p := range pools {
 		pool := fmt.Sprintf("p%d", p)
 		tx.Put(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: pool, Generation: 1}, Spec: &provisionrv1.PoolSpec{

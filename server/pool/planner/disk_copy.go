@@ -42,7 +42,7 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 		return "the copy of its data fails, and is tried again: " + c.GetError()
 	case !c.GetDone():
 		return s.copyProgress()
-	case s.holder.GetStatus().GetPhase() != draining && ps.rollout.Halted != "" && ps.rollout.Failed != name:
+	case s.holder.GetStatus().GetPhase() != draining && ps.rollout.Halted != "" && ps.rollout.FailedSlot != name:
 		return "its data is copied, and the rollout is halted" // Even a holder that is down must not try the final pass again and again.
 	}
 	return ""

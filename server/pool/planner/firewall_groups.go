@@ -40,8 +40,10 @@ type EnsuredFirewall struct {
 	UID        string
 	Generation uint64
 	At         time.Time
-	// firewall is what was set up, and Previous what this leader had set up before. Either may be nil.
-	firewall, Previous *provider.Firewall
+	// firewall is the firewall that was set up, or nil.
+	firewall *provider.Firewall
+	// Previous is the firewall that this leader had set up before, or nil.
+	Previous *provider.Firewall
 }
 
 // compiledFirewall is the group that a pool should have in one place. firewall and hash are filled on demand.
@@ -53,9 +55,9 @@ type compiledFirewall struct {
 
 // Groups is one list of a provider's firewall groups.
 type Groups struct {
-	// Known is set if the list is complete.
-	Known   bool
-	Started time.Time
+	// Complete is set if the list has all the provider's groups.
+	Complete bool
+	Started  time.Time
 	// Pools that have a group.
 	Pools []string
 }
@@ -92,7 +94,7 @@ func (p *planner) planFirewalls() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
 		for _, pool := range p.Groups[name].Pools {
-			if p.Groups[name].Known && p.groupUnused(name, pool) {
+			if p.Groups[name].Complete && p.groupUnused(name, pool) {
 				p.add(Action{Op: DeleteFirewall, Pool: pool, Provider: name})
 			}
 		}
@@ -103,8 +105,8 @@ func (p *planner) planFirewalls() {
 // groups.
 func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, groups int) {
 	listing, network := p.Listings[c.Provider], p.Snapshot.Network(c.Network)
-	// Grouped means that the provider has firewall groups at all. That is known only once it has listed its instances.
-	if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.networkUsable(network) {
+	// Whether the provider has firewall groups at all is known only once it has listed its instances.
+	if !listing.Complete || !listing.HasFirewallGroups || pool.GetMetadata().GetDeleted() != nil || !p.networkUsable(network) {
 		return
 	}
 	name, uid, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetUid(), pool.GetMetadata().GetGeneration()
@@ -130,7 +132,7 @@ func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, gro
 // groupUnused reports whether a pool's group can be deleted: the pool has left the provider, and none of its machines can still appear there.
 func (p *planner) groupUnused(providerName, name string) bool {
 	listing := p.Listings[providerName]
-	if !listing.Known || OwnsGroup(p.Snapshot, providerName, name) {
+	if !listing.Complete || OwnsGroup(p.Snapshot, providerName, name) {
 		return false
 	}
 	for m := range p.Snapshot.MachinesOf(name) {
@@ -157,7 +159,7 @@ func OwnsGroup(s *state.Snapshot, providerName, name string) bool {
 // hasGroup reports whether a machine's place has its pool's current group, or needs none.
 func (p *planner) hasGroup(ps *poolState, m *provisionrv1.Machine) bool {
 	done, ok := p.Firewalls[GroupKey{ps.name, state.PlaceOf(m)}]
-	return !p.Listings[m.GetSpec().GetProvider()].Grouped || ok && done.isCurrentFor(ps.pool)
+	return !p.Listings[m.GetSpec().GetProvider()].HasFirewallGroups || ok && done.isCurrentFor(ps.pool)
 }
 
 // isCurrentFor reports whether a group was compiled from a pool's current generation.

@@ -15,14 +15,14 @@ import (
 func TestEachPlaceHasItsGroup(t *testing.T) {
 	s := newScene(2, func(p *provisionrv1.Pool) { p.Spec.Provider = "other" }).machine(1, provisionrv1.Phase_PHASE_READY, nil).
 		machine(2, provisionrv1.Phase_PHASE_PENDING, func(m *provisionrv1.Machine) { m.Spec.Provider, m.Spec.Network = "other", "" }).
-		editListing(func(l *planner.Listing) { l.Grouped = true })
+		editListing(func(l *planner.Listing) { l.HasFirewallGroups = true })
 	if err := s.tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
 	s.store.Publish()
 	v, now := s.view, epoch.Add(10*time.Minute)
-	v.Snapshot, v.Listings["other"] = s.store.Read(), planner.Listing{Known: true, Started: epoch, Grouped: true}
-	v.Groups["local"] = planner.Groups{Known: true, Pools: []string{"web"}}
+	v.Snapshot, v.Listings["other"] = s.store.Read(), planner.Listing{Complete: true, Started: epoch, HasFirewallGroups: true}
+	v.Groups["local"] = planner.Groups{Complete: true, Pools: []string{"web"}}
 	// The launch of web-2 ("begin") must wait until the cloud firewall group exists at both providers. Plan three times, and complete
 	// the first action of each plan.
 	for _, want := range [][]string{{"ensure firewall local", "ensure firewall other"}, {"ensure firewall other"}, {"begin other"}} {

@@ -16,11 +16,11 @@ const (
 	reportWithin = 5 * time.Minute
 )
 
-// trackMaintenance records whether a machine is in maintenance, and sets Released to the time at which the maintenance ends. A machine
+// trackMaintenance records whether a machine is in maintenance, and sets MaintenanceEnded when the maintenance ends. A machine
 // is in maintenance while an operator or a workflow works on it, so that its services may be down on purpose.
 func (known *MachineMemory) trackMaintenance(inMaintenance bool, now time.Time) {
 	if known.InMaintenance && !inMaintenance {
-		known.Released = now
+		known.MaintenanceEnded = now
 	}
 	known.InMaintenance = inMaintenance
 }
@@ -28,7 +28,7 @@ func (known *MachineMemory) trackMaintenance(inMaintenance bool, now time.Time) 
 // inMaintenanceOrGrace reports whether a machine is in maintenance or has only just left it.
 func (p *planner) inMaintenanceOrGrace(m *provisionrv1.Machine) bool {
 	known := p.memoryOf(m.GetMetadata().GetName())
-	return known.InMaintenance || p.Snapshot.HoldOf(m) != nil || !p.due(known.Released.Add(maintenanceGrace))
+	return known.InMaintenance || p.Snapshot.HoldOf(m) != nil || !p.due(known.MaintenanceEnded.Add(maintenanceGrace))
 }
 
 // planHold plans to end m's hold (a period in which an operator forbids repairs and changes) once it has expired. It also warns about a
@@ -38,7 +38,7 @@ func (p *planner) planHold(m *provisionrv1.Machine) {
 	if p.passed(status.GetHold().GetUntil()) {
 		p.add(Action{Op: EndHold, Machine: id})
 	}
-	reason, released := "MachineDegraded", p.memoryOf(id).Released
+	reason, released := "MachineDegraded", p.memoryOf(id).MaintenanceEnded
 	if status.GetPhase() == unreachable {
 		reason = "MachineUnreachable"
 	}

@@ -36,7 +36,7 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	instance, listed := listing.Instances[id]
 	readdressed := instance.Public.Is4() && instance.Public.String() != status.GetPublicAddress() && p.Snapshot.FeatureLevel() >= state.LevelPaths
-	fresh := listing.Known && listing.Started.After(p.memoryOf(id).Pruned)
+	fresh := listing.Complete && listing.Started.After(p.memoryOf(id).Pruned)
 	found := listed && startingOrRunning(instance) && instance.ProviderID != ""
 	differs := instance.ProviderID != status.GetProviderId() || readdressed
 	if !fresh || !found || !differs {

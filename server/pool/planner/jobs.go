@@ -81,7 +81,7 @@ func (p *planner) jobEnded(ps *poolState, m *provisionrv1.Machine) bool {
 func (p *planner) diedDraining(ps *poolState, m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
-	if !known || seen.Connected || !listing.Known || !p.due(seen.SilentSince.Add(ps.safety.silentAfter)) {
+	if !known || seen.Connected || !listing.Complete || !p.due(seen.SilentSince.Add(ps.safety.silentAfter)) {
 		return false
 	}
 	// The agent has been disconnected for silentAfter, and the provider confirms that the machine is not running.

@@ -19,7 +19,7 @@ func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 	}
 	name := m.GetSpec().GetProvider()
 	listing := p.Listings[name]
-	if !listing.Known {
+	if !listing.Complete {
 		p.showLaunchOutage(m)
 		return
 	}
@@ -75,7 +75,7 @@ func (p *planner) supersededReason(ps *poolState, m *provisionrv1.Machine) strin
 // proof: it may answer the retry of a call that succeeded.
 func (p *planner) launchRefused(m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
-	attempt := p.memoryOf(id).Refused
+	attempt := p.memoryOf(id).RefusedAttempt
 	currentAttemptRefused := attempt != 0 && attempt == m.GetStatus().GetAttempt()
 	return currentAttemptRefused && !HasContacted(m) && !p.Listings[m.GetSpec().GetProvider()].running(id)
 }
@@ -113,7 +113,7 @@ func (p *planner) showObstacle(m *provisionrv1.Machine, what string, a Action) {
 func (p *planner) planNetworks() {
 	for n := range p.Snapshot.Networks() {
 		name, generation := n.GetMetadata().GetName(), n.GetMetadata().GetGeneration()
-		if p.Listings[n.GetSpec().GetProvider()].Known && !p.networkUsable(n) {
+		if p.Listings[n.GetSpec().GetProvider()].Complete && !p.networkUsable(n) {
 			p.add(Action{Op: Ensure, Network: name, Provider: n.GetSpec().GetProvider(), Generation: generation})
 		}
 	}
@@ -124,7 +124,7 @@ func (p *planner) networkUsable(n *provisionrv1.Network) bool {
 	if n.GetSpec().GetProvider() == "" {
 		return true
 	}
-	done, ok := p.Ensured[n.GetMetadata().GetName()]
+	done, ok := p.EnsuredNetworks[n.GetMetadata().GetName()]
 	return ok && done == n.GetMetadata().GetGeneration()
 }
 

@@ -18,14 +18,15 @@ type Memory struct {
 	LastReturn time.Time
 	// Published is when this leader last stored why a pool's rollout waits.
 	Published map[string]time.Time
-	// Ensured is the generation of each network that its provider has set up.
-	Ensured map[string]uint64
+	// EnsuredNetworks is the generation of each network that its provider has set up.
+	EnsuredNetworks map[string]uint64
 	// Firewalls are the firewall groups that have been set up.
 	Firewalls map[GroupKey]EnsuredFirewall
 	// Health is the latest result of each pool's checks.
 	Health map[string]rollout.Health
-	// Surveys and Sizings hold the latest job survey and scaling decision of each pool.
+	// Surveys has the latest job survey of each pool.
 	Surveys map[string]JobSurvey
+	// Sizings has the latest scaling decision of each pool.
 	Sizings map[string]Sizing
 	// Unexplained is when a complete list first showed each instance that has no machine record. Keys have the form PROVIDER/MACHINE.
 	Unexplained map[string]time.Time
@@ -43,18 +44,21 @@ type MachineMemory struct {
 	DownSince time.Time
 	// BehindSince is since when the machine has differed from its desired state.
 	BehindSince time.Time
-	// InMaintenance is set while the machine is down on purpose, or may be. Released is when that last ended.
+	// InMaintenance is set while the machine is down on purpose, or may be.
 	InMaintenance bool
-	Released      time.Time
+	// MaintenanceEnded is when the machine's last maintenance ended.
+	MaintenanceEnded time.Time
 	// RestartedFor is the newest generation for which the machine was allowed to interrupt its services, or has started one.
 	RestartedFor uint64
 	// SteadySince is since when it has had its target generation with every service up, until that generation is proven on it.
 	SteadySince time.Time
-	// PortProbe is the result of probing the machine's ports while its agent is disconnected, and ProbedAt is the time of that probe.
+	// PortProbe is the result of probing the machine's ports while its agent is disconnected.
 	PortProbe *PortProbe
-	ProbedAt  time.Time
-	// RoutesTried is when the routes of a replacement in another place were last tried. RouteFailure is what was wrong then, or nil.
-	RoutesTried  time.Time
+	// ProbedAt is the time of PortProbe.
+	ProbedAt time.Time
+	// RoutesTried is when the routes of a replacement in another place were last tried.
+	RoutesTried time.Time
+	// RouteFailure is what was wrong with the routes at RoutesTried, or nil.
 	RouteFailure *provisionrv1.Failure
 	// Install is the result of the latest check that a replacement could install the pool's packages.
 	Install InstallCheck
@@ -63,11 +67,11 @@ type MachineMemory struct {
 	// committed just before the permission ended still carries it. A new leader assumes that this may have happened to any machine.
 	MayInterrupt bool
 	// OwnLaunch is set if this leader committed every launch attempt, so that no call of another leader can be in flight.
-	// LaunchEnded is then when the last call that may have created an instance returned.
-	OwnLaunch   bool
+	OwnLaunch bool
+	// LaunchEnded is when the last call that may have created an instance returned. It is meaningful if OwnLaunch is set.
 	LaunchEnded time.Time
-	// Refused is the launch attempt that the provider refused without creating anything, or 0.
-	Refused uint32
+	// RefusedAttempt is the launch attempt that the provider refused without creating anything, or 0.
+	RefusedAttempt uint32
 	// NotGrown is the error of the last Grow action, if the provider refused it or it has failed repeatedly.
 	NotGrown GrowthError
 	// SoldOut is set if the last Begin found no choice with capacity and quota.
@@ -79,7 +83,7 @@ type MachineMemory struct {
 // NewMemory returns an empty Memory.
 func NewMemory() Memory {
 	return Memory{
-		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, Ensured: map[string]uint64{},
+		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, EnsuredNetworks: map[string]uint64{},
 		Firewalls: map[GroupKey]EnsuredFirewall{}, Health: map[string]rollout.Health{}, Unexplained: map[string]time.Time{},
 		Blocked: map[string]string{}, Surveys: map[string]JobSurvey{}, Sizings: map[string]Sizing{}, Published: map[string]time.Time{},
 	}

@@ -20,9 +20,10 @@ import (
 type relocation struct {
 	// drained is set if the holder has finished draining and still has the slot's name.
 	drained bool
-	// cleared is set if the replacement only waits for the holder's turn. Otherwise doing may describe the remaining work.
+	// cleared is set if the replacement only waits for the holder's turn.
 	cleared bool
-	doing   string
+	// doing may describe the replacement's remaining work, unless cleared is set.
+	doing string
 }
 
 // awaitsReplacement reports whether a machine is a holder that stays until a replacement in another place takes over.
@@ -154,8 +155,8 @@ func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int
 		for _, s := range slots {
 			wanted := state.Wanted(ps.pool, s.holder)
 			drains := s.holder.GetStatus().GetPhase() == draining
-			// A halt does not stop the slot that caused it (r.Failed), whose recovery resumes the rollout.
-			rolloutStopped := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
+			// A halt does not stop the slot that caused it, whose recovery resumes the rollout.
+			rolloutStopped := r.Paused != "" || r.Halted != "" && r.FailedSlot != s.holder.GetSpec().GetSlot()
 			switch {
 			// The slot belongs to the other pass.
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
@@ -195,7 +196,7 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 	}
 	// A holder that has yet to move is reported as idle (AtRest) only so that a turn for another purpose, such as a workflow step, can
 	// end.
-	out.Wanted, out.AtRest, out.Behind = state.Wanted(ps.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
+	out.Wanted, out.AtRest, out.BehindSince = state.Wanted(ps.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
 	if out.Proven == out.Wanted {
 		out.Proven = 0 // It has recovered the slot's data with that generation.
 	}
@@ -204,13 +205,13 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		return
 	}
 	id, status, move := s.replacement.GetMetadata().GetName(), s.replacement.GetStatus(), out.Move
-	move.To, move.Failure, move.Failed =
+	move.To, move.Failure, move.FailedReplacements =
 		state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
 	if f, diagnosed := p.failures[id]; diagnosed {
 		move.Failure = f
 	}
 	if !s.prepared {
-		move.Behind, move.Doing = p.replacementBehind(s, move.Failure), "its replacement is "+state.PhaseName(status.GetPhase())
+		move.BehindSince, move.Doing = p.replacementBehind(s, move.Failure), "its replacement is "+state.PhaseName(status.GetPhase())
 	}
 }
 
@@ -243,7 +244,10 @@ func (ps *poolState) reportMoveWithoutRoom(p *planner, slots []rollout.Slot) {
 	}
 	pool := state.At(ps.targetPool(p, ps.crowded.holder), ps.crowded.To.GetProvider())
 	if i := slices.IndexFunc(slots, func(s rollout.Slot) bool { return s.Index == ps.crowded.index }); i >= 0 {
-		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: ps.rollout.Since, Doing: state.Sentence(p.Snapshot.CheckRoomForMachine(pool))}
+		slots[i].Move = &rollout.Move{
+			To: poolview.Places(p.Snapshot.NamedPlaces(pool)), BehindSince: ps.rollout.Since,
+			Doing: state.Sentence(p.Snapshot.CheckRoomForMachine(pool)),
+		}
 	}
 }
 

@@ -19,7 +19,7 @@ func (p *planner) recordNotice(m *provisionrv1.Machine) {
 	instance, listed := listing.Instances[m.GetMetadata().GetName()]
 	switch recorded := m.GetStatus().GetNotice(); {
 	// The provider's list has no live instance of the machine, or has nothing new about it.
-	case !listing.Known, !listed, !startingOrRunning(instance), sameNotice(instance.Notice, recorded):
+	case !listing.Complete, !listed, !startingOrRunning(instance), sameNotice(instance.Notice, recorded):
 	case recorded.GetFromAgent(): // The provider's list may never show a notice that the agent reported.
 	case m.GetStatus().GetPhase() == draining && !provider.Reclaims(instance.Notice): // Only a reclaim affects a draining machine.
 	default:

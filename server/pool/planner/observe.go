@@ -170,20 +170,20 @@ func (mem *Memory) trackPresence(m *provisionrv1.Machine, agents sessions, now t
 			mem.LastReturn = now
 		}
 		if !seen.SilentSince.IsZero() || phase == unreachable {
-			seen.Back = now
+			seen.ConnectedAt = now
 		}
-		seen = Presence{Connected: true, Back: seen.Back, Returned: seen.Returned}
+		seen = Presence{Connected: true, ConnectedAt: seen.ConnectedAt, ReachableAgainAt: seen.ReachableAgainAt}
 		if phase == unreachable && !before.Connected {
-			seen.Returned = now
+			seen.ReachableAgainAt = now
 		}
 	// The silence begins. At a new leader's first observation, the agent may just be waiting to reconnect (BacksOff).
 	case seen.SilentSince.IsZero():
-		seen = Presence{SilentSince: now, Unsure: !agents.complete, BacksOff: mem.observed.IsZero(), Returned: seen.Returned}
+		seen = Presence{SilentSince: now, Unsure: !agents.complete, BacksOff: mem.observed.IsZero(), ReachableAgainAt: seen.ReachableAgainAt}
 	default:
 		seen.Unsure = !agents.complete
 	}
 	// Invalidate the cached counts by which outages are detected.
-	if !known || seen.Connected != before.Connected || !seen.Returned.Equal(before.Returned) {
+	if !known || seen.Connected != before.Connected || !seen.ReachableAgainAt.Equal(before.ReachableAgainAt) {
 		mem.agentCounts = nil
 	}
 	mem.Presence[id] = seen
@@ -241,7 +241,7 @@ func (mem *Memory) forgetDeleted(s *state.Snapshot) {
 	deleteIf(mem.Published, noPool)
 	deleteIf(mem.Surveys, noPool)
 	deleteIf(mem.Sizings, func(name string) bool { return s.Pool(name).GetSpec().GetScaling() == nil })
-	deleteIf(mem.Ensured, noNetwork)
+	deleteIf(mem.EnsuredNetworks, noNetwork)
 	deleteIf(mem.Unexplained, func(key string) bool {
 		name, id, _ := strings.Cut(key, "/")
 		return !noMachine(id) || s.Provider(name) == nil

@@ -51,7 +51,7 @@ func countAgents(s *state.Snapshot, presence map[string]Presence) map[failureDom
 			if stillUnreachable(m, seen) {
 				c.silent++
 			}
-			c.returned = later(c.returned, seen.Returned)
+			c.returned = later(c.returned, seen.ReachableAgainAt)
 		}
 	}
 	return all
@@ -84,7 +84,7 @@ func inOutage(s *state.Snapshot, all map[failureDomain]*agentCount, m *provision
 	return false
 }
 
-// trackOutage adds the time since the last observation to Presence.CutOff of an agent that was in an outage.
+// trackOutage adds the time since the last observation to Presence.SilenceInOutages of an agent that was in an outage.
 func (mem *Memory) trackOutage(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) {
 	id := m.GetMetadata().GetName()
 	seen := mem.Presence[id]
@@ -92,7 +92,7 @@ func (mem *Memory) trackOutage(s *state.Snapshot, m *provisionrv1.Machine, now t
 		return
 	}
 	if seen.inOutage {
-		seen.CutOff += now.Sub(later(mem.observed, seen.SilentSince))
+		seen.SilenceInOutages += now.Sub(later(mem.observed, seen.SilentSince))
 	}
 	seen.inOutage = inOutage(s, mem.agentCountsByDomain(s), m)
 	mem.Presence[id] = seen
@@ -116,7 +116,7 @@ func (p *planner) outageWaitReason(ps *poolState, m *provisionrv1.Machine) strin
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, ps.safety.silentAfter)
 	// None of this machine's silence fell into an outage, so it gets no grace period.
-	if seen.CutOff == 0 {
+	if seen.SilenceInOutages == 0 {
 		return ""
 	}
 	var returned time.Time
@@ -125,7 +125,7 @@ func (p *planner) outageWaitReason(ps *poolState, m *provisionrv1.Machine) strin
 			returned = later(returned, c.returned)
 		}
 	}
-	if last := seen.SilentSince.Add(seen.CutOff + runningSilenceFactor*grace); p.due(last) || p.due(returned.Add(grace)) {
+	if last := seen.SilentSince.Add(seen.SilenceInOutages + runningSilenceFactor*grace); p.due(last) || p.due(returned.Add(grace)) {
 		return ""
 	}
 	return fmt.Sprintf("machines are returning from an outage: those that stay silent are repaired once none has come back for %s, and after %s at the latest",

@@ -78,10 +78,11 @@ type planner struct {
 	now     time.Time
 	actions []Action
 	wake    time.Time
-	// These flags say which features all servers support. With hasTurns, machines record the generation that they have proven, and wait
-	// for permission (a turn) to interrupt services. With storesFailures, a machine's status has a structured failure besides its
-	// message.
-	hasTurns, storesFailures bool
+	// hasTurns is set if all servers support turns: machines record the generation that they have proven, and wait for permission (a turn)
+	// to interrupt services.
+	hasTurns bool
+	// storesFailures is set if all servers support a structured failure in a machine's status, besides its message.
+	storesFailures bool
 	// failures contains the failures that this plan has diagnosed, by machine id. They are newer than those in the machines' status.
 	failures map[string]*provisionrv1.Failure
 	// current is the pool that is being planned.

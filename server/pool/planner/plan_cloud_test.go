@@ -122,7 +122,7 @@ func TestPlanForClouds(t *testing.T) {
 		m.Spec.Hardware, m.Spec.PoolGeneration = &provisionrv1.Hardware{Cpus: 2}, 2
 	}
 	old := timestamppb.New(now.Add(-time.Hour))
-	grouped := func(l *planner.Listing) { l.Grouped = true }
+	grouped := func(l *planner.Listing) { l.HasFirewallGroups = true }
 	// ensured records that the firewall group was set up at the given time, with rules that have changed since.
 	ensured := func(generation uint64, at time.Time) func(*planner.View) {
 		return func(v *planner.View) {
@@ -130,7 +130,7 @@ func TestPlanForClouds(t *testing.T) {
 				planner.EnsuredFirewall{Generation: generation, At: at, Hash: "of other rules"}
 		}
 	}
-	groups := func(v *planner.View) { v.Groups["local"] = planner.Groups{Known: true, Pools: []string{"web"}} }
+	groups := func(v *planner.View) { v.Groups["local"] = planner.Groups{Complete: true, Pools: []string{"web"}} }
 	adopted := func(l *planner.Listing) { l.Capabilities.Adopted = true }
 	twice := func(id, first, second string) func(*planner.Listing) {
 		return func(l *planner.Listing) { l.Duplicates = map[string][]string{id: {first, second}} }
@@ -141,12 +141,13 @@ func TestPlanForClouds(t *testing.T) {
 	}{
 		// A new attempt begins only if the provider has refused the current attempt.
 		"refused takes the next choice": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = old }).
-			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"begin m-web-1"}},
+			editView(func(v *planner.View) { v.Machine("m-web-1").RefusedAttempt = 1 }), []string{"begin m-web-1"}},
 		"another attempt was refused": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
 			m.Status.Attempt, m.Status.Deadline = 2, timestamppb.New(now.Add(1))
-		}).editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
+		}).editView(func(v *planner.View) { v.Machine("m-web-1").RefusedAttempt = 1 }), []string{"launch m-web-1"}},
 		"refused and outdated": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, launching, nil).
-			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"move m-web-1 to terminating: the pool has other hardware"}},
+			editView(func(v *planner.View) { v.Machine("m-web-1").RefusedAttempt = 1 }),
+			[]string{"move m-web-1 to terminating: the pool has other hardware"}},
 		"credentials are refused": {newScene(1, nil).machine(1, pending, nil).editListing(func(l *planner.Listing) { *l = planner.Listing{} }).
 			editView(func(v *planner.View) { v.Unauthorized["local"] = "bad key" }), []string{"move m-web-1 to pending: waiting: bad key"}},
 		"credentials are still refused": {newScene(1, nil).machine(1, pending, func(m *provisionrv1.Machine) { m.Status.Reason = "waiting: bad key" }).
@@ -162,7 +163,7 @@ func TestPlanForClouds(t *testing.T) {
 		"deleted pool keeps its group while it has machines": {newScene(1, deleted).machine(1, terminating, nil).editListing(grouped).editView(groups).
 			listed(epoch), []string{"terminate m-web-1"}},
 		"group without pool": {newScene(0, nil).editListing(grouped).editView(func(v *planner.View) {
-			v.Groups["local"] = planner.Groups{Known: true, Pools: []string{"db"}}
+			v.Groups["local"] = planner.Groups{Complete: true, Pools: []string{"db"}}
 		}), []string{"ensure firewall web", "delete firewall db"}},
 		"group without pool, unknown list": {newScene(0, nil).editView(func(v *planner.View) {
 			v.Groups["local"] = planner.Groups{Pools: []string{"db"}}
@@ -264,12 +265,12 @@ func TestPlanForClouds(t *testing.T) {
 
 		// A refusal may answer the retry of a call that succeeded, so the same attempt is repeated if there is any sign of an instance.
 		"refused, but the instance is listed": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).
-			editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }).editListing(func(l *planner.Listing) {
+			editView(func(v *planner.View) { v.Machine("m-web-1").RefusedAttempt = 1 }).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-late", State: provider.Running}
 		}), []string{"launch m-web-1"}},
 		"refused, but the machine has contacted a server": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) {
 			m.Status.Deadline, m.Status.BootStage = timestamppb.New(now.Add(1)), "started"
-		}).editView(func(v *planner.View) { v.Machine("m-web-1").Refused = 1 }), []string{"launch m-web-1"}},
+		}).editView(func(v *planner.View) { v.Machine("m-web-1").RefusedAttempt = 1 }), []string{"launch m-web-1"}},
 		"another instance is left": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", ProviderID: "i-kept", State: provider.Running}
 		}), []string{"identify m-web-1 as i-kept"}},

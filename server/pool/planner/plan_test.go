@@ -34,7 +34,7 @@ func newScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	s := &scene{store: state.New()}
 	s.tx = s.store.Begin()
 	s.view = planner.View{
-		Listings:     map[string]planner.Listing{"local": {Known: true, Started: epoch, Instances: map[string]provider.Instance{}}},
+		Listings:     map[string]planner.Listing{"local": {Complete: true, Started: epoch, Instances: map[string]provider.Instance{}}},
 		Memory:       ensuredLocal(),
 		Unauthorized: map[string]string{},
 		Groups:       map[string]planner.Groups{},
@@ -197,8 +197,9 @@ func TestPlan(t *testing.T) {
 		"gone frees a slot": {newScene(1, nil).machine(1, gone, nil), []string{"create web-1"}},
 		"gone is forgotten": {newScene(0, nil).machine(1, gone, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(epoch.Add(-time.Hour)) }),
 			[]string{"forget m-web-1"}},
-		"pending begins":            {newScene(1, nil).machine(1, pending, nil), []string{"begin m-web-1"}},
-		"pending waits for network": {func() *scene { s := newScene(1, nil).machine(1, pending, nil); clear(s.view.Ensured); return s }(), []string{"ensure local"}},
+		"pending begins": {newScene(1, nil).machine(1, pending, nil), []string{"begin m-web-1"}},
+		"pending waits for network": {func() *scene { s := newScene(1, nil).machine(1, pending, nil); clear(s.view.EnsuredNetworks); return s }(),
+			[]string{"ensure local"}},
 		"pending waits for the provider": {func() *scene {
 			s := newScene(1, nil).machine(1, pending, nil)
 			s.view.Listings["local"] = planner.Listing{}
@@ -500,6 +501,6 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 // ensuredLocal is the memory of a leader that has set up the network local.
 func ensuredLocal() planner.Memory {
 	m := planner.NewMemory()
-	m.Ensured["local"] = 1
+	m.EnsuredNetworks["local"] = 1
 	return m
 }

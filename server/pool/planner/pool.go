@@ -107,7 +107,7 @@ func (p *planner) markSubjects(ps *poolState, w witness, matters func(*provision
 
 // beginRound resets the state that lasts for one plan, and computes the facts about stale slots on which other machines' plans depend.
 func (p *planner) beginRound(ps *poolState) {
-	ps.round = round{considered: ps.ordered, watched: map[string]time.Time{}, room: map[roomKey]bool{}}
+	ps.round = round{considered: ps.ordered, watchedUntil: map[string]time.Time{}, room: map[roomKey]bool{}}
 	slices.SortFunc(ps.stale, byIndex)
 	for _, s := range ps.stale {
 		s.Decision = replace.Decision{}

@@ -33,21 +33,26 @@ type poolState struct {
 	ordered []*slot
 	// members counts the slots on record that are members.
 	members int
-	// holders are the slots' current machines and replacements their upcoming ones, by id. peers counts the holders that probe other
-	// machines.
-	holders      map[string]*provisionrv1.Machine
+	// holders are the slots' current machines, by id.
+	holders map[string]*provisionrv1.Machine
+	// replacements is the set of ids of the slots' upcoming machines.
 	replacements map[string]bool
-	peers        int
-	// stale are the slots that must be planned again. unsettled are the slots that pool-wide decisions cannot skip: see [planner.isIdle].
-	stale, unsettled []*slot
+	// peers counts the holders that probe other machines.
+	peers int
+	// stale are the slots that must be planned again.
+	stale []*slot
+	// unsettled are the slots that pool-wide decisions cannot skip: see [planner.isIdle].
+	unsettled []*slot
 	// needsAll is set if the decisions for the whole pool depend on idle slots too, as during a first wave.
 	needsAll bool
 	// ending is set if needsAll is set only because the rollout may be about to finish: see [poolState.mayEnd].
 	ending bool
 	// active is set if the pool must be planned even if no slot is stale.
 	active bool
-	// wake is when a timer next affects the pool-wide decisions. slotsWake is a lower bound of the same time for all slots.
-	wake, slotsWake time.Time
+	// wake is when a timer next affects the pool-wide decisions.
+	wake time.Time
+	// slotsWake is a lower bound of the time at which a timer next affects any slot.
+	slotsWake time.Time
 
 	resizing
 	round
@@ -61,16 +66,21 @@ type round struct {
 	leaving int
 	// leavers are scaled-away machines that keep running until the remaining members are reconfigured.
 	leavers []*provisionrv1.Machine
-	// watched has the end of each canary machine's observation period, by ID. firstWave caches whether the rollout is in its first
-	// wave, and tried caches anyTried.
-	watched          map[string]time.Time
-	firstWave, tried *bool
+	// watchedUntil has the end of each canary machine's observation period, by ID.
+	watchedUntil map[string]time.Time
+	// firstWave caches whether the rollout is in its first wave.
+	firstWave *bool
+	// tried caches anyTried.
+	tried *bool
 	// upgrading is set while old agents are being upgraded and no upgrade has failed.
 	upgrading bool
-	// served caches hasServingMachine, and lasting hasLastingServer.
-	served, lasting *bool
-	// room caches hasRoom. crowded is the first slot that cannot move for lack of it.
-	room    map[roomKey]bool
+	// served caches hasServingMachine.
+	served *bool
+	// lasting caches hasLastingServer.
+	lasting *bool
+	// room caches hasRoom.
+	room map[roomKey]bool
+	// crowded is the first slot that cannot move for lack of room.
 	crowded *slot
 	// lost holds the machines that are out of service and queued for replacement.
 	lost []lostMachine

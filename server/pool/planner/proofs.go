@@ -105,7 +105,7 @@ func (p *planner) resolvesItself(id string) (since time.Time, ok bool) {
 // the agent's return, the peer gets the time that it may take to try again.
 func (p *planner) missedAgent(id string, objection *provisionrv1.Failure) bool {
 	seen, known := p.Presence[id]
-	return known && (!seen.Connected || objection.GetSince().AsTime().Before(seen.Back) && !p.due(seen.Back.Add(peerRetry)))
+	return known && (!seen.Connected || objection.GetSince().AsTime().Before(seen.ConnectedAt) && !p.due(seen.ConnectedAt.Add(peerRetry)))
 }
 
 // expectsOtherRules reports whether a peer probed m while the two had different firewall or VPN settings. Such failures are expected

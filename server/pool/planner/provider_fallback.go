@@ -46,7 +46,7 @@ func (p *planner) fallBack(ps *poolState, m *provisionrv1.Machine) bool {
 // firstAvailableProvider returns the first of some providers that has no outage, or "".
 func (p *planner) firstAvailableProvider(providers []string) string {
 	for _, name := range providers {
-		if p.Listings[name].Known {
+		if p.Listings[name].Complete {
 			return name
 		}
 	}

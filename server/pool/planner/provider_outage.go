@@ -41,7 +41,7 @@ func (u *Unanswered) Note(why string, now time.Time) {
 
 // providerOutage describes a lasting outage of a provider, or returns "".
 func (p *planner) providerOutage(name string) string {
-	if p.Listings[name].Known {
+	if p.Listings[name].Complete {
 		return ""
 	}
 	if owner := spec.Owner(p.Snapshot.Provider(name)); owner != "" && p.Snapshot.Member(owner) == nil {
@@ -50,7 +50,7 @@ func (p *planner) providerOutage(name string) string {
 	if why := cmp.Or(state.AccountFault(p.Snapshot.Provider(name)), p.Unauthorized[name]); why != "" {
 		return why
 	}
-	u, failing := p.Unanswered[name]
+	u, failing := p.ListFailures[name]
 	if !failing || !p.due(u.Since.Add(unansweredFor)) {
 		return ""
 	}
@@ -105,5 +105,5 @@ func (p *planner) showLaunchOutage(m *provisionrv1.Machine) {
 func (p *planner) mayStillExist(m *provisionrv1.Machine) bool {
 	name := m.GetSpec().GetProvider()
 	_, listed := p.Listings[name].Instances[m.GetMetadata().GetName()]
-	return m.GetStatus().GetLost() && p.Snapshot.Provider(name) != nil && (!p.Listings[name].Known || listed)
+	return m.GetStatus().GetLost() && p.Snapshot.Provider(name) != nil && (!p.Listings[name].Complete || listed)
 }

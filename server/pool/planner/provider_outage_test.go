@@ -50,7 +50,7 @@ func TestUnreachableProviderShowsInStatus(t *testing.T) {
 	}
 	s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, why("the agent is silent")).silent(1, epoch)
 	s.view.Listings["local"] = planner.Listing{}
-	s.view.Unanswered = map[string]planner.Unanswered{"local": {Since: epoch, Why: "connection refused"}}
+	s.view.ListFailures = map[string]planner.Unanswered{"local": {Since: epoch, Why: "connection refused"}}
 	if got := s.plan(t, epoch.Add(time.Minute)); got != nil {
 		t.Errorf("after a minute without an answer: got %q, want no actions", got)
 	}

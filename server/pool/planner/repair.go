@@ -78,9 +78,9 @@ func (p *planner) repairDueAt(ps *poolState, m *provisionrv1.Machine) time.Time 
 	case p.stopped(m), ps.replacements[id]:
 		wait = ps.safety.silentAfter
 	}
-	// Count from the disconnection or from the end of the machine's maintenance (Released), whichever is later. Then allow time for any
+	// Count from the disconnection or from the end of the machine's maintenance, whichever is later. Then allow time for any
 	// restart, start or reboot that is under way.
-	end := later(seen.SilentSince, p.memoryOf(id).Released).Add(wait)
+	end := later(seen.SilentSince, p.memoryOf(id).MaintenanceEnded).Add(wait)
 	if restart := status.GetRestart(); restart != nil {
 		end = later(end, restart.GetSince().AsTime().Add(ps.safety.bootDeadline))
 	}
@@ -150,7 +150,7 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	//     it;
 	//   - the machine is on hold; or
 	//   - the machine is never repaired (r.at is zero).
-	case !known, !listing.Known, r.blockedBy != "" && p.Snapshot.HoldOf(m) != nil, r.at.IsZero():
+	case !known, !listing.Complete, r.blockedBy != "" && p.Snapshot.HoldOf(m) != nil, r.at.IsZero():
 	// Something else blocks the repair. Warn once the repair would have been due.
 	case r.blockedBy != "":
 		if p.due(p.repairDueAt(ps, m)) {

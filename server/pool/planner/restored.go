@@ -15,7 +15,7 @@ import (
 // records the instances that the state does not know and the machines that have disappeared, or nil if there is nothing new to record.
 // The list must have been started after the latest restore.
 func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.RecordListing {
-	if !l.Known || s.LastRestore() == nil || !restored.CanList(s, provider) {
+	if !l.Complete || s.LastRestore() == nil || !restored.CanList(s, provider) {
 		return nil
 	}
 	c := &raftlogv1.RecordListing{Restore: s.RestoreID(), Provider: provider, Gone: goneSinceSnapshot(s, provider, l)}

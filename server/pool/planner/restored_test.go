@@ -42,7 +42,7 @@ func TestOnlyACompleteListRetiresRestoredRecords(t *testing.T) {
 	if !slices.Equal(got.GetGone(), []string{"m-web-2"}) || len(got.GetUnknown()) != 1 || got.Unknown[0].GetId() != "m-new" {
 		t.Errorf("a complete list shows %v, want m-web-2 gone and m-new unknown", got)
 	}
-	list.Known = false
+	list.Complete = false
 	if got := planner.CompareListing(&s.tx.Snapshot, "local", list); got != nil {
 		t.Errorf("a partial list shows %v, want nil", got)
 	}

@@ -94,10 +94,10 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	case rollout.Reboot:
 		a := Action{
 			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
-			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
+			Deadline: p.now.Add(RebootDeadline), AfterDrain: p.hasTurns,
 		}
-		// Later means that the agent is asked to reboot only after the machine has drained, so the deadline must cover the drain too.
-		if a.Later {
+		// The agent is asked to reboot only after the machine has drained, so the deadline must cover the drain too.
+		if a.AfterDrain {
 			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(ps.pool.GetSpec().GetRollout()))
 		}
 		p.add(a)
@@ -203,8 +203,8 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	}
 	s, known, converged := ps.slots[view.Index], p.memoryOf(id), p.connectedAndConverged(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
-	out.Released, out.Unapproved = known.Released, cmp.Or(s.unapproved, s.uninstallable)
-	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watched[id]
+	out.MaintenanceEnded, out.ReplacementBlocked = known.MaintenanceEnded, cmp.Or(s.unapproved, s.uninstallable)
+	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watchedUntil[id]
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}
@@ -239,9 +239,9 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.finishedAttempt(m)
 	if s.outdated != "" && s.failedLaunches(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
-		out.Behind = p.memoryOf(s.replacement.GetMetadata().GetName()).BehindSince
+		out.BehindSince = p.memoryOf(s.replacement.GetMetadata().GetName()).BehindSince
 	} else if !out.AtRest && want.Kind == rollout.Nothing { // Waiting for a turn is not a failure either.
-		out.Behind = known.BehindSince
+		out.BehindSince = known.BehindSince
 	}
 	return out
 }
@@ -269,7 +269,7 @@ func (ps *poolState) stillWatched(p *planner, m *provisionrv1.Machine) bool {
 	if !*ps.firstWave || p.due(until) {
 		return false
 	}
-	ps.watched[id] = until
+	ps.watchedUntil[id] = until
 	return true
 }
 
@@ -292,7 +292,7 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 			return rollout.Want{}
 		}
 		// The agent's list of postponed restarts is reliable only if it has reported on the current desired state.
-		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || ps.rollout.Failed == m.GetSpec().GetSlot()
+		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || ps.rollout.FailedSlot == m.GetSpec().GetSlot()
 		want.PassesHalt = known && !rollout.HaltBlocksWorkflow(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
 		return want
 	}
@@ -300,7 +300,7 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	if p.Snapshot.RunHold(m) != nil || poolview.Works(m) && p.awaitsLock(ps, m) {
 		return rollout.Want{}
 	}
-	if r := ps.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
+	if r := ps.rollout; r.Halted != "" && r.FailedSlot != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
 		return rollout.Want{} // A run's turn must not pass to the halted replacement.
 	}
 	// cleared means that a replacement in another place waits only for this machine's turn.

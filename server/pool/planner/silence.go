@@ -56,7 +56,7 @@ func (p *planner) agentMissing(m *provisionrv1.Machine, s safety) bool {
 // two cases.
 func (p *planner) stopped(m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
-	return listing.Known && !p.memoryOf(id).DownSince.IsZero() && !listing.running(id)
+	return listing.Complete && !p.memoryOf(id).DownSince.IsZero() && !listing.running(id)
 }
 
 // dueWithRecentList reports whether a step that is scheduled for at is due, and list l is recent enough to justify it. With an older list the

@@ -72,9 +72,12 @@ func PortsOf(s *state.Snapshot, m *provisionrv1.Machine) []uint32 {
 
 // servicePorts are the TCP ports of a pool's machines.
 type servicePorts struct {
-	// endpoints are the ports published to clients. checked are the ports of TCP checks, which may listen on loopback only. opened are
-	// the ports that the firewall allows, on which nothing has to listen.
-	endpoints, checked, opened []uint32
+	// endpoints are the ports published to clients.
+	endpoints []uint32
+	// checked are the ports of TCP checks, which may listen on loopback only.
+	checked []uint32
+	// opened are the ports that the firewall allows, on which nothing has to listen.
+	opened []uint32
 }
 
 func (s servicePorts) all() []uint32 { return slices.Concat(s.endpoints, s.checked, s.opened) }

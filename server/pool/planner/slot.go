@@ -18,10 +18,11 @@ type slot struct {
 	index uint32
 	// member is false if the slot was removed by scaling the pool down.
 	member bool
-	// row is the slot's stored record, or nil. machines includes the machines that are gone. If readFrom is set, both were just read
-	// from that snapshot and need not be read again.
-	row      *provisionrv1.Slot
+	// row is the slot's stored record, or nil.
+	row *provisionrv1.Slot
+	// machines are the slot's machines, including those that are gone.
 	machines []*provisionrv1.Machine
+	// readFrom is the snapshot from which row and machines were just read, or nil. If it is set, they need not be read again.
 	readFrom *state.Snapshot
 	// holder is the current machine of a member slot, and replacement the machine that will take over. Either may be nil.
 	holder, replacement *provisionrv1.Machine
@@ -35,17 +36,20 @@ type slot struct {
 	outdated string
 	// uninstallable is set if the holder stays because its successor could not install the pool's packages.
 	uninstallable *provisionrv1.Failure
-	// reclaimed is set if the provider is reclaiming the holder's spot capacity. returnsToSpot is set if the holder runs on demand and
-	// may be replaced by a spot machine: see [planner.mayReturnToSpot].
-	reclaimed, returnsToSpot bool
+	// reclaimed is set if the provider is reclaiming the holder's spot capacity.
+	reclaimed bool
+	// returnsToSpot is set if the holder runs on demand and may be replaced by a spot machine: see [planner.mayReturnToSpot].
+	returnsToSpot bool
 	// prepared is set if the replacement has nothing left to prove but the name.
 	prepared bool
 	// proven is set if the holder is in service and its proofs pass.
 	proven bool
 	relocation
 
-	// stale is set if the slot must be planned again ([poolState.stale]). staysStale is set if the next plan must visit it too.
-	stale, staysStale bool
+	// stale is set if the slot must be planned again ([poolState.stale]).
+	stale bool
+	// staysStale is set if the next plan must visit the slot too.
+	staysStale bool
 	// unsettled is set if it is among [poolState.unsettled].
 	unsettled bool
 	// witness contains the facts about the holder on which its peers' plans depend.

@@ -173,7 +173,7 @@ func (p *planner) awaitsReportOfBoot(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	wasOff := findings.Stopped(m) || status.GetStart().GetTryingSince() != nil || status.GetRestart().GetAccepted()
 	stale := status.GetAgent().GetReported().AsTime().Before(status.GetSince().AsTime())
-	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].Returned.Add(provingTime))
+	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].ReachableAgainAt.Add(provingTime))
 }
 
 // describeStopped returns a message that says what will happen to a stopped or unlisted machine. loss describes the data that a

@@ -24,7 +24,7 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 		return
 	}
 	listing := p.Listings[m.GetSpec().GetProvider()]
-	if !listing.Known {
+	if !listing.Complete {
 		p.showProviderOutage(m)
 		return
 	}
@@ -89,7 +89,7 @@ func (p *planner) planOrphans() {
 		instance, listed := p.Listings[name].Instances[id]
 		// Skip an instance that is not known to exist or that has a record after all. An instance that a restored state lacks is kept
 		// until an operator deletes it.
-		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) || p.Snapshot.KeepsInstance(id) {
+		if !p.Listings[name].Complete || !listed || LiveRecord(p.Snapshot.Machine(id)) || p.Snapshot.KeepsInstance(id) {
 			continue
 		}
 		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}

@@ -14,11 +14,11 @@ type comparedList struct {
 // machines that differ as touched, so that the next incremental plan examines them, and tracks orphans, which are instances without a
 // record. For speed, it skips running machines whose instance and record are unchanged.
 func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before, l Listing) {
-	if before.Known != l.Known || before.Capabilities != l.Capabilities {
+	if before.Complete != l.Complete || before.Capabilities != l.Capabilities {
 		t.snapshot = nil // Invalidates all cached plans.
 		delete(t.lists, providerName)
 	}
-	if !l.Known {
+	if !l.Complete {
 		return
 	}
 	recheck, orphans := map[string]bool{}, len(t.Unexplained) > 0

@@ -22,7 +22,7 @@ func TestFollowingListsFindsWhatComparingAllMachinesDoes(t *testing.T) {
 			f.finish()
 		}
 		// Each step changes the state of one random instance, whose ID may or may not have a machine record.
-		l := planner.Listing{Known: true, Started: f.now.Add(time.Duration(step) * time.Minute), Instances: maps.Clone(before.Instances)}
+		l := planner.Listing{Complete: true, Started: f.now.Add(time.Duration(step) * time.Minute), Instances: maps.Clone(before.Instances)}
 		id := state.SlotNamed("m", random.Uint32N(12))
 		delete(l.Instances, id)
 		if is := []provider.State{provider.Running, provider.Stopped, provider.Gone}[random.IntN(3)]; is != provider.Gone {

@@ -35,12 +35,14 @@ func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	seen, known := p.Presence[id]
 	switch pruned := p.memoryOf(id).Pruned; {
 	case !slices.Contains([]provisionrv1.Phase{booting, joining, converging, ready, degraded}, status.GetPhase()):
-	// Outage detection depends on other agents. If a ready machine's agent is backing off, they can only postpone its timer, which
-	// is safe.
 	case known && !seen.Connected && (!seen.BacksOff || status.GetPhase() != ready):
+		// Outage detection depends on other agents. If a ready machine's agent is backing off, they can only postpone its timer, which
+		// is safe.
+
 	// An interruption is under way or pending: a reboot, an announced or unapproved replacement, the reclaiming of spot capacity,
 	// or an agent upgrade. Or the machine is being watched as a canary.
-	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed, !ps.watched[id].IsZero(), ps.agentUpgradeReason(p, m) != "":
+	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed,
+		!ps.watchedUntil[id].IsZero(), ps.agentUpgradeReason(p, m) != "":
 	// The machine stays only because its successor could not install the pool's packages.
 	case s.uninstallable != nil:
 	// Duplicate instances were deleted (pruned), and no newer list has shown the result yet.
@@ -80,8 +82,8 @@ func (p *planner) isIdle(ps *poolState, s *slot) bool {
 		return !r.Needed && r.Hold == nil && s.outdated == "" // Nothing depends on the slot yet.
 	// The machine is behind, out of service or failing, needs something from the rollout, or is to be replaced.
 	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returnsToSpot:
-	// The machine differs from its desired state, or its last maintenance ended (Released) less than the rollout's deadline ago.
-	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(poolview.Deadline(ps.rollout.Policy))):
+	// The machine differs from its desired state, or its last maintenance ended less than the rollout's deadline ago.
+	case !known.BehindSince.IsZero(), !p.due(known.MaintenanceEnded.Add(poolview.Deadline(ps.rollout.Policy))):
 	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // An older agent does not report when its proofs are complete.
 	case status.GetFacts().GetRebootRequired() != "" && ps.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":
 	default:

@@ -17,7 +17,7 @@ import (
 func TestAgentsThatBackOffAreNotPlannedAgain(t *testing.T) {
 	view, _ := largeFleetView(t, 1, 50, func(*provisionrv1.Machine) {})
 	tracker := planner.NewTracker(func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false })
-	tracker.Ensured, tracker.Audit = view.Ensured, func(difference string) { t.Error(difference) }
+	tracker.EnsuredNetworks, tracker.Audit = view.EnsuredNetworks, func(difference string) { t.Error(difference) }
 	now := epoch
 	// plan connects the given number of agents and plans. complete says whether all servers have reported their connections.
 	plan := func(agents int, complete bool) planner.Outcome {
@@ -53,7 +53,7 @@ func TestPoolAtRestKeepsNoOldSnapshot(t *testing.T) {
 		t.Fatal(err)
 	}
 	tracker := planner.NewTracker(func(_, _ *state.Snapshot) (map[string]bool, bool) { return nil, false })
-	tracker.Ensured = view.Ensured
+	tracker.EnsuredNetworks = view.EnsuredNetworks
 	tracker.ObserveSessions(map[string]bool{"m-p0-1": true, "m-p0-2": true, "m-p0-3": true, "m-p0-4": true, "m-p0-5": true}, true)
 	plan := func() planner.Outcome {
 		store.Publish()

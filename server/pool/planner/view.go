@@ -13,12 +13,12 @@ type View struct {
 	// Snapshot is the committed state.
 	Snapshot *state.Snapshot
 	Memory
-	// Listings are the newest lists, by provider name. A provider without one is unknown.
+	// Listings are the newest lists of instances, by provider name. Nothing is known about the instances of a provider without an entry.
 	Listings map[string]Listing
 	// Unauthorized holds the error of each provider that rejects the credentials for listing, by provider name.
 	Unauthorized map[string]string
-	// Unanswered are the providers that do not answer, by name.
-	Unanswered map[string]Unanswered
+	// ListFailures has an entry for each provider whose list requests keep failing, by provider name.
+	ListFailures map[string]Unanswered
 	// Groups are the newest lists of firewall groups, by provider name.
 	Groups map[string]Groups
 	// AgentProgram returns the SHA-256 of the servers' agent binary for a GOARCH, or nil. If unset, no agent is upgraded.
@@ -31,16 +31,16 @@ type View struct {
 
 // Listing is one list of a provider's instances.
 type Listing struct {
-	// Known is set if the list is complete. Otherwise only Capabilities and Grouped are valid.
-	Known bool
+	// Complete is set if the list has all the provider's instances. Otherwise only Capabilities and HasFirewallGroups are valid.
+	Complete bool
 	// Started is when listing began. The list includes everything that existed before then.
 	Started time.Time
 	// Instances is keyed by machine id, and omits those that are gone.
 	Instances map[string]provider.Instance
 	// Duplicates holds the sorted provider ids of the live instances of each machine that is listed more than once.
 	Duplicates map[string][]string
-	// Grouped is set if the provider has firewall groups.
-	Grouped bool
+	// HasFirewallGroups is set if the provider has firewall groups.
+	HasFirewallGroups bool
 	// Capabilities of the provider.
 	Capabilities provider.Capabilities
 }
@@ -73,11 +73,13 @@ type Presence struct {
 	// BacksOff is set if the agent may be in reconnect backoff after an outage of the servers: this leader has not seen it yet, or has
 	// lost most agents at once.
 	BacksOff bool
-	// Back is when it last connected, and Returned when it last did so after its machine was unreachable.
-	Back, Returned time.Time
-	// CutOff is how much of the silence fell into an outage, when many agents were silent at once. inOutage is set while such an
-	// outage lasts.
-	CutOff   time.Duration
+	// ConnectedAt is when the agent last connected.
+	ConnectedAt time.Time
+	// ReachableAgainAt is when the agent last connected after its machine had been unreachable.
+	ReachableAgainAt time.Time
+	// SilenceInOutages is the total time, within the agent's current silence, during which many agents were silent at once.
+	SilenceInOutages time.Duration
+	// inOutage is set while the agent is one of many that are silent at once.
 	inOutage bool
 }
 

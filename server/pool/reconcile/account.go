@@ -39,14 +39,17 @@ type providerAccount struct {
 	// owner is the server that the provider runs on.
 	owner   string
 	listing planner.Listing
-	// failing is set while listing fails, and failedAgain from the second failure on. If lists are rare, a single failure is not an
-	// outage.
-	failing     planner.Unanswered
+	// failing is set while listing fails.
+	failing planner.Unanswered
+	// failedAgain is set from the second failed list on. If lists are rare, a single failure is not an outage.
 	failedAgain bool
 	groups      planner.Groups
-	// pacing sets the lister's pace, kick requests an early list, and regroup a list of firewall groups. Each buffers one value.
-	pacing        chan pace
-	kick, regroup chan struct{}
+	// paceUpdates sends a new pace to the goroutine that lists instances. It buffers one value.
+	paceUpdates chan pace
+	// listNow requests an early list of instances. It buffers one value.
+	listNow chan struct{}
+	// listGroupsNow requests a list of firewall groups. It buffers one value.
+	listGroupsNow chan struct{}
 	pace          pace
 	stop          context.CancelFunc
 }
@@ -96,10 +99,10 @@ func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 			a.pace = wanted
 			// Discard a pace that the lister has not read yet, so that the send cannot block.
 			select {
-			case <-a.pacing:
+			case <-a.paceUpdates:
 			default:
 			}
-			a.pacing <- wanted
+			a.paceUpdates <- wanted
 		}
 	}
 	for name, a := range t.accounts {
@@ -115,9 +118,9 @@ func (t *term) syncAccounts(ctx context.Context, s *state.Snapshot) {
 // resetAccount drops what was known about a provider that has moved to another server.
 func (t *term) resetAccount(s *state.Snapshot, a *providerAccount, owner string) {
 	a.owner, a.listing = owner, planner.Listing{}
-	maps.DeleteFunc(t.Ensured, func(name string, _ uint64) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
+	maps.DeleteFunc(t.EnsuredNetworks, func(name string, _ uint64) bool { return s.Network(name).GetSpec().GetProvider() == a.name })
 	maps.DeleteFunc(t.Firewalls, func(g planner.GroupKey, _ planner.EnsuredFirewall) bool { return g.Provider == a.name })
-	nudge(a.kick)
+	nudge(a.listNow)
 }
 
 // openAccount creates a provider's account and starts its listers.
@@ -126,12 +129,12 @@ func (t *term) openAccount(ctx context.Context, name string) *providerAccount {
 	a := &providerAccount{
 		name: name, stop: stop, refused: map[planner.Op]string{}, pace: pace{t.ListInterval, listRest, listTimeout},
 		begins: make(chan struct{}, maxBegins), launches: make(chan struct{}, t.Concurrency), changes: make(chan struct{}, t.Concurrency),
-		pacing: make(chan pace, 1), kick: make(chan struct{}, 1), regroup: make(chan struct{}, 1),
+		paceUpdates: make(chan pace, 1), listNow: make(chan struct{}, 1), listGroupsNow: make(chan struct{}, 1),
 	}
 	t.accounts[name] = a
-	t.workers.Go(func() { t.list(ctx, name, a.pacing, a.kick) })
+	t.workers.Go(func() { t.list(ctx, name, a.paceUpdates, a.listNow) })
 	t.workers.Go(func() { t.watchImages(ctx, name) })
-	t.workers.Go(func() { t.listGroups(ctx, name, a.regroup) })
+	t.workers.Go(func() { t.listGroups(ctx, name, a.listGroupsNow) })
 	return a
 }
 
@@ -194,9 +197,9 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time, tim
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	_, isGrouped := p.(provider.FirewallGroups)
-	l := planner.Listing{Started: started, Capabilities: p.Capabilities(), Grouped: isGrouped}
+	l := planner.Listing{Started: started, Capabilities: p.Capabilities(), HasFirewallGroups: isGrouped}
 	l.Instances = make(map[string]provider.Instance, expected)
-	unknown := planner.Listing{Capabilities: l.Capabilities, Grouped: isGrouped}
+	unknown := planner.Listing{Capabilities: l.Capabilities, HasFirewallGroups: isGrouped}
 	account, accountErr := provider.AccountOf(ctx, p)
 	for instance, err := range p.List(ctx) {
 		if err != nil {
@@ -217,7 +220,7 @@ func (t *term) listOnce(ctx context.Context, name string, started time.Time, tim
 	if err := (executor{Loop: t.Loop}).checkListing(ctx, name, l, account, accountErr); err != nil {
 		return unknown, err
 	}
-	l.Known = true
+	l.Complete = true
 	return l, nil
 }
 
@@ -227,15 +230,15 @@ func (t *term) recordListing(l *listResult, err error) {
 	if a == nil {
 		return
 	}
-	if a.listing.Known && err != nil {
+	if a.listing.Complete && err != nil {
 		t.Logger.Warn("cannot list the provider's machines: their state is unknown", "provider", l.provider, "error", err)
 	}
 	t.trackAuthorization(a, listOp, err)
 	t.ObserveListing(t.Store.Read(), l.provider, a.listing, l.listing)
 	a.listing = l.listing
 	t.sessionsChanged = nil // Reread sessions at every list, because a server's report expires without a signal.
-	a.failedAgain = !l.listing.Known && !a.failing.Since.IsZero()
-	if !l.listing.Known {
+	a.failedAgain = !l.listing.Complete && !a.failing.Since.IsZero()
+	if !l.listing.Complete {
 		if err != nil {
 			a.failing.Note(err.Error(), time.Now())
 		}

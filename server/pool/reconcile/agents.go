@@ -56,7 +56,7 @@ func (c executor) reboot(ctx context.Context, a planner.Action) result {
 		}
 		c.Hook("reboot.committed")
 		// The machine must drain first. A later action sends the request to the agent.
-		if a.Later {
+		if a.AfterDrain {
 			return result{}
 		}
 	// The plan is outdated: the record has no reboot for this boot, or the machine has already booted again.

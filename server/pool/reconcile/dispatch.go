@@ -48,13 +48,13 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 		}
 		// Successive plans return the same event while its cause lasts, so suppress repeats for repeatEventAfter.
 		if a.Op == planner.RecordEvent {
-			if at, ok := t.recorded[key]; ok && now.Before(at.Add(repeatEventAfter)) {
+			if at, ok := t.eventRecordedAt[key]; ok && now.Before(at.Add(repeatEventAfter)) {
 				continue
 			}
-			if len(t.recorded) >= maxSuppressed {
-				clear(t.recorded)
+			if len(t.eventRecordedAt) >= maxSuppressed {
+				clear(t.eventRecordedAt)
 			}
-			t.recorded[key] = now
+			t.eventRecordedAt[key] = now
 		}
 		semaphore, pausedUntil := t.semaphoreFor(a)
 		if pausedUntil.After(now) {

@@ -48,7 +48,9 @@ func (t *term) listGroups(ctx context.Context, name string, kick <-chan struct{}
 			next = groupsRetry
 		}
 		select {
-		case t.results <- result{groups: &groupListResult{name, planner.Groups{Known: err == nil, Started: started, Pools: pools}}, at: started, err: err}:
+		case t.results <- result{
+			groups: &groupListResult{name, planner.Groups{Complete: err == nil, Started: started, Pools: pools}}, at: started, err: err,
+		}:
 		case <-ctx.Done():
 			return
 		}
@@ -78,7 +80,7 @@ func (t *term) recordGroups(g *groupListResult, err error) {
 	if a == nil {
 		return
 	}
-	if err != nil && a.groups.Known {
+	if err != nil && a.groups.Complete {
 		t.Logger.Warn("cannot list the provider's firewall groups", "provider", g.provider, "error", err)
 	}
 	a.groups = g.groups
@@ -101,7 +103,7 @@ func (t *term) forgetLeftGroups(s *state.Snapshot) {
 		}
 		delete(t.Firewalls, g)
 		for _, a := range t.accounts {
-			nudge(a.regroup)
+			nudge(a.listGroupsNow)
 		}
 	}
 }

@@ -28,10 +28,11 @@ const (
 // Launching a machine takes two actions: Begin commits the launch request, and Launch sends it to the provider. The queue also limits
 // how many machines are between these two steps.
 type queue struct {
-	// snapshot is the state that the plan read, and planned is when it ended.
+	// snapshot is the state that the plan read.
 	snapshot *state.Snapshot
-	planned  time.Time
-	lanes    map[lane][]planner.Action
+	// plannedAt is when the plan ended.
+	plannedAt time.Time
+	lanes     map[lane][]planner.Action
 	// awaitingLaunch holds the machines whose launch request is committed or about to be, and has no answer yet, by provider.
 	awaitingLaunch map[string]map[string]bool
 	// needsPlan is set if an action that may not wait was over a limit.
@@ -68,7 +69,7 @@ func mayWait(a planner.Action) bool {
 }
 
 func newQueue(s *state.Snapshot, planned time.Time) *queue {
-	return &queue{snapshot: s, planned: planned, lanes: map[lane][]planner.Action{}, awaitingLaunch: map[string]map[string]bool{}}
+	return &queue{snapshot: s, plannedAt: planned, lanes: map[lane][]planner.Action{}, awaitingLaunch: map[string]map[string]bool{}}
 }
 
 func (q *queue) add(a planner.Action) { q.lanes[laneOf(a)] = append(q.lanes[laneOf(a)], a) }
@@ -137,7 +138,7 @@ func (q *queue) stillValid(a planner.Action, s *state.Snapshot) bool {
 // startQueued starts the queued actions that the concurrency limits allow, and drops those whose records have changed.
 func (t *term) startQueued(ctx context.Context) {
 	q, s, now := t.queue, t.Store.Read(), time.Now()
-	if now.Sub(q.planned) > maxPlanAge {
+	if now.Sub(q.plannedAt) > maxPlanAge {
 		clear(q.lanes)
 	}
 	for l, actions := range q.lanes {

@@ -86,7 +86,7 @@ func (t *term) recordLaunch(r result) {
 		known.LaunchEnded = r.at
 	}
 	if r.refused {
-		known.Refused = r.action.Attempt
+		known.RefusedAttempt = r.action.Attempt
 	}
 	if r.stale != "" {
 		t.market.forget(r.stale)
@@ -99,7 +99,7 @@ func (t *term) recordSuccess(r result) {
 	switch a := r.action; a.Op {
 	case planner.Begin:
 		known := t.Machine(a.Machine)
-		known.Refused = 0
+		known.RefusedAttempt = 0
 		// Before a later attempt, another leader may have made a call that is still in flight.
 		if a.Attempt == 1 {
 			known.OwnLaunch, known.LaunchEnded = true, time.Time{}
@@ -118,11 +118,11 @@ func (t *term) recordSuccess(r result) {
 	case planner.UpgradeAgent:
 		t.Machine(a.Machine).Upgraded = r.at
 	case planner.Reboot:
-		if !a.Later {
+		if !a.AfterDrain {
 			t.Machine(a.Machine).RebootAsked = r.at
 		}
 	case planner.Ensure:
-		t.Ensured[a.Network] = r.generation
+		t.EnsuredNetworks[a.Network] = r.generation
 	case planner.ProveRoutes:
 		known := t.Machine(a.Machine)
 		known.RoutesTried, known.RouteFailure = r.at, r.routeFailure
@@ -164,10 +164,10 @@ func (t *term) updateAccount(r result) {
 	t.trackAuthorization(account, r.action.Op, r.err)
 	switch r.action.Op {
 	case planner.Launch, planner.Start, planner.Terminate, planner.Reap, planner.Prune:
-		nudge(account.kick)
+		nudge(account.listNow)
 	case planner.DeleteFirewall:
 		account.groups = planner.Groups{}
-		nudge(account.regroup)
+		nudge(account.listGroupsNow)
 	}
 	if kind := provider.KindOf(r.err); kind == provider.RateLimited || kind == provider.Unauthorized {
 		account.pausedUntil = r.at.Add(max(provider.AfterOf(r.err), time.Second))

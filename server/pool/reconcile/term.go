@@ -37,9 +37,10 @@ type term struct {
 	// results is read whenever the term does not plan; its senders give up when the term ends.
 	results chan result
 
-	// probes and commits are semaphores. probes limits ProbePorts and ProveRoutes actions, and commits the queueable actions that call
-	// no provider.
-	probes, commits chan struct{}
+	// probes is a semaphore that limits ProbePorts and ProveRoutes actions.
+	probes chan struct{}
+	// commits is a semaphore that limits the queueable actions that call no provider.
+	commits chan struct{}
 	// lastBackups limits the BackUp actions in flight.
 	lastBackups chan struct{}
 	accounts    map[string]*providerAccount
@@ -48,14 +49,16 @@ type term struct {
 	// unqueued counts the actions in flight that need a fresh plan. They have a limit of their own, so that the queue cannot starve them.
 	unqueued int
 	retries  map[string]retry
-	recorded map[string]time.Time
-	census   census
-	throttle throttle
+	// eventRecordedAt is when each event was last recorded, so that repetitions can be suppressed.
+	eventRecordedAt map[string]time.Time
+	census          census
+	throttle        throttle
 	// postponed contains the decisions that wait because a server is overloaded.
 	postponed postponed
-	// checks paces the comparisons with a whole plan, and checked is the state of the last one.
-	checks  times.Chore
-	checked state.Mark
+	// auditChore paces the comparisons of the incremental plan with a full plan.
+	auditChore times.Chore
+	// auditedState is the version of the state at the last comparison with a full plan.
+	auditedState state.Mark
 	// sessionsChanged is closed once the sessions may differ from those that were read last, and nil if they are to be read anyway.
 	sessionsChanged <-chan struct{}
 	// demands are those of the last plan, by provider.
@@ -83,7 +86,7 @@ func newTerm(l *Loop) *term {
 	return &term{
 		Loop: l, Tracker: tracker, market: newMarket(), results: make(chan result, 2*maxInFlight+16),
 		probes: make(chan struct{}, maxPortProbes), commits: make(chan struct{}, maxInFlight), lastBackups: make(chan struct{}, maxLastBackups),
-		accounts: map[string]*providerAccount{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
+		accounts: map[string]*providerAccount{}, inFlight: map[string]work{}, retries: map[string]retry{}, eventRecordedAt: map[string]time.Time{},
 	}
 }
 
@@ -189,10 +192,10 @@ func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outco
 		if plan, differ = t.PlanChecked(t.view(s), now); len(states)+len(differ) > 0 {
 			t.Differs(append(differ, states...))
 		}
-		t.checked = s.Mark()
+		t.auditedState = s.Mark()
 	}
 	// checks.Do runs check only if one is due, and check then sets plan. Otherwise plan without checking.
-	if t.Differs == nil || t.checked == s.Mark() || !t.checks.Do(check) {
+	if t.Differs == nil || t.auditedState == s.Mark() || !t.auditChore.Do(check) {
 		plan = t.Plan(t.view(s), now)
 	}
 	return plan
@@ -217,7 +220,7 @@ func isClosed(signal <-chan struct{}) bool {
 // advances, but then not beyond wake (if set) or maxReplanDelay. It reports whether any results arrived; ok is false if the term has
 // ended.
 func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (gotResults, ok bool) {
-	latest := times.Earliest(t.queue.planned.Add(maxReplanDelay), wake)
+	latest := times.Earliest(t.queue.plannedAt.Add(maxReplanDelay), wake)
 	timer.Reset(rest)
 	for rested := false; !rested || t.queueAdvancing() && time.Now().Before(latest); {
 		select {
@@ -248,7 +251,7 @@ func (t *term) view(s *state.Snapshot) planner.View {
 		}
 	}
 	return planner.View{
-		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
+		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, ListFailures: unanswered,
 		AgentProgram: t.AgentProgram, CanProbePorts: t.Knock != nil,
 		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
 	}

@@ -27,16 +27,17 @@ const (
 // timeout, such as marking a machine unreachable. The delay may be the server's fault; if the machine reports in the meantime, the next
 // plan omits the action.
 type postponed struct {
-	// waited is how long each verdict of the last plan has waited, by [planner.Action.Key]. planned is the time of that plan.
-	waited  map[string]time.Duration
-	planned time.Time
+	// waited is how long each verdict of the last plan has waited, by [planner.Action.Key].
+	waited map[string]time.Duration
+	// plannedAt is the time of the last plan.
+	plannedAt time.Time
 }
 
 // postponeVerdicts removes from a plan the verdicts that have not waited for maxPostponed yet. It also removes new interruptions in the
 // same pools, because the machine may really be down although the disruption budget counts it as available.
 func (t *term) postponeVerdicts(s *state.Snapshot, plan *planner.Outcome, now time.Time) {
 	before := t.postponed
-	t.postponed = postponed{waited: map[string]time.Duration{}, planned: now}
+	t.postponed = postponed{waited: map[string]time.Duration{}, plannedAt: now}
 	poolOf := func(a planner.Action) string { return s.Machine(a.Machine).GetSpec().GetPool() }
 	inDoubt := map[string]bool{}
 	plan.Actions = slices.DeleteFunc(plan.Actions, func(a planner.Action) bool {
@@ -45,7 +46,7 @@ func (t *term) postponeVerdicts(s *state.Snapshot, plan *planner.Outcome, now ti
 		}
 		waited, known := before.waited[a.Key()]
 		if known {
-			waited += min(now.Sub(before.planned), maxCounted)
+			waited += min(now.Sub(before.plannedAt), maxCounted)
 		}
 		t.postponed.waited[a.Key()] = waited
 		inDoubt[poolOf(a)] = true

@@ -52,7 +52,7 @@ func (w *planner) haltOnFailure() bool {
 		// The slot has never been in service, or has not been given the newest generation.
 		case !s.Served || s.Wanted != w.Generation:
 		// The generation is not to blame: the machine is in maintenance or audit mode, or its replacement is not permitted yet.
-		case w.inMaintenance(s), findings.Audits(s.Failure), s.Unapproved != nil:
+		case w.inMaintenance(s), findings.Audits(s.Failure), s.ReplacementBlocked != nil:
 		case s.Proven != w.Generation:
 			if why = w.failsToProve(s); why == "" && s.Move != nil {
 				why, failure = w.failsToMove(s), s.Move.Failure
@@ -101,13 +101,13 @@ func (w *planner) inMaintenance(s Slot) bool {
 	if s.Hold != nil {
 		return true
 	}
-	beganAfterMaintenance := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
-	return !beganAfterMaintenance && !w.due(s.Released.Add(poolview.Deadline(w.Policy)))
+	beganAfterMaintenance := w.Since.After(s.MaintenanceEnded) && s.Failure.GetSince().AsTime().After(w.Since)
+	return !beganAfterMaintenance && !w.due(s.MaintenanceEnded.Add(poolview.Deadline(w.Policy)))
 }
 
 // recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.
 func (w *planner) recovered() bool {
-	i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed })
+	i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Name == w.FailedSlot })
 	// The slot that caused the halt is not in the pool any more. Resume only if the cause was a disconnected agent, which may be
 	// unrelated to the generation.
 	if i < 0 {
@@ -177,7 +177,7 @@ func (w *planner) overdue(s Slot) bool {
 	}
 	// A machine that waits for a turn (Want) is not late. Any other is timed from when it fell behind, or from the rollout's start if
 	// that is later.
-	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
+	return s.Want.Kind == Nothing && !s.BehindSince.IsZero() && w.due(later(s.BehindSince, w.Since).Add(deadline))
 }
 
 // failsSoonAfter reports whether a machine went down so soon after proving the newest generation that the generation is the likely

@@ -16,7 +16,7 @@ import (
 func TestOnlyAHaltForADeadMachineEndsWithItsRepair(t *testing.T) {
 	for died, want := range map[bool]string{true: "resume", false: ""} {
 		p := healthyPool(3)
-		p.Halted, p.Failed, p.FellSilent = "zk-1 was not proven", "zk-1", died
+		p.Halted, p.FailedSlot, p.FellSilent = "zk-1 was not proven", "zk-1", died
 		if got := steps(p.Plan(now)); got != want {
 			t.Errorf("died: %t: got %q, want %q", died, got, want)
 		}
@@ -31,7 +31,7 @@ func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
 		p := healthyPool(3)
 		p.Committed, p.Since = now.Add(-2*time.Hour), now.Add(-time.Hour)
 		s := &p.Slots[0]
-		s.Wanted, s.Behind = 2, p.Since
+		s.Wanted, s.BehindSince = 2, p.Since
 		s.Holder = &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Created: timestamppb.New(now.Add(-age))}}
 		fail(s, provisionrv1.FailureKind_FAILURE_KIND_SILENT, "the agent is silent", p.Since)
 		if plan := p.Plan(now); steps(plan) != "halt" || (plan.Steps[0].Failure != nil) != retries {
@@ -40,13 +40,13 @@ func TestSecondDeathInASlotHaltsForGood(t *testing.T) {
 	}
 }
 
-// The rollout began two minutes ago, and zk-1 crashes with the change. If the machine's maintenance ended (Released) after that, the
+// The rollout began two minutes ago, and zk-1 crashes with the change. If the machine's maintenance ended after that, the
 // maintenance may be the cause, so there is no halt. Maintenance that ended before the rollout is no excuse.
 func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
 	for ago, want := range map[time.Duration]string{3 * time.Minute: "halt", time.Minute: ""} {
 		p := healthyPool(3)
 		p.Since = now.Add(-2 * time.Minute)
-		p.Slots[0].Wanted, p.Slots[0].Released = 2, now.Add(-ago)
+		p.Slots[0].Wanted, p.Slots[0].MaintenanceEnded = 2, now.Add(-ago)
 		fail(&p.Slots[0], crashLoop, "it exits", now)
 		if got := steps(p.Plan(now)); got != want {
 			t.Errorf("released %s ago: got %q, want %q", ago, got, want)
@@ -57,7 +57,7 @@ func TestMaintenanceExcusesNoLaterChange(t *testing.T) {
 // While a rollout is halted, a machine with a turn (permission to restart services) may apply the pending change only if it caused the
 // halt. The change is withheld from all other machines.
 func TestATurnInAHaltRepairsOnlyTheFailedSlotWithTheChange(t *testing.T) {
-	p := rollout.Pool{Halted: "zk-1 fails", Failed: "zk-1", Unproven: map[uint64]bool{2: true}}
+	p := rollout.Pool{Halted: "zk-1 fails", FailedSlot: "zk-1", Unproven: map[uint64]bool{2: true}}
 	for name, want := range map[string]bool{"zk-1": false, "zk-2": true} {
 		if got := p.Withholds(poolview.Slot{Name: name, Wanted: 2, Proven: 1, Turn: &provisionrv1.Turn{}}); got != want {
 			t.Errorf("%s: withheld: got %t, want %t", name, got, want)

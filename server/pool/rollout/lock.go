@@ -35,7 +35,7 @@ func (w *planner) awaitLock(released, others []Slot) {
 // firstWaveIncomplete reports whether a generation has only gone to the machine that resolved it, although its first wave is larger or
 // is the whole pool.
 func (w *planner) firstWaveIncomplete(released int) bool {
-	return w.Locked && released == 1 && (len(w.Slots) == 1 || waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) > 1)
+	return w.HasPackageLock && released == 1 && (len(w.Slots) == 1 || waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) > 1)
 }
 
 // undoUnresolved undoes a generation whose packages cannot be resolved, if the pool asks for that, and reports whether it did. Other

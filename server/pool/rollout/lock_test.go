@@ -25,7 +25,7 @@ func TestPendingLock(t *testing.T) {
 		"the first wave follows that slot": {"release m-2", func(p *rollout.Pool) { p.Unresolved, p.Slots[0].Wanted = nil, 2 }},
 	} {
 		p := healthyPool(3)
-		p.Locked, p.Unresolved, p.Policy = true, &provisionrv1.PoolSpec{}, &provisionrv1.RolloutPolicy{Waves: []string{"2"}}
+		p.HasPackageLock, p.Unresolved, p.Policy = true, &provisionrv1.PoolSpec{}, &provisionrv1.RolloutPolicy{Waves: []string{"2"}}
 		for i := range p.Slots {
 			p.Slots[i].Holder = &provisionrv1.Machine{}
 		}

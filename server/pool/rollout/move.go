@@ -16,14 +16,16 @@ const failedReplacements = 2
 // Move is the state of a slot that moves to another place (provider or network). Its machine keeps serving until a replacement there
 // can take over.
 type Move struct {
-	// To names that place. HasReplacement is set once the slot has a machine there.
-	To             string
+	// To names the place to which the slot moves.
+	To string
+	// HasReplacement is set once the slot has a machine in the new place.
 	HasReplacement bool
-	// Behind is since when replacements have been unable to take over, or zero if the slot has none or only waits.
-	Behind time.Time
-	// Failure is what is wrong with the replacement, or nil. Failed counts the slot's replacements that did not come up.
+	// BehindSince is since when replacements have been unable to take over, or zero if the slot has none or only waits.
+	BehindSince time.Time
+	// Failure is what is wrong with the replacement, or nil.
 	Failure *provisionrv1.Failure
-	Failed  int
+	// FailedReplacements counts the slot's replacements that did not come up.
+	FailedReplacements int
 	// Doing says what a healthy replacement has yet to do, or is "".
 	Doing string
 }
@@ -35,7 +37,7 @@ func (w *planner) failsToMove(s Slot) string {
 	// The replacement has no failure or is only blocked, so just the deadline below applies.
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 	case provisionrv1.FailureKind_FAILURE_KIND_BOOT:
-		fails = m.Failed >= failedReplacements && m.Failure.GetSince().AsTime().After(w.Since)
+		fails = m.FailedReplacements >= failedReplacements && m.Failure.GetSince().AsTime().After(w.Since)
 	default:
 		fails = poolview.SeverityOf(m.Failure) != poolview.Starting && w.isPersistent(m.Failure)
 	}
@@ -46,7 +48,7 @@ func (w *planner) failsToMove(s Slot) string {
 	switch deadline := poolview.Deadline(w.Policy); {
 	case fails:
 		return fmt.Sprintf("%s cannot move to %s: %s", s.Name, m.To, cause)
-	case !m.Behind.IsZero() && w.due(later(m.Behind, w.Since).Add(deadline)):
+	case !m.BehindSince.IsZero() && w.due(later(m.BehindSince, w.Since).Add(deadline)):
 		return fmt.Sprintf("%s has not moved to %s within %s: %s", s.Name, m.To, deadline, cause)
 	}
 	return ""
@@ -78,7 +80,7 @@ func (w *planner) grantMoves(slots []Slot) {
 		budget := w.budget.For(s.Slot)
 		room := budget.MayInterrupt() || s.Want.Kind == HandOver && budget.MayHandOver()
 		switch {
-		case w.Halted != "" && w.Failed != s.Name:
+		case w.Halted != "" && w.FailedSlot != s.Name:
 		// Stop if this machine must go last (rollout.last) while others are still moving, or if no further turn may begin.
 		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(room):
 			return
@@ -91,7 +93,7 @@ func (w *planner) grantMoves(slots []Slot) {
 // explainMoves records, as the reason for waiting, the remaining work of the first healthy replacement, such as copying data.
 func (w *planner) explainMoves() {
 	for _, s := range w.Slots {
-		if m := s.Move; m != nil && m.Behind.IsZero() && m.Doing != "" {
+		if m := s.Move; m != nil && m.BehindSince.IsZero() && m.Doing != "" {
 			w.recordWait(forMachine, s.Name, "%s moves to %s: %s", s.Name, m.To, m.Doing)
 			return
 		}

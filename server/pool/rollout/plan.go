@@ -205,7 +205,7 @@ func (w *planner) grantTurns() {
 // selected by rollout.last waits for that report; otherwise it could go first merely by reporting sooner.
 func (w *planner) mayYetGoFirst(s Slot) bool {
 	undecided := s.Ready && s.Turn == nil && s.Want.Kind == Nothing
-	return undecided && !w.Health.Last[s.Machine] && !w.due(s.Behind.Add(reportsWithin))
+	return undecided && !w.Health.Last[s.Machine] && !w.due(s.BehindSince.Add(reportsWithin))
 }
 
 func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
@@ -267,7 +267,7 @@ func (w *planner) explainBudget() {
 // explainUnapproved records that the rollout waits for an operator to approve the deletion of a machine or its data.
 func (w *planner) explainUnapproved() {
 	for _, s := range w.Slots {
-		if f := s.Unapproved; f != nil {
+		if f := s.ReplacementBlocked; f != nil {
 			w.Warning = w.recordWait(forMachine, s.Name, "%s; %s", f.GetCause(), f.GetNext()).GetMessage()
 			return
 		}

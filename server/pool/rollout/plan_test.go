@@ -213,7 +213,8 @@ func TestPlan(t *testing.T) {
 			released(p, 0)
 			p.Since = now.Add(-time.Second)
 			fail(&p.Slots[0], step, "it does not start", now.Add(-time.Hour))
-			p.Slots[0].Behind, p.Slots[0].Turn = now.Add(-time.Hour), &provisionrv1.Turn{Reason: "restart", Deadline: timestamppb.New(now.Add(-time.Minute))}
+			p.Slots[0].BehindSince = now.Add(-time.Hour)
+			p.Slots[0].Turn = &provisionrv1.Turn{Reason: "restart", Deadline: timestamppb.New(now.Add(-time.Minute))}
 		}},
 		{name: "undone by itself", want: "undo", change: func(p *rollout.Pool) {
 			p.Undo = true
@@ -401,7 +402,7 @@ func TestLastMachineDoesNotOvertakeByReportingSooner(t *testing.T) {
 		p.Settled, p.HasChecks, p.Health = 2, true, rollout.Health{At: now, Last: map[string]bool{"m-1": true}}
 		leader, follower := &p.Slots[0], &p.Slots[1]
 		leader.Wanted, leader.AtRest, leader.Want = 2, false, rollout.Want{Kind: rollout.InPlace}
-		follower.Wanted, follower.AtRest, follower.Behind = 2, false, now.Add(-behind)
+		follower.Wanted, follower.AtRest, follower.BehindSince = 2, false, now.Add(-behind)
 		if got := steps(p.Plan(now)); got != want {
 			t.Errorf("the follower got the change %s ago: got %q, want %q", behind, got, want)
 		}

@@ -14,27 +14,35 @@ import (
 // turns (permission to interrupt their service) until all have proven it.
 type Pool struct {
 	Name string
-	// Generation is the newest generation. Settled is the newest one that has been released to all machines.
-	Generation, Settled uint64
+	// Generation is the newest generation.
+	Generation uint64
+	// Settled is the newest generation that has been released to all machines.
+	Settled uint64
 	// Since is when Generation was committed or last retried. Failures are timed from no earlier than this.
 	Since time.Time
-	// Size is the target number of machines, and Members the current step towards it.
-	Size, Members uint32
+	// Size is the target number of machines.
+	Size uint32
+	// Members is the number of slots that currently belong to the pool. It differs from Size while the pool is resized gradually.
+	Members uint32
 	// Leaving is how many machines exist beyond Members.
 	Leaving int
 	// MaxUnavailable is the size of the [poolview.Budget].
 	MaxUnavailable int
 	Policy         *provisionrv1.RolloutPolicy
-	// Halted is why the rollout has stopped, and Paused why no turns are granted. Both are normally empty.
-	Halted, Paused string
-	// Failed is the slot whose machine halted the rollout. FellSilent is set if the cause was a disconnected agent, which may be
-	// unrelated to the generation.
-	Failed     string
+	// Halted is why the rollout has stopped, or "".
+	Halted string
+	// Paused is why no turns are granted, or "".
+	Paused string
+	// FailedSlot names the slot whose machine halted the rollout.
+	FailedSlot string
+	// FellSilent is set if the halt was caused by a disconnected agent, which may be unrelated to the generation.
 	FellSilent bool
 	// Committed is when Generation was committed.
 	Committed time.Time
-	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
-	Approved, Done bool
+	// Approved is set if a user resumed the generation after its first wave.
+	Approved bool
+	// Done is set once the generation is proven on all machines.
+	Done bool
 	// EverProven is set if an earlier generation was proven on all machines.
 	EverProven bool
 	// Unproven holds the generations whose change has yet to be proven on all machines.
@@ -43,12 +51,14 @@ type Pool struct {
 	Moves bool
 	// Secrets lists the secrets whose value the newest generation changes.
 	Secrets []string
-	// Locked is set if the newest generation has a package lock. While that is pending, Unresolved is the generation's spec, and
-	// LockFailure says why the last attempt to resolve it failed.
-	Locked      bool
-	Unresolved  *provisionrv1.PoolSpec
+	// HasPackageLock is set if the newest generation has a package lock.
+	HasPackageLock bool
+	// Unresolved is the newest generation's spec while its package lock is pending, and otherwise nil.
+	Unresolved *provisionrv1.PoolSpec
+	// LockFailure says why the last attempt to resolve the pending package lock failed.
 	LockFailure string
-	// OtherAptSettings holds the generations whose machines cannot resolve it, because they configure apt differently.
+	// OtherAptSettings marks the generations whose machines cannot resolve the pending package lock, because they configure apt
+	// differently.
 	OtherAptSettings map[uint64]bool
 	// Undo is set if a failure rolls the generation back instead of halting it.
 	Undo bool
@@ -56,9 +66,10 @@ type Pool struct {
 	Slots []Slot
 	// Leaver names a scaled-away machine that has not drained yet, if any. The other members are reconfigured after it has.
 	Leaver string
-	// HasChecks is set if the pool has checks or a rollout.last command. Health holds their results.
+	// HasChecks is set if the pool has checks or a rollout.last command.
 	HasChecks bool
-	Health    Health
+	// Health has the results of the checks and of the rollout.last command.
+	Health Health
 }
 
 // Of returns the part of a Pool that comes from its record. The caller adds the machines and check results.
@@ -75,11 +86,11 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 	}
 	return Pool{
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
-		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
+		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), FailedSlot: r.GetFailed(),
 		FellSilent: r.GetFailure().GetKind() == silent, Committed: current.GetAt().AsTime(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
 		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
-		Locked: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(), OtherAptSettings: otherApt,
+		HasPackageLock: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(), OtherAptSettings: otherApt,
 		Undo:      spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
 		Moves:     !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
 		HasChecks: len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
@@ -89,12 +100,13 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 // NeedsApproval reports whether the newest generation may not go beyond its first wave yet.
 func (p Pool) NeedsApproval() bool { return p.Policy.GetPause() && !p.Approved }
 
-// Withholds reports whether a pause or a halt keeps a failing machine from being repaired in a way that would apply its pending change.
+// Withholds reports whether a pause or a halt forbids giving a slot's machine its pending change. A repair of a failing machine must
+// then wait if it would apply the change.
 func (p Pool) Withholds(s poolview.Slot) bool {
-	// A pause lets a turn that has begun finish. During a halt, a turn may belong to a workflow run, so it permits the change only on
-	// the slot that caused the halt.
+	// A pause exempts every slot that already has a turn (permission to interrupt its services). A halt exempts a slot with a turn only if
+	// that slot caused the halt, because another slot's turn may have been granted for a workflow run, not for the change.
 	paused := p.Paused != "" && s.Turn == nil
-	halted := p.Halted != "" && (s.Turn == nil || s.Name != p.Failed)
+	halted := p.Halted != "" && (s.Turn == nil || s.Name != p.FailedSlot)
 	changePending := p.Unproven[s.Wanted] && s.Proven != s.Wanted
 	return (paused || halted) && changePending
 }
@@ -110,21 +122,22 @@ type Slot struct {
 	Finished bool
 	// Reported is the time of the agent's latest report.
 	Reported time.Time
-	// Behind is when the machine fell behind its target generation, or zero.
-	Behind time.Time
-	// Released is when its last maintenance ended, or zero.
-	Released time.Time
-	// Restarted is set if it has started or restarted a service in this rollout. If it is being watched for that, WatchedUntil is set.
-	Restarted    bool
+	// BehindSince is when the machine fell behind its target generation, or zero.
+	BehindSince time.Time
+	// MaintenanceEnded is when the machine's last maintenance ended, or zero.
+	MaintenanceEnded time.Time
+	// Restarted is set if the machine has started or restarted a service in this rollout.
+	Restarted bool
+	// WatchedUntil is set if the machine is being watched after a start or restart. It is the end of the observation period.
 	WatchedUntil time.Time
 	Want         Want
 	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.
 	Busy bool
 	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	IgnoresTurns bool
-	// Unapproved is set if the machine is to be replaced, but nothing permits that or its successor could not install its packages. The
-	// rollout then waits without a deadline.
-	Unapproved *provisionrv1.Failure
+	// ReplacementBlocked is why a machine that is due for replacement must stay, or nil: either its deletion is not permitted, or its
+	// successor could not install its packages. The rollout then waits without a deadline.
+	ReplacementBlocked *provisionrv1.Failure
 	// Move is nil unless the machine waits for a replacement in another place.
 	Move *Move
 	// Remains describes a machine that a move has left at another provider or network, or is "".

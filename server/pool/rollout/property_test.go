@@ -60,9 +60,9 @@ func (w *simulation) applyPlan(lost func() bool) (idle bool) {
 		case rollout.End:
 			w.slot(s.Machine).Turn = nil
 		case rollout.Halt:
-			w.Halted, w.Failed = s.Reason, s.Slot
+			w.Halted, w.FailedSlot = s.Reason, s.Slot
 		case rollout.Resume:
-			w.Halted, w.Failed = "", ""
+			w.Halted, w.FailedSlot = "", ""
 		case rollout.Done:
 			w.Done = true
 			clear(w.Unproven)
