@@ -4,7 +4,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 BIN      := bin
-# Without a .git of its own this is an unpacked archive, and a repository further up says nothing about it.
+# A tree without its own .git is an unpacked archive. Ignore any repository in a parent directory, which is unrelated.
 COMMIT   := $(if $(wildcard .git),$(shell git describe --always --dirty=.dirty --exclude='*' 2>/dev/null))
 VERSION  := $(shell awk 'NF { last = $$1 } END { print last }' internal/version/releases.txt)$(addprefix +,$(COMMIT))
 LDFLAGS  := -s -w -X github.com/provisionr/provisionr/internal/version.Version=$(VERSION)
@@ -15,8 +15,8 @@ BUNDLE   := server/console/assets/built/editor.js
 NPM_CI   := npm ci --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
 TOOL     := $(CURDIR)/tools/pinned
 
-# Binaries, checks and tests are compiled alike, so that each package is compiled once for all of them. The linker drops debugging
-# information from all of them, and the compiler needs a sixth less time without it.
+# Binaries, checks and tests use the same compiler flags, so that they share the build cache. Debugging information is not generated,
+# because the linker drops it anyway and omitting it saves a sixth of the compile time.
 ALIKE := -trimpath -gcflags=all=-dwarf=false
 export GOFLAGS := $(filter-out $(ALIKE),$(GOFLAGS)) $(ALIKE)
 ifeq ($(COMMIT),)
@@ -32,7 +32,7 @@ ifeq ($(findstring -toolexec,$(GOFLAGS)),)
 GOFLAGS += '-toolexec=env $(LAZY)'
 endif
 
-# Property tests draw the same cases in every quick run, so that a result depends on the code alone. test-long draws new ones.
+# Property tests use a fixed seed in quick runs, so that results are reproducible. test-long uses new seeds.
 check test-quick test-slow test-race: export RAPID_SEED ?= 1
 
 # go test, with a record of how long each test took: $(call tests,NAME) ARGUMENTS. Vetting is left to lint.
@@ -40,7 +40,7 @@ FORMAT := pkgname
 tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format $(FORMAT) --format-hide-empty-pkg --jsonfile $(BIN)/tests/$(1).json -- -vet=off
 test-main-job test-failover test-machine e2e-slow e2e-rest: FORMAT := testname
 
-# A target is listed if it has a comment with two hashes, under the last heading above it.
+# help lists each target that has a comment with two hashes, grouped under the nearest heading above the target.
 .PHONY: help
 help:
 	@awk -F':.*## ' '/^##@ /{printf "%s%s\n", n++ ? "\n" : "", substr($$0, 5)} /^[a-z0-9-]+:.*## /{printf "  make %-18s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -84,7 +84,7 @@ programs: agent
 	@$(GOBUILD) -tags '$(TAGS)' -o $(BIN)/provisionr ./cmd/provisionr
 	@$(GOBUILD) -o $(BIN)/provisionr-wireguard-$(GOARCH) ./cmd/provisionr-wireguard
 
-# The demo and `make test` call no cloud, so they download and compile no cloud's SDK, unless they would replace a binary that has them.
+# The demo and `make test` use no cloud, so they build without the cloud SDKs, unless the existing binary was built with them.
 .PHONY: demo-build demo-programs
 demo-build demo-programs: demo-%:
 	@$(MAKE) --no-print-directory $* TAGS=$$([[ $$(go version -m $(BIN)/provisionr 2>/dev/null) == *aws-sdk-go* ]] || echo noclouds)
@@ -149,7 +149,7 @@ lint: lint-editor ## Check formatting, shellcheck, vet, staticcheck, the editor,
 	cd tools && go vet ./mutate && $(TOOL) staticcheck ./mutate
 	@tools/generated-is-current
 
-# Bundling removes the checkers from node_modules, so it goes first.
+# Bundling the editor removes the linters from node_modules, so it must run first.
 .PHONY: lint-editor
 lint-editor: editor
 	cd server/console/editor && $(NPM_CI) && npm run --silent lint
@@ -193,15 +193,15 @@ test-quick: ## Run the unit tests of `make test`
 
 .PHONY: test-main-job test-failover
 test-main-job:
-	$(call tests,$@) -short -count=1 -tags machine,noclouds -timeout 30m -run '^TestMainJob$$' ./e2e
+	$(call tests,$@) -short -count=1 -tags machine,noclouds -timeout 30m -run '^TestMainJob$$' ./e2e/servers
 test-failover:
-	$(call tests,$@) -short -count=1 -tags machine,noclouds -run '^TestCluster$$' ./e2e
+	$(call tests,$@) -short -count=1 -tags machine,noclouds -run '^TestCluster$$' ./e2e/servers
 
 .PHONY: test-rest
 test-rest: ## Run what `make test-all` adds to `make test` (root)
 	@tools/stages test-prerequisites build 'test-slow test-race' 'test-machine meanwhile'
 
-# Machines leave the processors idle while they wait. Work without deadlines takes that time.
+# Tests on booted machines mostly wait, so work that has no deadlines runs alongside them.
 .PHONY: meanwhile
 meanwhile:
 	@nice -n 19 $(MAKE) --no-print-directory -j1 lint manual
@@ -210,8 +210,8 @@ meanwhile:
 test-slow: ## Run the unit tests that `make test` leaves out, apart from those of test-race
 	$(call tests,slow) -short -timeout 20m $(call except,$(LATER),$(CONCURRENT))
 
-# Where goroutines share state. Cloud SDKs are left out: compiling them for the race detector takes longer than all the tests. So is
-# server/pool/reconcile, whose tests live through hours of virtual time: test-long has it.
+# The packages to test with the race detector: those whose goroutines share state. Cloud SDKs are omitted, because compiling them for the
+# detector takes longer than all the tests. server/pool/reconcile simulates hours of virtual time, and is left to test-long.
 CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stub ./agent/converge/watch ./agent/converge/confirm ./dnsserver ./dnsserver/transfer \
 	./server ./server/api ./server/cluster/ca ./server/cluster ./server/cluster/consensus ./server/network/dnszone ./server/cluster/transport \
 	./server/api/rest ./server/machine/session ./server/state ./server/workflow
@@ -220,7 +220,7 @@ CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stu
 test-race: ## Run the concurrent packages under the race detector
 	$(call tests,race) -short -race -timeout 20m $(CONCURRENT)
 
-# Providers change settings of the host and compare them in the end: one at a time.
+# Provider tests change host settings and compare them afterwards, so they must run one at a time.
 PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap ./agent/transfer ./agent/resource/backup
 PROVIDERS := ./server/provider/host/network ./server/provider/local ./server/provider/qemu/...
 
@@ -230,7 +230,7 @@ test-machine: build ## Run the tests that boot real machines (root)
 	$(call tests,faults) -short -count=1 -tags machine ./e2e/controlplane
 	$(call tests,providers) -short -count=1 -tags machine -timeout 40m -p 1 $(PROVIDERS)
 	@$(MAKE) --no-print-directory -j2 e2e-slow e2e-rest
-	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(HEAVY) ./e2e
+	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -p 2 -parallel 1 -run $(HEAVY) ./e2e/clients ./e2e/recipes
 
 # Java and Chromium keep two cores busy and would starve tests with deadlines, so these run last, together.
 HEAVY := '^Test(Console|Hadoop)$$'
@@ -241,14 +241,22 @@ SLOW := '^Test(Lockout|Qemu)$$'
 # `make test` and test-slow run these.
 ELSEWHERE := '^Test(MainJob|Cluster|AgentsAcceptWhatIsAdmitted)$$'
 
+# This test compares timings, so it finishes before the rest start.
+TIMED := '^TestDemo$$'
+
+# The packages that use e2e/harness. Four run at once, each with one test at a time, so the longest must start first.
+LONGEST := ./e2e/machines ./e2e/rollouts ./e2e/health ./e2e/clients
+BOOTED   = $(LONGEST) $(filter-out $(LONGEST),$(shell . tools/long/verbs.sh; booted_packages))
+
 .PHONY: e2e-slow e2e-rest
 e2e-slow:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e/machines
 e2e-rest:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 4 -skip $(SLOW)'|'$(HEAVY)'|'$(ELSEWHERE) ./e2e
+	$(call tests,e2e-timed) -short -count=1 -tags machine -timeout 40m -run $(TIMED) ./e2e/rollouts
+	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -p 4 -parallel 1 -skip $(SLOW)'|'$(HEAVY)'|'$(TIMED)'|'$(ELSEWHERE) $(BOOTED)
 
 # The suites of e2e/console: $(call console,SUITE).
-console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e
+console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e/clients
 
 .PHONY: test-console
 test-console: test-prerequisites build ## Test only the web console, in Chromium (root)
@@ -276,7 +284,7 @@ test-releases: released test-prerequisites build ## Run the earlier versions' ow
 
 .PHONY: test-jobs
 test-jobs: test-prerequisites build ## Run the five jobs of examples/jobs from the console, on booted machines (root, long)
-	go test -count=1 -v -tags machine,long -timeout 120m -run TestJobs ./e2e
+	go test -count=1 -v -tags machine,long -timeout 120m -run TestJobs ./e2e/workflows
 
 .PHONY: test-faults
 test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED, in CLUSTERS clusters at once (root)
@@ -300,7 +308,7 @@ test-collector: ## Test traces with a real OpenTelemetry Collector (long)
 	go vet -C tools/collector .
 	go test -count=1 -tags long -timeout 20m -run TestCollector ./cmd/provisionr/internal/host
 
-# The plugin is checked here for the same reason. TestLibvirt in e2e boots a guest through it.
+# The plugin is checked here for the same reason. TestLibvirt in e2e/machines boots a guest through it.
 .PHONY: test-libvirt
 test-libvirt: ## Test the libvirt plugin with a real libvirtd, in namespaces (root, long)
 	@tools/prerequisites long
@@ -318,7 +326,7 @@ walk: ## Let a random operator try features together for FOR (default 10m), afte
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)
-	go test -count=1 -tags machine,power -timeout 40m -run TestPowerCut ./e2e
+	go test -count=1 -tags machine,power -timeout 40m -run TestPowerCut ./e2e/machines
 
 .PHONY: test-openstack
 test-openstack: prerequisites ## Test the openstack provider on a real control plane, in namespaces (root)
@@ -380,11 +388,11 @@ bench-move: ## Time the stop of PostgreSQL in a move of MIB (default 10240) MiB,
 
 .PHONY: bench-backup
 bench-backup: test-prerequisites build ## Time a backup of 2 GB, beside restic by hand (root)
-	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkBackup$$' ./e2e
+	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkBackup$$' ./e2e/storage
 
 .PHONY: bench-hadoop
 bench-hadoop: test-prerequisites build ## Time from apply to the first finished Hadoop job, beside a shell script (root)
-	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e -args -hadoop-rounds $${ROUNDS:-3}
+	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e/recipes -args -hadoop-rounds $${ROUNDS:-3}
 
 .PHONY: bench-workflow
 bench-workflow: ## Measure starting a workflow run with a full history, and what output adds to the Raft log

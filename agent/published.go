@@ -8,13 +8,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// provesPorts reports whether a state has published ports that this agent can prove.
-func (p *proofs) provesPorts(s *desired.State) bool {
+// provesPorts reports whether s lists published ports (the ports of the pool's endpoints) and this agent is able to check them.
+func (p *proofScheduler) provesPorts(s *desired.State) bool {
 	return p.published != nil && s != nil && len(s.Pool.GetPublishedPorts()) > 0
 }
 
-// provePorts proves the published ports and reports whether all are open.
-func (p *proofs) provePorts(ctx context.Context) bool {
+// provePorts checks whether the pool's published ports are open on this machine, and reports whether all are. Each result is sent to
+// the servers as a proof, a record of what was expected and what was found. If the pool has stopped publishing ports, the empty result
+// replaces the earlier proofs.
+func (p *proofScheduler) provePorts(ctx context.Context) bool {
 	p.provingPorts.Lock()
 	defer p.provingPorts.Unlock()
 	s, at := p.stateToProve()
@@ -25,6 +27,6 @@ func (p *proofs) provePorts(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false // cancelled, so the result is meaningless
 	}
-	p.publish(&p.ports, set{found, at}, false)
+	p.publish(&p.ports, roundResult{found, at}, false)
 	return !slices.ContainsFunc(found, func(proof *agentv1.Proof) bool { return !proof.GetHolds() })
 }

@@ -12,7 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// newWarner parses the notification targets, and logs what is likely to keep one from working.
+// newWarner returns the component that sends cluster-wide warnings to the notification targets in Config.Notify, such as webhooks and
+// mail addresses. It logs each target that is unlikely to work.
 func (s *Server) newWarner() (*notify.Warner, error) {
 	targets, err := notify.Parse(s.config.Notify...)
 	if err != nil {
@@ -31,7 +32,7 @@ func (s *Server) newWarner() (*notify.Warner, error) {
 	}, nil
 }
 
-// startNotices tells each target what needs an operator, while this member leads.
+// startNotices starts a notifier for each target. While this server leads, the notifiers report the problems that need an operator.
 func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
 	rollouts := func(snapshot *state.Snapshot) []*provisionrv1.RolloutStatus {
 		return why.HaltedOrUnapproved(snapshot, time.Now())
@@ -42,6 +43,7 @@ func (s *Server) startNotices(ctx context.Context, group *errgroup.Group) {
 	}
 }
 
+// testNotice sends a test notification to every target on behalf of the user named by, and returns the result of each delivery.
 func (s *Server) testNotice(ctx context.Context, by string) *provisionrv1.SendTestNoticeResponse {
 	return &provisionrv1.SendTestNoticeResponse{Server: s.config.Name, Deliveries: s.warner.Test(ctx, s.config.Name, by)}
 }

@@ -21,7 +21,8 @@ const fileTimeout = 10 * time.Minute
 
 var errNoUploads = errs.New(errs.Unsupported, "a baking machine cannot upload files")
 
-// lockFiles implements [stored.Files] for the lock of the recipe.
+// lockFiles implements [stored.Files] on a machine that bakes an image. It downloads the files of the pool's package lock (the pinned
+// packages that the servers store) over HTTP, by digest.
 type lockFiles struct {
 	order  *cloudinit.Bootstrap
 	client *http.Client
@@ -29,6 +30,7 @@ type lockFiles struct {
 	preferred atomic.Int64
 }
 
+// Get writes the file with the given digest to w. If a server fails, the download continues from the next one.
 func (f *lockFiles) Get(ctx context.Context, digest []byte, w io.Writer) error {
 	var sources []stored.Source
 	endpoints, first := f.order.BakeEndpoints, int(f.preferred.Load())

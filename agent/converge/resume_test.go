@@ -10,81 +10,90 @@ import (
 
 var errSiteDown = errors.New("the site does not answer")
 
-type fetching struct{ *heard }
+// fetching is a fake resource that downloads software. Only errSiteDown is a failed fetch, which leaves the installed software intact.
+type fetching struct{ *watchedResource }
 
 func (fetching) FetchFailed(_ context.Context, err error) bool { return errors.Is(err, errSiteDown) }
 
+// failedFetch returns a resource that needs a change, and whose Apply fails with err.
 func failedFetch(name string, err error) fetching {
-	f := fetching{spoiled(name)}
+	f := fetching{newDiffering(name)}
 	f.fail(err)
 	return f
 }
 
+// resumable is a fake service that records whether it was restarted with its installed software. fresh means that it has never run.
 type resumable struct {
-	unit
+	fakeService
 	fresh, resumed bool
 }
 
 func (r *resumable) New(context.Context) (bool, error) { return r.fresh, nil }
 func (r *resumable) Resume(context.Context) error      { r.resumed = true; return nil }
 
-func TestFailedFetchKeepsNoServiceDown(t *testing.T) {
+// Installing packages fails with err, which blocks the service and one more of its dependencies (alsoBlocked). The service is restarted
+// with its old software only if it is down, has run before, has its data, and that software is intact.
+func TestServiceIsRestartedDespiteAFailedFetch(t *testing.T) {
 	for name, c := range map[string]struct {
-		err               error
-		alsoBlocked       string
-		runs, fresh, want bool
+		err                         error
+		alsoBlocked                 string
+		runs, neverRan, wantResumed bool
 	}{
-		"it is down":                   {err: errSiteDown, alsoBlocked: "file/conf", want: true},
+		"it is down":                   {err: errSiteDown, alsoBlocked: "file/conf", wantResumed: true},
 		"it runs":                      {err: errSiteDown, alsoBlocked: "file/conf", runs: true},
-		"it has never run":             {err: errSiteDown, alsoBlocked: "file/conf", fresh: true},
+		"it has never run":             {err: errSiteDown, alsoBlocked: "file/conf", neverRan: true},
 		"its disk is not mounted":      {err: errSiteDown, alsoBlocked: "filesystem/data"},
 		"its data is half restored":    {err: errSiteDown, alsoBlocked: "backup/restore"},
 		"its package is half unpacked": {err: errors.New("dpkg has failed"), alsoBlocked: "file/conf"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			service := &resumable{unit: unit{heard: spoiled("service/db", "package", c.alsoBlocked), runs: c.runs}, fresh: c.fresh}
-			start(t).hold(t, failedFetch("package/all", c.err), spoiled(c.alsoBlocked, "package"), service)
-			if service.resumed != c.want || service.times() > 0 {
-				t.Errorf("%s: resumed is %t after %d changes, want %t after none", name, service.resumed, service.times(), c.want)
+			db := fakeService{watchedResource: newDiffering("service/db", "package", c.alsoBlocked), runs: c.runs}
+			service := &resumable{fakeService: db, fresh: c.neverRan}
+			startRunner(t).setWaiting(t, failedFetch("package/all", c.err), newDiffering(c.alsoBlocked, "package"), service)
+			if service.resumed != c.wantResumed || service.applyCount() > 0 {
+				t.Errorf("%s: resumed is %t after %d changes, want %t after none", name, service.resumed, service.applyCount(), c.wantResumed)
 			}
 		})
 	}
 }
 
-type retiring struct{ *heard }
+// retiring is a fake resource whose Apply removes old software.
+type retiring struct{ *watchedResource }
 
 func (retiring) Retires() bool { return true }
 
 func TestOldSoftwareStaysUntilTheNewIsFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		next, old := failedFetch("download/app-2", errSiteDown), retiring{spoiled("download/app-1")}
-		start(t).hold(t, next, old)
-		if old.times() != 0 {
+		next, old := failedFetch("download/app-2", errSiteDown), retiring{newDiffering("download/app-1")}
+		startRunner(t).setWaiting(t, next, old)
+		if old.applyCount() != 0 {
 			t.Fatal("the old version was removed although the new one is missing")
 		}
 		next.fail(nil)
 		time.Sleep(2 * time.Second)
-		if old.times() != 1 {
+		if old.applyCount() != 1 {
 			t.Error("the old version was not removed in the run that fetched the new one")
 		}
 	})
 }
 
-func TestFileThatCannotBeRepairedKeepsNoServiceDown(t *testing.T) {
-	for _, wasRight := range []bool{true, false} {
+// A service goes down while its file cannot be written. It is restarted if the file matched earlier, but not if the file was never
+// installed.
+func TestServiceIsRestartedDespiteAFailedFileRepair(t *testing.T) {
+	for _, matchedBefore := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			file, service := newHeard("file/note"), &resumable{unit: unit{heard: newHeard("service/db", "file")}}
+			file, service := newWatched("file/note"), &resumable{fakeService: fakeService{watchedResource: newWatched("service/db", "file")}}
 			file.fail(errors.New("read-only file system"))
-			if !wasRight {
-				file.spoil()
+			if !matchedBefore {
+				file.drift()
 			}
-			g := start(t)
-			g.hold(t, file, service)
-			g.undo(file, 1, time.Minute)
-			g.undo(service.heard, 1, time.Minute)
+			g := startRunner(t)
+			g.setWaiting(t, file, service)
+			g.driftRepeatedly(file, 1, time.Minute)
+			g.driftRepeatedly(service.watchedResource, 1, time.Minute)
 			synctest.Wait()
-			if service.resumed != wasRight {
-				t.Errorf("resumed is %t, want %t: only a file that was never installed may keep it down", service.resumed, wasRight)
+			if service.resumed != matchedBefore {
+				t.Errorf("resumed is %t, want %t: only a file that was never installed may keep it down", service.resumed, matchedBefore)
 			}
 		})
 	}

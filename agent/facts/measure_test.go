@@ -8,6 +8,8 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 )
 
+// Measure reads a fake /proc. It skips /bind, which is a second mount of the root device, and /nfs, because statfs can block on a
+// network file system.
 func TestMeasure(t *testing.T) {
 	root := t.TempDir()
 	if err := os.CopyFS(root, fstest.MapFS{
@@ -20,6 +22,6 @@ func TestMeasure(t *testing.T) {
 	}
 	m := Measure(&host.Host{Root: root})
 	if m.Load != 1.5 || m.MemoryBytes != 8192 || m.MemoryAvailableBytes != 2048 || len(m.Filesystems) != 2 || m.Filesystems[1].Path != "/my data" {
-		t.Errorf("measurement %v", m)
+		t.Errorf("got %v, want load 1.5, 2048 of 8192 bytes available, and the file systems / and /my data", m)
 	}
 }

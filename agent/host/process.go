@@ -27,7 +27,7 @@ const (
 // Processes runs real programs: the Commands of a real machine. The zero value is ready.
 type Processes struct{}
 
-// Run implements Commands.
+// Run runs c to completion, and returns its exit code and the end of its output. A non-zero exit code is not an error.
 func (p Processes) Run(ctx context.Context, c Command) (Result, error) {
 	var stdout, stderr tail
 	exit, err := p.Stream(ctx, c, &stdout, &stderr)
@@ -131,7 +131,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// ReadFrom spares each stream the 32 KiB buffer of io.Copy, which would be most of what a health check allocates.
+// ReadFrom copies with a small buffer, because the 32 KiB buffer of io.Copy would be most of what a health check allocates.
 func (t *tail) ReadFrom(r io.Reader) (int64, error) {
 	return io.CopyBuffer(struct{ io.Writer }{t}, struct{ io.Reader }{r}, make([]byte, 2<<10))
 }

@@ -17,33 +17,39 @@ func proof(about string, state agentv1.ProofState) *agentv1.Proof {
 	return &agentv1.Proof{Assumption: "dns.forward", Machine: about, State: state}
 }
 
+// The outbox has one report in flight at a time. If a session breaks, the unacknowledged report is merged with the next: all changes
+// are retained, and the newest proof (verification result) about each machine wins.
 func TestOutboxMerges(t *testing.T) {
+	const proven, failed = agentv1.ProofState_PROOF_STATE_PROVEN, agentv1.ProofState_PROOF_STATE_FAILED
 	o := NewOutbox()
 	o.restart()
 	if o.nextReport() != nil {
 		t.Fatal("an empty outbox has a report")
 	}
-	o.Put(&agentv1.Report{PoolGeneration: 1, Message: "first", Proofs: []*agentv1.Proof{proof("a", 2), proof("b", 2)}, Changes: []*agentv1.ResourceChange{{Resource: "x/1"}}})
+	o.Put(&agentv1.Report{
+		PoolGeneration: 1, Message: "first", Proofs: []*agentv1.Proof{proof("a", failed), proof("b", failed)},
+		Changes: []*agentv1.ResourceChange{{Resource: "x/1"}},
+	})
 	first := o.nextReport()
 	if first == nil || first.Sequence != 1 || o.nextReport() != nil {
 		t.Fatal("not exactly one report under way")
 	}
-	o.Put(&agentv1.Report{PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("a", 1)}, Changes: []*agentv1.ResourceChange{{Resource: "x/2"}}})
+	o.Put(&agentv1.Report{PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("a", proven)}, Changes: []*agentv1.ResourceChange{{Resource: "x/2"}}})
 	o.ack(99)
 	if o.nextReport() != nil {
-		t.Fatal("a foreign acknowledgement was taken")
+		t.Fatal("an acknowledgement with the wrong sequence number was accepted")
 	}
 	// The session breaks before the first report is acknowledged.
 	o.restart()
 	o.ack(1)
-	want := &agentv1.Report{Sequence: 2, PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("b", 2), proof("a", 1)},
+	want := &agentv1.Report{Sequence: 2, PoolGeneration: 2, Proofs: []*agentv1.Proof{proof("b", failed), proof("a", proven)},
 		Changes: []*agentv1.ResourceChange{{Resource: "x/1"}, {Resource: "x/2"}}}
 	if diff := cmp.Diff(want, o.nextReport(), protocmp.Transform()); diff != "" {
 		t.Error(diff)
 	}
 	o.ack(2)
 	if o.nextReport() != nil {
-		t.Error("something is left")
+		t.Error("a report is pending although all were acknowledged")
 	}
 	// A new session is told the status at least.
 	o.restart()
@@ -60,13 +66,13 @@ func TestOutboxBounds(t *testing.T) {
 	var got []*agentv1.ResourceChange
 	for r := o.nextReport(); r != nil; r = o.nextReport() {
 		if len(r.Changes) > reportChanges {
-			t.Fatalf("%d changes in one report", len(r.Changes))
+			t.Fatalf("%d changes in one report, want at most %d", len(r.Changes), reportChanges)
 		}
 		got = append(got, r.Changes...)
 		o.ack(r.Sequence)
 	}
 	if len(got) != maxChanges || got[0].Resource != fmt.Sprint(2*maxChanges) || got[len(got)-1].Resource != fmt.Sprint(3*maxChanges-1) {
-		t.Errorf("%d changes, from %v to %v", len(got), got[0], got[len(got)-1])
+		t.Errorf("%d changes, from %v to %v; want the newest maxChanges", len(got), got[0], got[len(got)-1])
 	}
 }
 
@@ -104,13 +110,13 @@ func TestOutboxLosesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		o := NewOutbox()
 		want, got := map[string]string{}, map[string]string{}
-		var status, told uint64
+		var status, delivered uint64
 		deliver := func() {
 			if r := o.nextReport(); r != nil {
 				for _, p := range r.Proofs {
 					got[p.Machine] = p.Found
 				}
-				told = r.PoolGeneration
+				delivered = r.PoolGeneration
 				o.ack(r.Sequence)
 			}
 		}
@@ -132,8 +138,8 @@ func TestOutboxLosesNothing(t *testing.T) {
 		for range 3 {
 			deliver()
 		}
-		if diff := cmp.Diff(want, got); diff != "" || told != status {
-			t.Fatalf("status %d, want %d; proofs:\n%s", told, status, diff)
+		if diff := cmp.Diff(want, got); diff != "" || delivered != status {
+			t.Fatalf("status %d, want %d; proofs:\n%s", delivered, status, diff)
 		}
 	})
 }

@@ -17,6 +17,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// Three certificates expire in 10, 20 and 40 days from 2000-01-01, where synctest's clock starts. The files are as desired, so their
+// proof succeeds, but it carries a warning in its Failure field. The earliest certificate is the cause, the second is evidence, and the
+// third is not due yet.
 func TestProofHoldsAndNamesTheEarliestExpiryFirst(t *testing.T) {
 	w, s := provetest.New(t, file.Kind.Proofs...), provetest.State()
 	synctest.Test(t, func(t *testing.T) {
@@ -36,6 +39,8 @@ func TestProofHoldsAndNamesTheEarliestExpiryFirst(t *testing.T) {
 	})
 }
 
+// A signing key that was created 300 days ago and expires in 5 days causes a warning, whether a dnf repository or a download installs
+// it.
 func TestKeysOfDnfAndOfDownloadsAreWatched(t *testing.T) {
 	w, s := provetest.New(t, slices.Concat(repo.Kind.Proofs, download.Kind.Proofs)...), provetest.State()
 	s.Machine.Os.Distribution = "rocky"
@@ -46,14 +51,15 @@ func TestKeysOfDnfAndOfDownloadsAreWatched(t *testing.T) {
 	w.Write(t, "etc/pki/rpm-gpg/other", key)
 	got := w.Own(t.Context(), s)
 	if got[0].Failure.GetSubject() != "repository/vendor" || got[1].Failure.GetSubject() != "download//etc/pki/rpm-gpg/other" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want an expiry warning for each key", got)
 	}
 }
 
+// A panic while reading expiry dates loses only the warning, and does not fail the proof.
 func TestPanicOverAKeyLeavesTheProofAlone(t *testing.T) {
 	proof := file.Kind.Proofs[0]
 	proof.Expiries = func(*prove.Round) []prove.Expiry { panic("a strange key") }
 	if got := provetest.New(t, proof).Own(t.Context(), provetest.State())[0]; got.State != agentv1.ProofState_PROOF_STATE_PROVEN {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want it proven", got)
 	}
 }

@@ -12,13 +12,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Round is what the proofs of one set share.
+// Round is the context shared by all proofs in one verification of the machine. A proof verifies one assumption of the manifest, and
+// returns a Verdict: proven, failed or unprovable. Besides observing the machine directly, it can consult the checks of the resources
+// (files, packages and so on) that the agent manages.
 type Round struct {
 	*Prover
 	State *desired.State
 	// Run returns the results of the resource checks. It waits for them until the proofs' deadline.
 	Run func() (*converge.Run, error)
-	// Shared holds what several proofs look up only once.
+	// Shared caches lookups that several proofs need.
 	Shared sync.Map
 }
 
@@ -36,7 +38,7 @@ func (p *Prover) startCheck(ctx context.Context) (run func() (*converge.Run, err
 		case <-done:
 		case <-ctx.Done():
 		}
-		// A patient proof may ask after the deadline, and must still get the result of a check that has ended.
+		// Prefer the result to the deadline, because a proof that sets Patient may call this after the deadline.
 		select {
 		case <-done:
 			return r, err
@@ -57,7 +59,8 @@ func (p *Prover) check(ctx context.Context) (*converge.Run, error) {
 	return run, err
 }
 
-// Resources proves that all resources of the kinds are as desired.
+// Resources returns a verdict on whether all resources of the given kinds, such as "file", match the desired state. what names them in
+// the verdict's text, as in "files as desired".
 func (p *Round) Resources(what string, kinds ...string) Verdict {
 	expected := what + " as desired"
 	r, err := p.Run()
@@ -72,8 +75,10 @@ func (p *Round) Resources(what string, kinds ...string) Verdict {
 			continue
 		}
 		switch f := o.Failure(); {
+		// A refused change leaves the resource as it was, so the cases below treat it as an ordinary difference.
 		case f != nil && !o.Refused():
 			v = FailedWith(expected, f)
+		// Keep the failure that was already found.
 		case v.Failure != nil:
 		case errors.Is(o.Err, converge.ErrHeld) && o.Diff != "":
 			v = Failed(expected, o.Resource+": "+FirstLine(o.Diff), "the agent repairs it when the hold ends")
@@ -86,7 +91,8 @@ func (p *Round) Resources(what string, kinds ...string) Verdict {
 	return v
 }
 
-// UnlessFailing returns what was seen, unless a resource of the kind fails or differs in an audit. A wait for a turn does not count.
+// UnlessFailing returns the observed verdict seen, unless a resource of the kind is [Failing]. In that case it returns the resources'
+// verdict.
 func (p *Round) UnlessFailing(kind string, seen Verdict) Verdict {
 	v := p.Resources(kind+" settings", kind)
 	if v.State != agentv1.ProofState_PROOF_STATE_FAILED {
@@ -98,7 +104,8 @@ func (p *Round) UnlessFailing(kind string, seen Verdict) Verdict {
 	return v
 }
 
-// Failing reports whether a resource of the kind is left as it is for another reason than a turn or a refusal, as in an audit.
+// Failing reports whether a resource of the kind has an error, including a difference in audit mode. A change that is only deferred or
+// was refused by validation is not treated as an error.
 func Failing(run *converge.Run, kind string) bool {
 	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool {
 		return strings.HasPrefix(o.Resource, kind+"/") && o.Err != nil && !o.Deferred()

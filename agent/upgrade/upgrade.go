@@ -19,6 +19,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
 // Paths are relative to the host's root.
@@ -30,8 +31,8 @@ const (
 	lockPath   = dir + "/upgrade.lock"
 	name       = "provisionr-agent"
 	unit       = "provisionr-agent.service"
-	// bootPath makes the unit run the old program first at every start. The watchdog does not survive a reboot, and a new program that
-	// crashes cannot roll itself back.
+	// bootPath is a drop-in that runs the old binary before each start of the unit, to roll back after a reboot. It is needed because
+	// the watchdog's timer does not survive a reboot, and a new binary that crashes cannot roll itself back.
 	bootPath = "/etc/systemd/system/" + unit + ".d/50-provisionr-upgrade.conf"
 )
 
@@ -121,6 +122,7 @@ func (u *Upgrader) Prepare(ctx context.Context, sha []byte, version string) (sta
 		if err == nil {
 			err = u.Host.Units.Restart(ctx, unit)
 		}
+		// A successful restart stops this process and so cancels ctx. An error in that case is no reason for a rollback.
 		if err != nil && ctx.Err() == nil {
 			_, undone := Undo(ctx, u.Host, "it could not be started: "+err.Error())
 			return errors.Join(err, undone)
@@ -197,8 +199,10 @@ func (u *Upgrader) Connected(ctx context.Context) error {
 	if r == nil || err != nil {
 		return err
 	}
-	if now, err := u.current(); err != nil || now != r.To || u.Running != "" && u.Running != r.To {
-		return err // not yet begun
+	linked, err := u.current()
+	runsOtherBinary := u.Running != "" && u.Running != r.To
+	if err != nil || linked != r.To || runsOtherBinary {
+		return err // The new binary has not been started yet.
 	}
 	if err := u.Host.Remove(recordPath); err != nil {
 		return err
@@ -217,6 +221,7 @@ func (u *Upgrader) Left() (time.Duration, bool) {
 	if r == nil || err != nil {
 		return 0, false
 	}
+	// A start time in the future, after the clock was set back, does not extend the wait.
 	return max(min(time.Until(r.Began), 0)+watchdogAfter, 0), true
 }
 
@@ -234,8 +239,8 @@ func (u *Upgrader) ClearFailed() error { return u.Host.Remove(failedPath) }
 // Undo rolls a pending upgrade back, starts the old binary, and reports whether there was one. The watchdog calls it in a process of the
 // old binary.
 func Undo(ctx context.Context, h *host.Host, why string) (bool, error) {
-	was, err := rollBack(h, why, func(*record) bool { return true })
-	if !was {
+	rolledBack, err := rollBack(h, why, func(*record) bool { return true })
+	if !rolledBack {
 		return false, err
 	}
 	// Start the old binary even if the records could not be written, for example on a full disk.
@@ -287,11 +292,7 @@ func relink(h *host.Host, to string) error {
 	if err := os.Rename(at+".new", at); err != nil {
 		return err
 	}
-	d, err := os.Open(filepath.Dir(at))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return fsync.Dir(filepath.Dir(at))
 }
 
 // readRecord returns nil for a missing or corrupt record, which names no program to go back to.

@@ -27,7 +27,7 @@ func TestCommands(t *testing.T) {
 		{"no status yet", []string{"--root", root, "status"}, exitFailed, "", "hint: see systemctl status provisionr-agent"},
 		{"nothing to check", []string{"--root", root, "check"}, exitFailed, "", "cannot open cache"},
 		{"nothing to undo", []string{"--root", root, "undo"}, exitOK, "", ""},
-		{"undo what", []string{"--root", root, "undo", "all"}, exitFailed, "", "expected change, upgrade or boot"},
+		{"undo with an unknown argument", []string{"--root", root, "undo", "all"}, exitFailed, "", "expected change, upgrade or boot"},
 		{"not bootstrapped", []string{"--root", root}, exitFailed, "", "hint: cloud-init writes"},
 		{"unknown command", []string{"--root", root, "converge"}, exitFailed, "", "usage:"},
 		{"unknown flag", []string{"--verbose"}, exitFailed, "", "usage:"},
@@ -38,13 +38,13 @@ func TestCommands(t *testing.T) {
 			var stdout, stderr bytes.Buffer
 			exit := run(t.Context(), tt.args, &stdout, &stderr)
 			if exit != tt.exit || stdout.String() != tt.stdout || !strings.Contains(stderr.String(), tt.stderr) {
-				t.Errorf("exit %d, stdout %q, stderr %q", exit, &stdout, &stderr)
+				t.Errorf("exit %d, stdout %q, stderr %q; want %d, %q and %q", exit, &stdout, &stderr, tt.exit, tt.stdout, tt.stderr)
 			}
 		})
 	}
 }
 
-// TestBinary builds the agent as it is shipped, and checks what is promised of it.
+// The agent, built as it is shipped, is statically linked and does not depend on the server's packages or heavy libraries.
 func TestBinary(t *testing.T) {
 	need.Program(t, "make")
 	dir := t.TempDir()

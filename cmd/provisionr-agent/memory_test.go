@@ -8,12 +8,14 @@ import (
 	"testing"
 )
 
+// limitMemory must raise Go's soft memory limit while the agent has a large live heap, and lower the limit again afterwards.
 func TestMemoryLimitFollowsALargeJob(t *testing.T) {
 	const size = 4 * memoryLimit
-	expectLimit := func(want string, holds func(limit int64) bool) {
+	// expectLimit forces garbage collections until accept approves of the limit. SetMemoryLimit(-1) only reads the limit.
+	expectLimit := func(want string, accept func(limit int64) bool) {
 		t.Helper()
 		for range 100 {
-			if runtime.GC(); holds(debug.SetMemoryLimit(-1)) {
+			if runtime.GC(); accept(debug.SetMemoryLimit(-1)) {
 				return
 			}
 		}

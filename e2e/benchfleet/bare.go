@@ -30,13 +30,14 @@ const (
 	rowSize, maxBatch = 256, 256
 )
 
-// baseline is what the bare server takes. A broadcast includes writing its answers.
+// baseline contains the measurements of the bare server. A broadcast includes writing the responses to disk.
 type baseline struct {
 	handshakes, broadcast, broadcastCPU time.Duration
 	clientKiB                           float64
 }
 
-// Bare is a gRPC server with the transport of the agents' port, and nothing behind it.
+// Bare is the baseline that the real server is compared with: a gRPC server with the same transport settings and no logic. It runs in a
+// child process and is controlled through net/rpc.
 type Bare struct {
 	answers chan error
 
@@ -108,14 +109,14 @@ func (b *Bare) Broadcast(file string, _ *bool) error {
 	return nil
 }
 
-// Collect returns the garbage to the system, as the real server does when it is quiet. Garbage would flatter that one.
+// Collect returns free memory to the system, as the real server does when idle. Otherwise the baseline would be too high.
 func (*Bare) Collect(_ bool, _ *bool) error {
 	debug.FreeOSMemory()
 	return nil
 }
 
-// bare measures a bare server with as many clients as the fleet has machines.
-func (f *fleet) bare(ctx context.Context) error {
+// measureBaseline measures a bare server with as many clients as the fleet has machines.
+func (f *fleet) measureBaseline(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	peer, err := startChild(0)
@@ -126,7 +127,7 @@ func (f *fleet) bare(ctx context.Context) error {
 	if err := errors.Join(peer.Call("Bare.Listen", f.server.adminConfig(), nil), peer.Call("Bare.Collect", true, nil)); err != nil {
 		return err
 	}
-	empty := peer.kib("RssAnon")
+	empty := peer.memoryKiB("RssAnon")
 	config, log := bareTLS(f.server.admin), filepath.Join(f.serverDir, "bare.log")
 	if err := forEach(ctx, f.slots(), func(context.Context, slot) error { return connectBare(ctx, config) }); err != nil {
 		return err
@@ -136,7 +137,7 @@ func (f *fleet) bare(ctx context.Context) error {
 		return err
 	}
 	b := &f.baseline
-	b.clientKiB = (peer.kib("RssAnon") - empty) / float64(f.size)
+	b.clientKiB = (peer.memoryKiB("RssAnon") - empty) / float64(f.size)
 	var costs, times []time.Duration
 	for range broadcasts {
 		before, began := peer.cpu(), time.Now()

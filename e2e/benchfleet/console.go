@@ -8,10 +8,11 @@ import (
 	"time"
 )
 
-// consolePause is PAUSE in the console's live.js.
+// consolePause is the delay between a page load and the next request. It equals PAUSE in live.js, the console's auto-refresh script.
 const consolePause = 300 * time.Millisecond
 
-// browse keeps the console's overview open until ctx ends, with the requests that live.js makes. After a failure it turns to the next server.
+// browse simulates a browser with the web console's overview open until ctx ends, and returns the page latencies. It makes the same
+// requests as live.js, and switches to the next server after a failure.
 func (f *fleet) browse(ctx context.Context) (pages probes) {
 	refresh, servers := regexp.MustCompile(`data-seconds="(\d+)"\s+data-after="(\d+)"`), f.servers()
 	for {
@@ -27,6 +28,7 @@ func (f *fleet) browse(ctx context.Context) (pages probes) {
 			continue
 		}
 		pages.latencies = append(pages.latencies, took)
+		// Long-poll for a change, with the parameters that the page supplied.
 		_, _ = s.get(ctx, "/changes?seconds="+found[1]+"&after="+found[2]) // However the wait ends, the page is fetched again.
 	}
 }

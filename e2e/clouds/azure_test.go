@@ -14,7 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/azure"
 )
 
-// microsoft is Azure.
+// microsoft adapts a fake Azure server to [vendor], the interface through which this package's tests classify API calls, inject errors,
+// and look for leaked or duplicate instances.
 type microsoft struct{ *azuretest.Server }
 
 // newMicrosoft returns an Azure with the documented permissions. For two seeds in three its first zone has no capacity, so that
@@ -38,37 +39,37 @@ func (microsoft) provider(client *http.Client) (provider.Provider, error) {
 	return azure.New(azure.Config{ClusterID: reconciletest.ClusterID, Transport: client.Transport, Spec: azuretest.Spec("http://azure.test")})
 }
 
-func (microsoft) read(r *http.Request, _ []byte) question {
+func (microsoft) classify(r *http.Request, _ []byte) apiCall {
 	_, path, _ := strings.Cut(r.URL.Path, "/providers/")
 	parts := strings.Split(path, "/")
 	if len(parts) < 2 {
-		return question{action: "blob", kind: reads}
+		return apiCall{action: "blob", kind: readCall}
 	}
-	q := question{action: parts[1] + "." + r.Method, kind: changes}
+	q := apiCall{action: parts[1] + "." + r.Method, kind: changeCall}
 	switch {
 	case len(parts) == 2 && parts[1] != "skus":
-		q.action, q.kind = parts[1]+".list", lists
+		q.action, q.kind = parts[1]+".list", listCall
 	case r.Method == http.MethodGet:
-		q.kind = reads
+		q.kind = readCall
 	case q.action == "virtualMachines.PUT":
-		q.kind = launches
+		q.kind = launchCall
 	case q.action == "virtualMachines.DELETE":
-		q.kind, q.ends = ends, parts[2:]
+		q.kind, q.terminates = terminateCall, parts[2:]
 	}
 	return q
 }
 
-func (microsoft) throttled(_ question, dice *rand.Rand) answer {
+func (microsoft) throttled(_ apiCall, rng *rand.Rand) response {
 	recorder := httptest.NewRecorder()
-	azuretest.Throttled(recorder, between(dice, 0, 20*time.Second))
-	return answer{status: recorder.Code, header: recorder.Header(), body: recorder.Body.Bytes()}
+	azuretest.Throttled(recorder, between(rng, 0, 20*time.Second))
+	return response{status: recorder.Code, header: recorder.Header(), body: recorder.Body.Bytes()}
 }
 
-func (microsoft) unavailable(_ question, dice *rand.Rand) answer {
-	if dice.IntN(3) == 0 {
-		return page()
+func (microsoft) unavailable(_ apiCall, rng *rand.Rand) response {
+	if rng.IntN(3) == 0 {
+		return gatewayErrorPage()
 	}
-	return text(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"ServiceUnavailable","message":"Try again later."}}`)
+	return newResponse(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"ServiceUnavailable","message":"Try again later."}}`)
 }
 
 func (m microsoft) instances() (all []instance) {
@@ -81,9 +82,9 @@ func (m microsoft) instances() (all []instance) {
 	return all
 }
 
-func (m microsoft) made() map[string]int { return m.Made() }
+func (m microsoft) launchCounts() map[string]int { return m.Made() }
 
-func (m microsoft) groups() map[string]bool {
+func (m microsoft) poolsWithFirewall() map[string]bool {
 	all := map[string]bool{}
 	for name := range m.Groups() {
 		all[strings.SplitN(name, "-", 3)[2]] = true
@@ -91,7 +92,7 @@ func (m microsoft) groups() map[string]bool {
 	return all
 }
 
-func (m microsoft) leftovers() []string { return m.Unused() }
+func (m microsoft) unattachedResources() []string { return m.Unused() }
 
 // kill has the guest shut down.
 func (m microsoft) kill(t failer, i instance) {

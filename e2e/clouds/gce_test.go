@@ -23,19 +23,21 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// google is Compute Engine.
+// google adapts a fake Compute Engine server to [vendor], the interface through which this package's tests classify API calls, inject
+// errors, and look for leaked or duplicate instances.
 type google struct {
 	*gcetest.Server
 
 	mu sync.Mutex
-	// asked has the machine of each instance that was asked for, by name.
-	asked map[string]string
+	// machineByInstance maps the instance name in each launch request to Provisionr's machine ID.
+	machineByInstance map[string]string
 }
 
 // forKeptDisks are the further permissions that kept disks need.
 var forKeptDisks = []string{"compute.disks.get", "compute.disks.resize", "compute.disks.use"}
 
-// newGoogle returns what makes servers that share the vendor's model. They grant the manual's basic permissions, and those of more.
+// newGoogle returns a constructor of fake servers, which share one loaded API model. They grant the manual's basic permissions, plus
+// more.
 func newGoogle(t *testing.T, more ...string) func(*testing.T, uint64) vendor {
 	t.Helper()
 	model, err := gcetest.LoadModel()
@@ -45,9 +47,9 @@ func newGoogle(t *testing.T, more ...string) func(*testing.T, uint64) vendor {
 	basic := permissions.GCE.With().Names()
 	return func(t *testing.T, seed uint64) vendor {
 		t.Helper()
-		dice := rand.New(rand.NewPCG(seed, 0x6ce))
+		rng := rand.New(rand.NewPCG(seed, 0x6ce))
 		server, err := gcetest.New(gcetest.Config{
-			Model: model, Lag: 3 * time.Second, Pending: between(dice, 0, 2*time.Second), Running: between(dice, time.Second, 15*time.Second),
+			Model: model, Lag: 3 * time.Second, Pending: between(rng, 0, 2*time.Second), Running: between(rng, time.Second, 15*time.Second),
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -58,7 +60,7 @@ func newGoogle(t *testing.T, more ...string) func(*testing.T, uint64) vendor {
 				t.Errorf("violation of the API: %s", v)
 			}
 		})
-		return &google{Server: server, asked: map[string]string{}}
+		return &google{Server: server, machineByInstance: map[string]string{}}
 	}
 }
 
@@ -68,20 +70,20 @@ func (g *google) provider(client *http.Client) (provider.Provider, error) {
 	}})
 }
 
-func (g *google) read(r *http.Request, body []byte) question {
+func (g *google) classify(r *http.Request, body []byte) apiCall {
 	_, path, _ := strings.Cut(r.URL.Path, "/projects/")
 	parts := strings.Split(strings.Trim(path, "/"), "/")[1:]
 	zone := ""
 	switch {
 	case len(parts) == 0:
-		return question{action: "projects." + strings.ToLower(r.Method), kind: reads}
+		return apiCall{action: "projects." + strings.ToLower(r.Method), kind: readCall}
 	case len(parts) > 2 && (parts[0] == "zones" || parts[0] == "regions"):
 		zone, parts = parts[1], parts[2:]
 	case len(parts) > 1 && (parts[0] == "global" || parts[0] == "aggregated"):
 		parts = parts[1:]
 	}
 	collection := parts[0]
-	q := question{action: collection + "." + strings.ToLower(r.Method), kind: reads}
+	q := apiCall{action: collection + "." + strings.ToLower(r.Method), kind: readCall}
 	switch {
 	case len(parts) > 2:
 		q.action = collection + "." + parts[2]
@@ -89,10 +91,10 @@ func (g *google) read(r *http.Request, body []byte) question {
 	case r.Method == http.MethodGet && len(parts) == 1:
 		q.action = collection + ".list"
 		if collection == "instances" || collection == "disks" || collection == "firewalls" {
-			q.kind = lists
+			q.kind = listCall
 		}
 	case r.Method == http.MethodPost && collection == "instances":
-		q.action, q.kind = "instances.insert", launches
+		q.action, q.kind = "instances.insert", launchCall
 		var wanted struct {
 			Name   string
 			Labels map[string]string
@@ -100,43 +102,43 @@ func (g *google) read(r *http.Request, body []byte) question {
 		if json.Unmarshal(body, &wanted) == nil {
 			g.mu.Lock()
 			defer g.mu.Unlock()
-			g.asked[wanted.Name] = wanted.Labels["provisionr-machine"]
+			g.machineByInstance[wanted.Name] = wanted.Labels["provisionr-machine"]
 		}
 	case r.Method == http.MethodDelete && collection == "instances":
-		q.kind, q.ends = ends, []string{zone + "/" + parts[1]}
+		q.kind, q.terminates = terminateCall, []string{zone + "/" + parts[1]}
 	case r.Method != http.MethodGet:
-		q.kind = changes
+		q.kind = changeCall
 	}
 	return q
 }
 
-// refused is an answer as of https://cloud.google.com/compute/docs/troubleshooting/api-errors.
-func refused(status int, reason, message string) answer {
-	return text(status, "application/json; charset=UTF-8", fmt.Sprintf(
+// gceError returns an error response as described at https://cloud.google.com/compute/docs/troubleshooting/api-errors.
+func gceError(status int, reason, message string) response {
+	return newResponse(status, "application/json; charset=UTF-8", fmt.Sprintf(
 		`{"error":{"code":%d,"message":%q,"errors":[{"domain":"usageLimits","reason":%q,"message":%q}]}}`, status, message, reason, message))
 }
 
-func (g *google) throttled(_ question, dice *rand.Rand) answer {
-	a := refused([]int{http.StatusForbidden, http.StatusTooManyRequests}[dice.IntN(2)], "rateLimitExceeded", "Rate Limit Exceeded")
-	if dice.IntN(2) == 0 {
-		a.header.Set("Retry-After", fmt.Sprint(1+dice.IntN(20)))
+func (g *google) throttled(_ apiCall, rng *rand.Rand) response {
+	a := gceError([]int{http.StatusForbidden, http.StatusTooManyRequests}[rng.IntN(2)], "rateLimitExceeded", "Rate Limit Exceeded")
+	if rng.IntN(2) == 0 {
+		a.header.Set("Retry-After", fmt.Sprint(1+rng.IntN(20)))
 	}
 	return a
 }
 
-func (g *google) unavailable(_ question, dice *rand.Rand) answer {
-	if dice.IntN(3) == 0 {
-		return page()
+func (g *google) unavailable(_ apiCall, rng *rand.Rand) response {
+	if rng.IntN(3) == 0 {
+		return gatewayErrorPage()
 	}
-	return refused(http.StatusServiceUnavailable, "backendError", "Backend Error")
+	return gceError(http.StatusServiceUnavailable, "backendError", "Backend Error")
 }
 
-func last(link string) string { return link[strings.LastIndex(link, "/")+1:] }
+func lastSegment(link string) string { return link[strings.LastIndex(link, "/")+1:] }
 
 func (g *google) instances() []instance {
 	var all []instance
 	for _, i := range g.Instances() {
-		x := instance{id: last(i.Zone) + "/" + i.Name, machine: i.Labels["provisionr-machine"], slot: i.Labels["provisionr-slot"]}
+		x := instance{id: lastSegment(i.Zone) + "/" + i.Name, machine: i.Labels["provisionr-machine"], slot: i.Labels["provisionr-slot"]}
 		x.running = i.Status == "RUNNING"
 		x.live = x.running || i.Status == "PROVISIONING" || i.Status == "STAGING"
 		all = append(all, x)
@@ -144,17 +146,17 @@ func (g *google) instances() []instance {
 	return all
 }
 
-func (g *google) made() map[string]int {
+func (g *google) launchCounts() map[string]int {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	all := map[string]int{}
-	for name, machine := range g.asked {
+	for name, machine := range g.machineByInstance {
 		all[machine] += len(g.Requested(name))
 	}
 	return all
 }
 
-func (g *google) groups() map[string]bool {
+func (g *google) poolsWithFirewall() map[string]bool {
 	all := map[string]bool{}
 	for _, f := range g.Firewalls() {
 		for _, tag := range f.TargetTags {
@@ -166,7 +168,7 @@ func (g *google) groups() map[string]bool {
 	return all
 }
 
-func (g *google) leftovers() []string {
+func (g *google) unattachedResources() []string {
 	exists := map[string]bool{}
 	for _, i := range g.Instances() {
 		exists[i.SelfLink] = true
@@ -183,16 +185,18 @@ func (g *google) leftovers() []string {
 // kill has the guest shut down, which stops the instance.
 func (g *google) kill(t failer, i instance) {
 	t.Helper()
-	if !g.Change(last(i.id), func(i *compute.Instance) { i.Status = "TERMINATED" }) {
+	if !g.Change(lastSegment(i.id), func(i *compute.Instance) { i.Status = "TERMINATED" }) {
 		t.Errorf("cannot kill: there is no %s", i.id)
 	}
 }
 
-// A disk that was made for a fallback type limits the types of its slot, also when the first type has capacity again.
+// A kept disk passes from a machine to its replacement, and so restricts the replacement's machine type. Here the preferred type is
+// sold out at first, so the disk is created as a Hyperdisk for the fallback type. The preferred type cannot attach a Hyperdisk, so the
+// replacement must use the fallback too, even though capacity has returned.
 func TestKeptDiskAfterAFallback(t *testing.T) {
 	const first, fallback = "e2-standard-2", "n4-standard-80"
 	const soldOut = gcetest.Region + "-a/" + first
-	live(t, 1, newGoogle(t, forKeptDisks...), trouble{}, &census{}, func(l *life) {
+	withCluster(t, 1, newGoogle(t, forKeptDisks...), faultConfig{}, &runStats{}, func(l *testCluster) {
 		g := l.vendor.(*google)
 		apply := func(types ...string) {
 			l.Apply(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{
@@ -214,10 +218,11 @@ func TestKeptDiskAfterAFallback(t *testing.T) {
 		l.Until("its replacement is ready", func(s *state.Snapshot) bool {
 			return s.Slot(pool+"-1").GetHolder() != old.Labels[provider.TagMachine] && l.Ready(pool, 1)(s)
 		})
-		if replacement := g.Instances()[0]; last(replacement.MachineType) != fallback || replacement.Disks[1].Source != old.Disks[1].Source {
+		if replacement := g.Instances()[0]; lastSegment(replacement.MachineType) != fallback || replacement.Disks[1].Source != old.Disks[1].Source {
 			l.t.Errorf("%s is a %s with disk %s, want a %s with %s", replacement.Name, replacement.MachineType, replacement.Disks[1].Source, fallback,
 				old.Disks[1].Source)
 		}
+		// Without the fallback type, no allowed type can attach the disk.
 		apply(first)
 		l.Until("the pool says what it waits for", func(s *state.Snapshot) bool {
 			message := poolview.Of(s, s.Pool(pool)).Status().GetMessage()

@@ -17,7 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider/hetzner"
 )
 
-// hetznerCloud is Hetzner Cloud.
+// hetznerCloud adapts a fake Hetzner Cloud server to [vendor], the interface through which this package's tests classify API calls,
+// inject errors, and look for leaked or duplicate instances.
 type hetznerCloud struct{ *hetznertest.Server }
 
 func newHetzner(t *testing.T, seed uint64) vendor {
@@ -43,36 +44,37 @@ func (h hetznerCloud) provider(client *http.Client) (provider.Provider, error) {
 	})
 }
 
-func (h hetznerCloud) read(r *http.Request, _ []byte) question {
+func (h hetznerCloud) classify(r *http.Request, _ []byte) apiCall {
 	collection, rest, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/v1/"), "/")
-	q := question{action: r.Method + " " + collection, kind: changes}
+	q := apiCall{action: r.Method + " " + collection, kind: changeCall}
 	switch selector := r.URL.Query().Get("label_selector"); {
 	case r.Method == http.MethodGet:
-		// Like a lookup by name at the other clouds, that of one machine is never out of date.
-		if q.kind = reads; selector != "" && !strings.Contains(selector, provider.TagMachine+"=") {
-			q.action, q.kind = "list "+collection, lists
+		// The proxy may replay stale responses to list calls. A query for one machine is classified as a read instead, because it
+		// corresponds to a lookup by name at the other clouds, which is never stale.
+		if q.kind = readCall; selector != "" && !strings.Contains(selector, provider.TagMachine+"=") {
+			q.action, q.kind = "list "+collection, listCall
 		}
 	case strings.Contains(rest, "/"):
 		q.action = path.Base(rest)
 	case collection == "servers" && r.Method == http.MethodPost:
-		q.kind = launches
+		q.kind = launchCall
 	case collection == "servers":
-		q.kind, q.ends = ends, []string{rest}
+		q.kind, q.terminates = terminateCall, []string{rest}
 	}
 	return q
 }
 
-func (h hetznerCloud) throttled(question, *rand.Rand) answer {
+func (h hetznerCloud) throttled(apiCall, *rand.Rand) response {
 	w := httptest.NewRecorder()
 	hetznertest.Throttled(w, 0)
-	return answer{status: w.Code, header: w.Header(), body: w.Body.Bytes()}
+	return response{status: w.Code, header: w.Header(), body: w.Body.Bytes()}
 }
 
-func (h hetznerCloud) unavailable(_ question, dice *rand.Rand) answer {
-	if dice.IntN(3) == 0 {
-		return page()
+func (h hetznerCloud) unavailable(_ apiCall, rng *rand.Rand) response {
+	if rng.IntN(3) == 0 {
+		return gatewayErrorPage()
 	}
-	return text(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"unavailable","message":"service unavailable"}}`)
+	return newResponse(http.StatusServiceUnavailable, "application/json", `{"error":{"code":"unavailable","message":"service unavailable"}}`)
 }
 
 func (h hetznerCloud) instances() (all []instance) {
@@ -87,7 +89,7 @@ func (h hetznerCloud) instances() (all []instance) {
 	return all
 }
 
-func (h hetznerCloud) made() map[string]int {
+func (h hetznerCloud) launchCounts() map[string]int {
 	all := map[string]int{}
 	h.Do(func(p *hetznertest.Project) {
 		for _, request := range p.Created {
@@ -97,7 +99,7 @@ func (h hetznerCloud) made() map[string]int {
 	return all
 }
 
-func (h hetznerCloud) groups() map[string]bool {
+func (h hetznerCloud) poolsWithFirewall() map[string]bool {
 	all := map[string]bool{}
 	h.Do(func(p *hetznertest.Project) {
 		for _, f := range p.Firewalls {
@@ -107,7 +109,7 @@ func (h hetznerCloud) groups() map[string]bool {
 	return all
 }
 
-func (h hetznerCloud) leftovers() (all []string) {
+func (h hetznerCloud) unattachedResources() (all []string) {
 	h.Do(func(p *hetznertest.Project) {
 		for _, v := range p.Volumes {
 			if v.Server == nil {

@@ -49,9 +49,9 @@ var wallEpochAddress = sync.OnceValues(func() (int64, error) {
 
 // clockJump steps a server's wall clock, and later steps it back.
 func clockJump(offset time.Duration) func(*cluster, *node, func()) {
-	return func(c *cluster, victim *node, hold func()) {
+	return func(c *cluster, victim *node, wait func()) {
 		c.setClock(victim, offset)
-		hold()
+		wait()
 		c.setClock(victim, 0)
 	}
 }
@@ -70,7 +70,7 @@ func (c *cluster) setClock(n *node, offset time.Duration) {
 	// By the server's new clock, the administrator's certificate may not be valid.
 	anonymous := c.admin.Clone()
 	anonymous.GetClientCertificate, anonymous.NextProtos = nil, nil
-	client := &http.Client{Transport: &http.Transport{TLSClientConfig: anonymous, DisableKeepAlives: true}, Timeout: patience}
+	client := &http.Client{Transport: &http.Transport{TLSClientConfig: anonymous, DisableKeepAlives: true}, Timeout: waitTimeout}
 	eventually(c.t, n.name+" shows the new time", func(context.Context) error {
 		response, err := client.Get("https://" + n.address + ":7443/healthz")
 		if err != nil {

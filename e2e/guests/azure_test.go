@@ -16,13 +16,14 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/azuretest"
 )
 
+// TestAzure runs the common scenario (see runJourney) on QEMU guests behind a fake Azure API.
 func TestAzure(t *testing.T) { runJourney(t, azureProfile) }
 
 // azureProfile is a VM of generation 2 with SCSI disks and a resource disk, whichever size the pool has asked for. QEMU has none of
 // Hyper-V's devices, and testdata/images/azure says what stands in for them.
 var azureProfile = profile{Name: "azure", Image: "azure", Start: startAzure}
 
-func startAzure(t *testing.T, _ *world) *cloud {
+func startAzure(t *testing.T, _ *testEnv) *cloud {
 	_, actions := azuretest.Documented()
 	azure := azuretest.New(azuretest.Config{Actions: actions, Boots: true})
 	api := httptest.NewServer(azure)

@@ -51,7 +51,8 @@ var lookalikeChecks = []check{
 	{"ip route show 192.0.2.128/25 | wc -l", "1"},
 }
 
-// TestLookalikes boots what users boot on EC2, as far as Debian's packages can stand for it. Each must be proven before and after a reboot.
+// TestLookalikes boots Debian images that are modified to resemble EC2's Debian, Ubuntu and RHEL images. Each must be proven before and
+// after a reboot.
 func TestLookalikes(t *testing.T) {
 	for _, system := range []struct {
 		name, image string
@@ -75,7 +76,7 @@ func TestLookalikes(t *testing.T) {
 			p.Image = system.image
 			j := startJourney(t, p)
 			defer j.explainFailure()
-			j.follow("apply", "-f", j.saveManifest(lookalikePool), "--yes")
+			j.cliWithProgress("apply", "-f", j.saveManifest(lookalikePool), "--yes")
 			expectLookalikeWorks(j, system.checks)
 
 			const hostKeys = "cat /etc/ssh/ssh_host_*_key.pub"
@@ -93,10 +94,10 @@ func expectLookalikeWorks(j *journey, checks []check) {
 	j.t.Helper()
 	j.awaitProven()
 	j.expect(slices.Concat(checks, lookalikeChecks, j.cloud.Account.Checks)...)
-	if out, err := j.try("ssh", "ops@app-1", "--", "sudo -n id -un"); out != "root\n" {
+	if out, err := j.tryCLI("ssh", "ops@app-1", "--", "sudo -n id -un"); out != "root\n" {
 		j.t.Errorf("sudo over SSH prints %q, want root: %v", out, err)
 	}
-	// Nothing listens on either port. The kernel says so only of the one that every firewall lets through.
+	// Nothing listens on either port, so the port that the firewalls allow refuses the connection, and the other times out.
 	for port, open := range map[string]bool{"8080": true, "8081": false} {
 		_, err := net.DialTimeout("tcp", net.JoinHostPort(j.machine().Status.Address, port), 5*time.Second)
 		if errors.Is(err, syscall.ECONNREFUSED) != open || !open && !os.IsTimeout(err) {

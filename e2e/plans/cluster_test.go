@@ -35,26 +35,27 @@ import (
 // patience bounds the wait for one manifest to take effect on a busy host.
 const patience = 3 * time.Minute
 
-// cluster is one server and a cloud, in this process.
+// cluster is a real Provisionr server, a simulated cloud and real agents on simulated machines, all in this process. It records what
+// each agent has applied, so that tests can compare a plan with its actual effects.
 type cluster struct {
 	t     *testing.T
 	api   *client.Client
 	store *state.Store
 	cloud *sim.Cloud
-	// agents holds a running for each machine's id.
+	// agents maps each machine's id to its appliedState.
 	agents sync.Map
 }
 
-// running is what an agent was last told, and the directory of its machine.
-type running struct {
+// appliedState is the desired state that an agent last applied, and the root directory of its machine.
+type appliedState struct {
 	state *agentdesired.State
 	root  string
 }
 
-// sharing is a provider whose cloud outlives it, since each plan makes one of its own.
-type sharing struct{ *sim.Provider }
+// sharedCloudProvider is a provider that does not shut down its cloud when it stops, because each plan creates a temporary provider.
+type sharedCloudProvider struct{ *sim.Provider }
 
-func (sharing) Run(ctx context.Context) error {
+func (sharedCloudProvider) Run(ctx context.Context) error {
 	<-ctx.Done()
 	return nil
 }
@@ -66,13 +67,13 @@ func newCluster(t *testing.T) *cluster {
 	}}
 	c.cloud.Capabilities.SettleWindow = time.Millisecond
 	for _, name := range []string{"provisionr-agent-amd64", "provisionr-wireguard-amd64"} {
-		c.ok(os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
+		c.must(os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 	}
 	// The process id keeps two runs on one host apart.
 	address := netip.AddrFrom4([4]byte{127, 94, byte(os.Getpid() >> 8), byte(os.Getpid()) | 1})
 	kind := sim.Kind(nil)
 	kind.New = func(env provider.Env, _ *provisionrv1.Provider) (provider.Provider, error) {
-		return sharing{c.cloud.Provider(env.ClusterID)}, nil
+		return sharedCloudProvider{c.cloud.Provider(env.ClusterID)}, nil
 	}
 	var admin server.Credentials
 	ready, ended := make(chan struct{}), make(chan error, 1)
@@ -94,57 +95,58 @@ func newCluster(t *testing.T) *cluster {
 	}
 	t.Cleanup(func() {
 		c.cloud.Close()
-		c.ok(<-ended)
+		c.must(<-ended)
 	})
 	certificate, err := tls.X509KeyPair(admin.Certificate, admin.Key)
-	c.ok(err)
+	c.must(err)
 	c.api, err = client.Connect(client.Config{Servers: []string{address.String() + ":7443"}, CA: admin.Roots, Certificate: &certificate})
-	c.ok(err)
+	c.must(err)
 	t.Cleanup(func() { c.api.Close() })
 	return c
 }
 
-func (c *cluster) ok(err error) {
+func (c *cluster) must(err error) {
 	c.t.Helper()
 	if err != nil {
 		c.t.Fatal(err)
 	}
 }
 
-// supervise runs an agent and notes each state that it converges to. A plan's preview has the resources made too, but never applies them.
+// supervise runs an agent and records each desired state that it applies. It records from a resource's Apply, because a preview builds
+// the resources too but never applies them.
 func (c *cluster) supervise(ctx context.Context, config agent.Config) error {
 	resources := config.Parts.Resources
 	config.Parts.Resources = func(s *agentdesired.State, h *host.Host) []converge.Resource {
-		return append(resources(s, h), witness{c, running{s, h.Root}})
+		return append(resources(s, h), stateRecorder{c, appliedState{s, h.Root}})
 	}
 	return simulated.RunAgent(ctx, config)
 }
 
-// witness is a resource that differs until its state is noted.
-type witness struct {
+// stateRecorder is a fake resource whose Apply records the desired state in cluster.agents.
+type stateRecorder struct {
 	*cluster
-	running
+	appliedState
 }
 
-func (witness) Name() string { return "witness/state" }
+func (stateRecorder) Name() string { return "witness/state" }
 
-func (w witness) Check(context.Context) (diff converge.Diff, _ error) {
-	if noted, ok := w.agents.Load(w.state.Machine.GetMachineId()); !ok || !slices.Equal(noted.(running).state.Hash, w.state.Hash) {
+func (w stateRecorder) Check(context.Context) (diff converge.Diff, _ error) {
+	if noted, ok := w.agents.Load(w.state.Machine.GetMachineId()); !ok || !slices.Equal(noted.(appliedState).state.Hash, w.state.Hash) {
 		diff.Text = "another state"
 	}
 	return diff, nil
 }
 
-func (w witness) Apply(context.Context) error {
-	w.agents.Store(w.state.Machine.GetMachineId(), w.running)
+func (w stateRecorder) Apply(context.Context) error {
+	w.agents.Store(w.state.Machine.GetMachineId(), w.appliedState)
 	return nil
 }
 
-// settle waits until nothing is left to do.
+// settle waits until all pools are ready, and the cloud and all agents match the last manifest.
 func (c *cluster) settle() {
 	c.t.Helper()
 	deadline, ticks := time.After(patience), time.Tick(20*time.Millisecond)
-	for err := c.busy(); err != nil; err = c.busy() {
+	for err := c.unfinishedWork(); err != nil; err = c.unfinishedWork() {
 		select {
 		case <-deadline:
 			c.t.Fatalf("the cluster does not settle: %v", err)
@@ -153,8 +155,8 @@ func (c *cluster) settle() {
 	}
 }
 
-// busy says what is still under way.
-func (c *cluster) busy() error {
+// unfinishedWork returns an error that describes unfinished work, or nil if the cluster has settled.
+func (c *cluster) unfinishedWork() error {
 	s, size, compiler := c.store.Read(), 0, new(desired.Compiler)
 	for p := range s.Pools() {
 		name := p.GetMetadata().GetName()
@@ -176,7 +178,8 @@ func (c *cluster) busy() error {
 		machines++
 		id := m.GetMetadata().GetName()
 		noted, ok := c.agents.Load(id)
-		if hash := compiler.Hash(s, id); !ok || hex.EncodeToString(noted.(running).state.Hash) != hash || m.GetStatus().GetAgent().GetDesiredHash() != hash {
+		if hash := compiler.Hash(s, id); !ok || hex.EncodeToString(noted.(appliedState).state.Hash) != hash ||
+			m.GetStatus().GetAgent().GetDesiredHash() != hash {
 			return fmt.Errorf("%s has not converged: %v", m.GetSpec().GetSlot(), m.GetStatus())
 		}
 	}

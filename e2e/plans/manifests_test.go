@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/e2e/support/spectest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -17,13 +18,13 @@ const (
 	sha256 = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"
 )
 
-// longFile has more lines between the two given ones than any excerpt would show.
+// longFile returns quoted file content whose first and last lines are too far apart for one excerpt of a diff to show both.
 func longFile(first, last string) string {
 	return fmt.Sprintf("%q", first+"\n"+strings.Repeat("option unchanged\n", 40)+last+"\n")
 }
 
-// poolChoices are the values of a pool's fields, besides leaving them out. SELF stands for the pool's name.
-var poolChoices = map[string][]string{
+// poolChoices lists the values that random manifests may give each field of a pool. SELF is replaced by the pool's name.
+var poolChoices = withSampleSettings(map[string][]string{
 	"size":     {"1", "2", "3"},
 	"hardware": {"{cpus: 2}", "{cpus: 4}"},
 	"files": {
@@ -51,26 +52,35 @@ var poolChoices = map[string][]string{
 		`[{name: app, content: "[Service]\nExecStart=/bin/a\n"}]`, `[{name: app, content: "[Service]\nExecStart=/bin/b\n", state: stopped}]`,
 		`[{name: app, override: "[Service]\nNice=1\n"}, {name: cron, masked: true, state: stopped}]`, `[{name: app, waitFor: [{pool: db, port: 5432}]}]`,
 	},
-	"ssh":                  {"{passwordLogin: true}", "{port: 2222}", "{certificatesDisabled: true, settings: {MaxAuthTries: '3'}}"},
-	"ntp":                  {"{servers: [192.0.2.1]}", "{pools: [pool.example.org], maxOffset: 1s}"},
-	"sysctl":               {"{vm.swappiness: '1'}", "{vm.swappiness: '2', net.core.somaxconn: '999'}"},
-	"modules":              {"[{name: dummy}]", "[{name: dummy, absent: true}]"},
-	"timezone":             {"UTC", "Europe/Berlin"},
-	"locale":               {"C.UTF-8"},
-	"swap":                 {"{sizeMib: 64}", "{sizeMib: 128}"},
-	"filesystems":          {"[{path: /data, device: /dev/vdb}]", "[{path: /srv, device: /dev/vdb}]"},
-	"networking":           {"{mtu: 1400, addresses: [192.0.2.7/32]}", "{routes: [{to: 198.51.100.0/24, via: 192.0.2.254}]}"},
-	"osPolicy":             {"{unattendedUpgrades: security}", "{apparmor: disabled}"},
-	"transparentHugePages": {"never"},
-	"commands":             {"[{name: c, run: a, creates: /made}]", "[{name: c, run: b, test: t, oncePer: pool}]"},
-	"backups":              {"{paths: [/srv/a]}", "{dump: a, load: b, schedule: '@hourly'}"},
-	"timers":               {"[{name: t, schedule: '@daily', run: a}]", "[{name: t, schedule: '0 3 1 * 7', run: b}]"},
-	"checks":               {"[{name: up, tcp: 80}]"},
-	"aliases":              {"[www-SELF]", "[www-SELF, shop-SELF]"},
-	"roles":                {"[app]", "[app, admin]", "[admin]"},
-	"endpoints":            {"[{service: http, port: 80}]"},
-	"records":              {"[{name: r-SELF, addresses: [192.0.2.1], text: [t]}]", "[{name: r-SELF, text: [t]}]"},
-	"vpn":                  {"{name: office}", "{name: office, gateway: true}"},
+	"ssh":         {"{passwordLogin: true}", "{port: 2222}", "{certificatesDisabled: true, settings: {MaxAuthTries: '3'}}"},
+	"ntp":         {"{servers: [192.0.2.1]}", "{pools: [pool.example.org], maxOffset: 1s}"},
+	"sysctl":      {"{vm.swappiness: '1'}", "{vm.swappiness: '2', net.core.somaxconn: '999'}"},
+	"modules":     {"[{name: dummy}]", "[{name: dummy, absent: true}]"},
+	"timezone":    {"UTC", "Europe/Berlin"},
+	"locale":      {"C.UTF-8"},
+	"swap":        {"{sizeMib: 64}", "{sizeMib: 128}"},
+	"filesystems": {"[{path: /data, device: /dev/vdb}]", "[{path: /srv, device: /dev/vdb}]"},
+	"networking":  {"{mtu: 1400, addresses: [192.0.2.7/32]}", "{routes: [{to: 198.51.100.0/24, via: 192.0.2.254}]}"},
+	"osPolicy":    {"{unattendedUpgrades: security}", "{apparmor: disabled}"},
+	"commands":    {"[{name: c, run: a, creates: /made}]", "[{name: c, run: b, test: t, oncePer: pool}]"},
+	"backups":     {"{paths: [/srv/a]}", "{dump: a, load: b, schedule: '@hourly'}"},
+	"timers":      {"[{name: t, schedule: '@daily', run: a}]", "[{name: t, schedule: '0 3 1 * 7', run: b}]"},
+	"checks":      {"[{name: up, tcp: 80}]"},
+	"aliases":     {"[www-SELF]", "[www-SELF, shop-SELF]"},
+	"roles":       {"[app]", "[app, admin]", "[admin]"},
+	"endpoints":   {"[{service: http, port: 80}]"},
+	"records":     {"[{name: r-SELF, addresses: [192.0.2.1], text: [t]}]", "[{name: r-SELF, text: [t]}]"},
+	"vpn":         {"{name: office}", "{name: office, gateway: true}"},
+})
+
+// withSampleSettings adds a sample value for each machine setting, such as transparentHugePages, that choices does not list.
+func withSampleSettings(choices map[string][]string) map[string][]string {
+	for field, value := range spectest.SampleSettings() {
+		if choices[field] == nil {
+			choices[field] = []string{value}
+		}
+	}
+	return choices
 }
 
 // notGenerated says why the other fields of a pool have no choices.
@@ -81,7 +91,7 @@ var notGenerated = map[string]string{
 	"providers providerPolicy perProvider": "move machines, as provider does",
 	"loadBalancers":                        "not on a machine; TestLeavingABalancerIsALoss has them",
 	"keepHostname":                         "only for adopted machines",
-	"packageLock":                          "its versions come from a machine; TestPlanOfLock has its words",
+	"packageLock":                          "its versions come from a machine; TestPlanDescribesPackageLockChanges has its words",
 	"bake rebakeAfter":                     "only choose a cache",
 	"ttl machineTtl jobs scaling":          "act later; TestPlanNamesLaterDeletions has them",
 	"safety":                               "steers the servers; TestProtectionIsLiftedSeparately has its refusals",
@@ -89,7 +99,7 @@ var notGenerated = map[string]string{
 	"extends keepSize skipInContainers":    "resolved before a plan is made",
 }
 
-// TestEveryFieldIsConsidered makes a new field of pools part of the property, or of the reasons against that.
+// TestEveryFieldIsConsidered requires that each field of a pool's spec is either generated or has a reason in notGenerated.
 func TestEveryFieldIsConsidered(t *testing.T) {
 	excused := strings.Fields(strings.Join(slices.Collect(maps.Keys(notGenerated)), " "))
 	fields := new(provisionrv1.PoolSpec).ProtoReflect().Descriptor().Fields()
@@ -121,7 +131,7 @@ func randomFirewall(random *rand.Rand) string {
 // object names a document of a manifest.
 type object struct{ kind, name string }
 
-// manifest holds the fields of each object's spec, in YAML's flow style.
+// manifest is a randomly generated manifest for testing plans. It maps each object to the fields of its spec, in YAML's flow style.
 type manifest map[object]map[string]string
 
 var (
@@ -150,8 +160,8 @@ var otherChoices = map[string]map[string][]string{
 	"Vpn":     {"port": {"51821", "51822"}, "routes": {"[192.0.2.0/24]"}},
 }
 
-// first returns a manifest in which each pool has about half of the fields.
-func first(random *rand.Rand) manifest {
+// firstManifest returns a manifest in which each pool has about half of the fields.
+func firstManifest(random *rand.Rand) manifest {
 	m := manifest{}
 	for _, o := range append([]object{{"Provider", "cloud"}, {"Network", "cloud"}, {"Zone", "default"}, {"Vpn", "office"}}, pools...) {
 		m[o] = required(o)
@@ -162,7 +172,8 @@ func first(random *rand.Rand) manifest {
 	return m
 }
 
-// next returns a manifest with a few changes. With many, a line of the plan could cover for a missing one by accident.
+// next returns a copy of m with a few random changes. It makes only a few, because in a long plan an unrelated line could accidentally
+// satisfy the check for a missing line.
 func (m manifest) next(random *rand.Rand) manifest {
 	next := manifest{}
 	for o, fields := range m {
@@ -182,7 +193,7 @@ func (m manifest) next(random *rand.Rand) manifest {
 		case n < 2:
 			next[o]["firewall"] = randomFirewall(random)
 		case n < 4:
-			// These are the fields that reach other pools.
+			// Changes to these fields can affect other pools, through templates and firewall rules.
 			next.edit(random, o, map[string][]string{"size": poolChoices["size"], "roles": poolChoices["roles"], "files": poolChoices["files"]})
 		case n < 5:
 			next[o]["files"] = pick(random, poolChoices["files"][:2]) // These differ in distant lines.

@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-// fault is a kind of failure. Inject causes it, at the victim if it is one of a server, and returns its repair.
+// fault is a kind of failure. inject causes it and returns a function that repairs it. Faults of machines and clouds ignore which
+// server is the victim.
 type fault struct {
 	name   string
 	inject func(victim *member, random *rand.Rand) (repair func())
@@ -49,7 +50,7 @@ var faults = []fault{
 	{"crash in an fsync", serverDisk((*member).crashInSync)},
 	{"power loss in an fsync", powerLoss},
 	{"cloud errors", func(m *member, random *rand.Rand) func() {
-		// The cloud asks before and after it acts.
+		// The fake cloud calls this hook both before and after an operation takes effect.
 		cloud := m.anyCloud(random)
 		cloud.SetFault(func(op, _ string) error {
 			return []error{nil, provider.Errorf(provider.Unknown, "simulated failure of %s", op)}[random.IntN(2)]
@@ -82,7 +83,7 @@ var faults = []fault{
 
 func nothing() {}
 
-func (w *world) isServer(address netip.Addr) bool {
+func (w *simulation) isServer(address netip.Addr) bool {
 	return slices.ContainsFunc(w.members, func(m *member) bool { return m.address == address })
 }
 
@@ -92,7 +93,8 @@ func partition(blocks func(victim *member, from, to netip.Addr) bool) func(*memb
 	}
 }
 
-// onMachine picks a slot of the busy pool, and does nothing if no machine runs in it.
+// onMachine adapts a machine fault for the table above. It chooses a random slot of busyPool, the only pool whose machines may be
+// damaged, and does nothing if the slot is empty.
 func onMachine(inject func(*machine, *rand.Rand) func()) func(*member, *rand.Rand) func() {
 	return func(m *member, random *rand.Rand) func() {
 		slot := fmt.Sprint(busyPool, "-", 1+random.IntN(*poolSize))

@@ -11,7 +11,8 @@ import (
 	_ "unsafe" // for go:linkname
 )
 
-// bubbleRandom is the state of the generator behind every random choice of the runtime. See tools/simulate/overlay.
+// bubbleRandom is the state of the generator behind all random choices of the Go runtime. The simulation is built with a patched
+// runtime (tools/simulate/overlay) that exposes it, so that one seed determines a whole run.
 //
 //go:linkname bubbleRandom runtime.bubbleRandom
 var bubbleRandom uint64
@@ -24,7 +25,8 @@ var simulatedSync func(fd uintptr) syscall.Errno
 // messagesPerCollection trades memory against CPU time.
 const messagesPerCollection = 15_000
 
-// seedRuntime must be called first in the bubble.
+// seedRuntime seeds the patched Go runtime, which makes goroutine scheduling deterministic. It must be the first call in the synctest
+// bubble.
 func seedRuntime(t *testing.T, seed uint64) {
 	bubbleRandom = seed
 	if _ = rand.Uint64(); bubbleRandom == seed || runtime.GOMAXPROCS(0) != 1 {
@@ -32,8 +34,9 @@ func seedRuntime(t *testing.T, seed uint64) {
 	}
 }
 
-// collectGarbage replaces the automatic collector, which would reorder goroutines. It wakes at odd times, when all others are blocked.
-func (w *world) collectGarbage() {
+// collectGarbage runs the garbage collector at deterministic points, because automatic collections would reorder goroutines. Its
+// interval is deliberately not round, so that it wakes while all other goroutines are blocked.
+func (w *simulation) collectGarbage() {
 	for last := 0; sleep(w.t.Context(), time.Second+7919*time.Nanosecond); {
 		if w.net.messages-last >= messagesPerCollection {
 			random := bubbleRandom

@@ -16,7 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// exempt gives the reasons for which methods, fields, or all fields of a message are not in the walk.
+// exempt lists, by reason, the API methods, spec fields and whole messages that the random walk does not exercise.
 var exempt = map[string][]string{
 	"it changes nothing": {"PlanMachines", "VerifyPool", "SaveSnapshot", "SaveLockFiles", "ExportAuditTrail", "CaptureProfile", "SendTestNotice"},
 	"it concerns people's access, and no pool": {
@@ -49,8 +49,9 @@ func isExempt(name string) bool {
 	return slices.Contains(slices.Concat(slices.Collect(maps.Values(exempt))...), name)
 }
 
+// Every script command (verb) must succeed in every-verb.txt, and every mutating API method must be either called by it or exempt.
 func TestEveryVerbIsWalked(t *testing.T) {
-	counts := play(t, readScript("testdata/every-verb.txt")).counts
+	counts := runScript(t, readScript("testdata/every-verb.txt")).counts
 	for _, v := range verbs() {
 		if counts["steps: "+v.name] == 0 {
 			t.Errorf("%q does not succeed in testdata/every-verb.txt", v.name)
@@ -71,13 +72,14 @@ func TestEveryVerbIsWalked(t *testing.T) {
 	})
 }
 
+// Every field of a pool's spec must be either set by one of the random edits or exempt.
 func TestEveryFieldIsWalked(t *testing.T) {
 	counts := map[string]int{}
 	for _, pattern := range slices.Compact(slices.Concat(slices.CompactFunc(slices.Clone(edits), slices.Equal)...)) {
 		for _, e := range expand(pattern) {
-			r := play(t, []string{"order 1", "apply db " + e})
-			if r.counts["steps: apply"] == 0 || r.broken != "" {
-				t.Errorf("a new pool with %q is refused or fails: %s %s", e, r.broken, r.detail)
+			r := runScript(t, []string{"order 1", "apply db " + e})
+			if r.counts["steps: apply"] == 0 || r.failedCheck != "" {
+				t.Errorf("a new pool with %q is refused or fails: %s %s", e, r.failedCheck, r.detail)
 			}
 			maps.Copy(counts, r.counts)
 		}
@@ -102,7 +104,7 @@ func fieldName(f protoreflect.FieldDescriptor) string {
 	return string(f.Parent().Name() + "." + f.Name())
 }
 
-// countFields counts those that are set in a spec which the servers have accepted.
+// countFields records which fields are set in a spec that the servers have accepted, for TestEveryFieldIsWalked.
 func (w *walk) countFields(s *provisionrv1.PoolSpec) {
 	_ = protorange.Range(s.ProtoReflect(), func(at protopath.Values) error {
 		if f := at.Index(-1).Step.FieldDescriptor(); f != nil {

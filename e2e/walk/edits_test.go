@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,10 +12,13 @@ import (
 	"go.yaml.in/yaml/v3"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/provisionr/provisionr/e2e/support/spectest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Edits of a pool's spec, in groups that are drawn equally often. "PATH: YAML" sets a field, and null removes it.
+// edits are the patterns of random changes to a pool's spec, in groups that are drawn equally often; a group is repeated to raise its
+// weight. "PATH: YAML" sets a field, null removes it, <a|b> is a random choice, and "; " separates edits. See edit and editDisks for
+// the rest.
 var edits = [][]string{moves, moves, diskEdits, diskEdits, replacing, policies, policies, configs, settings, balancers}
 
 var moves = []string{
@@ -63,8 +67,8 @@ var policies = []string{
 	"scaling: <{min: 1, max: 3, spare: 1, every: 60s, demand: {command: [queue], pool: db, perMachine: 2, includesRunning: true}}|null>",
 }
 
-// settings reach machines in place.
-var settings = []string{
+// settings are edits that agents apply without replacing the machine.
+var settings = withSampleSettings([]string{
 	"repositories: [{name: extra, uris: ['https://example.com/apt'], suites: [stable], components: [main], " +
 		"signedByUrl: 'https://example.com/key', signedBySha256: " + strings.Repeat("a", 64) + "}]",
 	"downloads: [{path: /opt/tool, urls: ['https://example.com/tool'], sha256: " + strings.Repeat("a", 64) + "}]",
@@ -73,11 +77,26 @@ var settings = []string{
 	"firewall: {rules: [{name: app, ports: ['80'], from: [any]}]}", "variables: {a: b}; structuredVariables: {c: '[1]'}",
 	"aliases: [app]; roles: [store]", "mode: enforce; skipInContainers: true", "size: null; keepSize: true", "ssh: {port: 2222}",
 	"verify: {unprovable: [clock], profiles: [hadoop], hadoopConfig: /etc/hadoop}", "vpn: <{name: office}|null>",
-	"sysctl: {vm.swappiness: '1'}; transparentHugePages: never; modules: [{name: overlay}]; swap: {sizeMib: 64}",
+	"sysctl: {vm.swappiness: '1'}; modules: [{name: overlay}]; swap: {sizeMib: 64}",
 	"timezone: Europe/Berlin; locale: C.UTF-8; networking: {mtu: 1400}; osPolicy: {reboot: coordinated}",
 	"records: [{name: extra, addresses: [192.0.2.1]}]; endpoints: [{service: app, protocol: tcp, port: 80}]",
 	"checks: <[{name: up, tcp: 80}]|null>", "commands: [{name: init, run: 'true', creates: /var/done}]",
 	"timers: [{name: nightly, schedule: '0 3 * * *', run: 'true'}]; certificates: [{path: /etc/tls}]; backups: {paths: [/srv/notes]}",
+})
+
+// withSampleSettings adds an edit for each machine setting, such as transparentHugePages, that no pattern sets. It appends them to the
+// pattern for sysctl, because a longer list of patterns would change the steps that every seed draws.
+func withSampleSettings(patterns []string) []string {
+	listed := "; " + strings.Join(patterns, "; ")
+	sysctl := slices.IndexFunc(patterns, func(pattern string) bool { return strings.HasPrefix(pattern, "sysctl: ") })
+	samples := spectest.SampleSettings()
+	delete(samples, "filesystems") // editDisks sets them together with their disks.
+	for _, field := range slices.Sorted(maps.Keys(samples)) {
+		if prefix := "; " + field + ": "; !strings.Contains(listed, prefix) {
+			patterns[sysctl] += prefix + samples[field]
+		}
+	}
+	return patterns
 }
 
 func edit(s *provisionrv1.PoolSpec, e string) {
@@ -118,7 +137,7 @@ func filesystem(s *provisionrv1.PoolSpec, label string) *provisionrv1.Filesystem
 	return nil
 }
 
-// editDisks changes the list of disks, or the disk of one file system. The others stay with their entries.
+// editDisks changes the list of disks, or the disk of one file system. It renumbers the file systems so that each stays on its disk.
 func editDisks(s *provisionrv1.PoolSpec, verb, argument string) {
 	label, to, _ := strings.Cut(argument, " ")
 	h, f := s.Hardware, filesystem(s, label)

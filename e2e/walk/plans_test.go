@@ -17,41 +17,44 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// pool is what the operator knows of a pool.
+// pool records what the simulated operator has been told about a pool. The random walk reads each plan (the preview of a change) as a
+// person would, and later checks it against what happened. For example, after the line "machine db-1 is replaced", deleting that
+// machine is allowed; without such a line or a fault, the deletion fails the test.
 type pool struct {
 	name string
-	// spec is the last one seen, which outlasts the pool.
+	// spec is the pool's last known spec. It remains after the pool is deleted.
 	spec *provisionrv1.PoolSpec
-	// turnsOver means that a plan has announced a rule by which machines are deleted later.
-	turnsOver bool
-	// troubled means that something has happened since it last settled for which a rollout may halt.
-	troubled bool
-	// undrained means that since then a cloud has been down, or the operator has done without turns.
-	undrained bool
+	// deletionsAnnounced is set if a plan has announced a rule that deletes machines later, such as a ttl or autoscaling.
+	deletionsAnnounced bool
+	// mayHalt is set if something that justifies a halted rollout has happened since the pool last settled.
+	mayHalt bool
+	// maySkipDrain is set if, since then, a cloud has been down or the operator has used --at-once, so that machines may stop without
+	// draining.
+	maySkipDrain bool
 	// protected means that the operator has set safety.protect. protectedSize is the largest size since then.
 	protected     bool
 	protectedSize uint32
-	// predictions are those of the plan that led to generation.
+	// predictions come from the last executed plan, and generation is the version of the spec that the plan created.
 	generation  uint64
 	predictions []prediction
 }
 
 // prediction is a line of a plan, and a test of whether it has come true.
 type prediction struct {
-	line  string
-	holds func() bool
+	line     string
+	cameTrue func() bool
 }
 
-// What the operator understands of the sentences of plans and answers.
+// These patterns extract slots and announced losses from the text of plans and API responses, as an operator would read them.
 var (
-	slotName    = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
-	slotRanges  = regexp.MustCompile(`\b(db|web)-\[([\d,-]+)\]`)
-	machineGoes = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
-	machinesGo  = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
-	dataStays   = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
-	dataReturns = regexp.MustCompile(`(?:gets the outdated|may be outdated on) kept disk (\d)(?: \((\S+)\))?`)
-	startsEmpty = regexp.MustCompile(`^what is in (.+) on .* does not move`)
-	movesTo     = regexp.MustCompile(` will move from .*? to (.*)`)
+	slotName              = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
+	slotRanges            = regexp.MustCompile(`\b(db|web)-\[([\d,-]+)\]`)
+	announcesDeletion     = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
+	announcesDeletionRule = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
+	announcesMissingData  = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
+	announcesOutdatedData = regexp.MustCompile(`(?:gets the outdated|may be outdated on) kept disk (\d)(?: \((\S+)\))?`)
+	startsEmpty           = regexp.MustCompile(`^what is in (.+) on .* does not move`)
+	movesTo               = regexp.MustCompile(` will move from .*? to (.*)`)
 )
 
 // slotsIn returns the slots that a sentence names, one by one or as in db-[1-3,5].
@@ -68,12 +71,12 @@ func slotsIn(sentence string) []string {
 	return names
 }
 
-// accept notes the losses that a sentence names.
-func (w *walk) accept(sentence string) {
+// acceptLosses parses a sentence of a plan or response, and marks the machines and data that it mentions as allowed to be lost.
+func (w *walk) acceptLosses(sentence string) {
 	w.log("  loss: %s", sentence)
 	for _, name := range slotsIn(sentence) {
 		s := w.slot(name)
-		s.mayGo = s.mayGo || machineGoes.MatchString(sentence)
+		s.mayLoseMachine = s.mayLoseMachine || announcesDeletion.MatchString(sentence)
 		for label, v := range s.volumes {
 			names := func(match []string) bool {
 				return path.Base(match[2]) == label || match[2] == "" && w.hasLabel(name, match[1], label)
@@ -82,13 +85,13 @@ func (w *walk) accept(sentence string) {
 			switch {
 			case strings.Contains(sentence, "returns to the old disks"):
 				v.mayBeLost, v.mayBeOutdated = true, true
-			case strings.HasPrefix(sentence, "the replacement of") && v.by != nil && v.by != w.holder(name):
-				v.mayBeOutdated = true // What it has written beside the holder goes with it.
+			case strings.HasPrefix(sentence, "the replacement of") && v.lastWriter != nil && v.lastWriter != w.holder(name):
+				v.mayBeOutdated = true // The replacement made the last write, which is lost with it.
 			case strings.Contains(sentence, "leaves the data behind"), empty != nil && strings.Contains(empty[1], label):
 				v.mayBeLost = true
 			}
-			v.mayBeLost = v.mayBeLost || slices.ContainsFunc(dataStays.FindAllStringSubmatch(sentence, -1), names)
-			v.mayBeOutdated = v.mayBeOutdated || slices.ContainsFunc(dataReturns.FindAllStringSubmatch(sentence, -1), names)
+			v.mayBeLost = v.mayBeLost || slices.ContainsFunc(announcesMissingData.FindAllStringSubmatch(sentence, -1), names)
+			v.mayBeOutdated = v.mayBeOutdated || slices.ContainsFunc(announcesOutdatedData.FindAllStringSubmatch(sentence, -1), names)
 		}
 	}
 }
@@ -103,7 +106,8 @@ func (w *walk) hasLabel(slot, number, label string) bool {
 	return false
 }
 
-// approve carries a plan out, and notes what it has said of the state before it.
+// approve executes a plan by calling carryOut, and records the plan's losses, warnings and predictions. before is the state that was
+// planned from.
 func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut func() error) error {
 	if err := carryOut(); err != nil || c.GetAction() == "none" {
 		return err
@@ -111,25 +115,27 @@ func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut 
 	w.log("  plan: %q", slices.Concat(c.Machines, c.Moves, c.Warnings))
 	p, stored := w.pools[c.Name], w.Read().Pool(c.Name)
 	for _, line := range c.Losses {
-		w.accept(line)
+		w.acceptLosses(line)
 	}
-	w.noteProtection(p, c)
-	p.turnsOver = p.turnsOver || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), machinesGo.MatchString)
+	w.recordProtection(p, c)
+	p.deletionsAnnounced = p.deletionsAnnounced || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), announcesDeletionRule.MatchString)
 	for _, line := range c.Warnings {
 		for _, name := range slotsIn(line) {
 			s := w.slot(name)
 			s.mayWait = s.mayWait || strings.Contains(line, "has to wait")
-			s.mayGo = s.mayGo || machineGoes.MatchString(line)
-			p.troubled = p.troubled || s.mayWait
+			s.mayLoseMachine = s.mayLoseMachine || announcesDeletion.MatchString(line)
+			p.mayHalt = p.mayHalt || s.mayWait
 		}
 	}
 	p.spec = cmp.Or(stored.GetSpec(), p.spec)
-	p.troubled = p.troubled || isBad(p.spec)
+	p.mayHalt = p.mayHalt || hasCrashingConfig(p.spec)
 	p.generation, p.predictions = stored.GetMetadata().GetGeneration(), w.predictions(before, c)
 	return nil
 }
 
-func isBad(s *provisionrv1.PoolSpec) bool { return s != nil && s.Files[0].GetContent() == badConfig }
+func hasCrashingConfig(s *provisionrv1.PoolSpec) bool {
+	return s != nil && s.Files[0].GetContent() == badConfig
+}
 
 func (w *walk) predictions(before *state.Snapshot, c *provisionrv1.Change) (all []prediction) {
 	for _, line := range c.Machines {
@@ -161,28 +167,29 @@ func (w *walk) predictions(before *state.Snapshot, c *provisionrv1.Change) (all 
 	return all
 }
 
-// checkSettled compares a pool that is said to have settled with its last plan and its spec. Then what was accepted expires.
+// checkSettled checks that a settled pool matches its last plan and its spec. It then resets the accepted losses, so that they do not
+// excuse later ones.
 func (w *walk) checkSettled(p *pool) {
 	stored := w.Read().Pool(p.name)
 	for _, predicted := range p.predictions {
 		if stored.GetMetadata().GetGeneration() != p.generation {
 			break // It has been resized or undone since.
 		}
-		if w.count("seen", "predictions checked"); !predicted.holds() {
+		if w.count("seen", "predictions checked"); !predicted.cameTrue() {
 			w.fail("a prediction does not come true", "%s", predicted.line)
 		}
 	}
 	s := stored.GetSpec()
-	p.predictions, p.troubled, p.undrained = nil, false, false
+	p.predictions, p.mayHalt, p.maySkipDrain = nil, false, false
 	expiresOrShrinks := !p.protected && (cmp.Or(s.GetTtl(), s.GetMachineTtl()) != nil || s.GetScaling() != nil)
-	p.turnsOver = p.turnsOver && (expiresOrShrinks || s.GetSpot().GetReturnAfter() != nil)
+	p.deletionsAnnounced = p.deletionsAnnounced && (expiresOrShrinks || s.GetSpot().GetReturnAfter() != nil)
 	for _, m := range w.machinesOf(p.name) {
-		if lacks := w.lacks(m, s); lacks != "" {
+		if lacks := w.unmetRequirement(m, s); lacks != "" {
 			w.fail("a settled pool differs from its spec", "%s (%.6s) lacks its %s", m.slot, m.id, lacks)
 			return
 		}
 		slot := w.slot(m.slot)
-		slot.mayGo, slot.mayWait, slot.needsApproval, slot.faults, m.doomed = false, false, false, 0, false
+		slot.mayLoseMachine, slot.mayWait, slot.needsApproval, slot.faults, m.mayBeDeleted = false, false, false, 0, false
 		for _, f := range s.Filesystems {
 			if m.mounts[f.Path].kept && s.Hardware.Disks[f.Disk-1].Keep {
 				slot.volumes[f.Label].mayBeLost, slot.volumes[f.Label].mayBeOutdated = false, false
@@ -195,8 +202,8 @@ func (w *walk) machinesOf(pool string) []*machine {
 	return slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return m.launch.Pool != pool || m.launch.ForImage })
 }
 
-// lacks names something that a spec asks for and a machine does not have, or returns "".
-func (w *walk) lacks(m *machine, s *provisionrv1.PoolSpec) string {
+// unmetRequirement names something that a spec asks for and a machine does not have, or returns "".
+func (w *walk) unmetRequirement(m *machine, s *provisionrv1.PoolSpec) string {
 	switch {
 	case !m.serves(), s.Files[0].Secret == "" && m.config != s.Files[0].GetContent():
 		return "service"

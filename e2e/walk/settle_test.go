@@ -15,22 +15,24 @@ import (
 )
 
 const (
-	// The operator looks at a pool when nothing has happened for calm, or else after restless, and gives up after patience.
-	calm, restless, patience = 3 * time.Minute, 12 * time.Minute, 2 * time.Hour
+	// The operator inspects a pool once its state has been unchanged for quietPeriod, or every inspectEvery if it keeps changing. The
+	// test fails after patience.
+	quietPeriod, inspectEvery, patience = 3 * time.Minute, 12 * time.Minute, 2 * time.Hour
 	// lastResort is how long a machine may fail before the operator has it replaced.
 	lastResort = 30 * time.Minute
 )
 
-// settle ends all faults, and then does only what the servers advise, until all pools are as they should be.
+// settle ends all faults and waits until all pools match their specs. The simulated operator helps only by following the advice in the
+// servers' status messages, so a wait without working advice fails the test.
 func (w *walk) settle() {
 	w.heal()
 	began, looked, changed, seen := time.Now(), time.Now(), time.Now(), (*state.Snapshot)(nil)
 	tried := map[string]int{}
-	for w.holds() {
-		w.pass(3 * tick)
+	for w.passing() {
+		w.advance(3 * tick)
 		if seen != w.Read() {
 			seen, changed = w.Read(), time.Now()
-		} else if time.Since(changed) < calm {
+		} else if time.Since(changed) < quietPeriod {
 			continue
 		}
 		unsettled := slices.DeleteFunc(slices.Clone(pools), w.settled)
@@ -43,13 +45,13 @@ func (w *walk) settle() {
 			return
 		case time.Since(began) > patience:
 			w.fail("a wait does not end", "after %v: %s", tried, w.describe(unsettled, active))
-		case time.Since(changed) >= calm, time.Since(looked) >= restless:
-			if w.attendRestore() {
+		case time.Since(changed) >= quietPeriod, time.Since(looked) >= inspectEvery:
+			if w.handleRestore() {
 				looked, changed = time.Now(), time.Now()
 				continue
 			}
 			for _, name := range unsettled {
-				w.attend(w.pools[name], tried, time.Since(began) > lastResort)
+				w.followAdvice(w.pools[name], tried, time.Since(began) > lastResort)
 			}
 			w.attendRuns(active)
 			looked, changed = time.Now(), time.Now()
@@ -74,7 +76,7 @@ func (w *walk) settled(name string) bool {
 
 var quoted = regexp.MustCompile("`provisionr ([^`]+)`")
 
-// anyMachine is advised when many machines are dead at once: a person has to name those that are lost.
+// anyMachine is the command that the servers suggest when many machines are dead at once. They leave NAME for a person to fill in.
 const anyMachine = "delete machine NAME"
 
 // advice returns a pool's rollout, and the commands that `get pools`, `rollout status` and `why` name.
@@ -102,9 +104,10 @@ func (w *walk) advice(name string) (rollout *provisionrv1.RolloutStatus, command
 	return rollout, commands
 }
 
-// attend runs the mildest command that is advised for a pool, if any.
-func (w *walk) attend(p *pool, tried map[string]int, late bool) {
-	if isBad(w.Read().Pool(p.name).GetSpec()) {
+// followAdvice runs the least destructive command that the servers suggest for a pool, if there is one. tried counts earlier attempts.
+// late is true once lastResort has passed, which allows deleting machines.
+func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
+	if hasCrashingConfig(w.Read().Pool(p.name).GetSpec()) {
 		w.step("apply " + p.name + " config mended")
 		return
 	}
@@ -112,8 +115,8 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 		return
 	}
 	rollout, commands := w.advice(p.name)
-	w.checkReason(p, rollout)
-	w.checkForeseen(p)
+	w.checkHaltReason(p, rollout)
+	w.checkLossesWerePlanned(p)
 	if w.approveAfterRestore(commands) {
 		return
 	}
@@ -123,7 +126,7 @@ func (w *walk) attend(p *pool, tried map[string]int, late bool) {
 		w.step("apply " + p.name + " " + e)
 		return
 	}
-	// A halt that returns needs something else than another try.
+	// If the rollout halts repeatedly, prefer undoing it to resuming again.
 	retried := fmt.Sprint("halts of ", p.name, " at ", rollout.GetGeneration())
 	order := []string{"machine release", "rollout resume", "delete disk"}
 	if rollout.GetState() == "halted" {
@@ -174,14 +177,15 @@ func correction(rollout *provisionrv1.RolloutStatus) string {
 	return ""
 }
 
-// zeroDisks does what agents advise who find another file system on a disk, unless the pool still wants its data.
+// zeroDisks wipes the disks on which an agent found an unexpected file system, as the agent advises, unless the pool still needs their
+// data.
 func (w *walk) zeroDisks(p *pool) (did bool) {
 	for _, m := range w.machinesOf(p.name) {
 		d := m.foreign
 		if d == nil || m.off || !m.status.Failed {
 			continue
 		}
-		if w.needed(d) && filesystem(p.spec, d.label) != nil {
+		if w.isOnlyCopy(d) && filesystem(p.spec, d.label) != nil {
 			continue
 		}
 		w.log("> zero %v of %s", d, m.slot)
@@ -199,13 +203,14 @@ func (w *walk) checkHalts() {
 	for _, name := range pools {
 		if w.Read().Pool(name).GetRollout().GetHalted() != "" {
 			rollout, _ := w.advice(name)
-			w.checkReason(w.pools[name], rollout)
+			w.checkHaltReason(w.pools[name], rollout)
 		}
 	}
 }
 
-// checkForeseen fails if a machine waits for an approval: the operator has approved every plan, so one of them has left a loss out.
-func (w *walk) checkForeseen(p *pool) {
+// checkLossesWerePlanned fails the test if a machine's deletion waits for approval. The operator has approved every plan, so such a
+// wait means that a plan did not list the loss.
+func (w *walk) checkLossesWerePlanned(p *pool) {
 	for m := range w.Read().MachinesOf(p.name) {
 		for _, warning := range m.Status.Warnings {
 			if strings.HasPrefix(warning.Cause, "nobody has approved") && !w.slot(m.Spec.Slot).needsApproval {
@@ -215,15 +220,15 @@ func (w *walk) checkForeseen(p *pool) {
 	}
 }
 
-// checkReason judges why a rollout is halted.
-func (w *walk) checkReason(p *pool, rollout *provisionrv1.RolloutStatus) {
+// checkHaltReason fails the test if a rollout is halted without a cause, or stays halted after its cause is gone.
+func (w *walk) checkHaltReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	if rollout.GetState() != "halted" {
 		return
 	}
-	if !p.troubled {
+	if !p.mayHalt {
 		w.fail("a rollout halts without cause", "%s", rollout.Reason)
 	}
-	// A slot that falls silent twice may do so because of the change.
+	// The halt may remain after a second fault in the same slot, because the servers may then suspect the change itself.
 	slot, kind := rollout.Failure.GetSlot(), rollout.Failure.GetFailure().GetKind()
 	status := w.Read().MachineNamed(slot).GetStatus()
 	recovered := status.GetPhase() == provisionrv1.Phase_PHASE_READY && time.Since(status.Since.AsTime()) > time.Minute
@@ -232,6 +237,7 @@ func (w *walk) checkReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	}
 }
 
+// attendRuns unblocks workflow runs: it cancels runs from before a restore, approves waiting runs, and resumes or skips paused ones.
 func (w *walk) attendRuns(active []*provisionrv1.WorkflowRun) {
 	for _, r := range active {
 		if r.RestoredState != "" {

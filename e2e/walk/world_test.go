@@ -32,7 +32,8 @@ var (
 // tick is how often machines act.
 const tick = 2 * time.Second
 
-// walk is one run of a script. Only its own goroutine uses it, except for what mu guards.
+// walk is one run of a script of operator commands and faults, against the real control plane and simulated machines. Only its own
+// goroutine uses it, except for the fields that mu guards.
 type walk struct {
 	*reconciletest.World
 	clients
@@ -48,8 +49,9 @@ type walk struct {
 	restores
 
 	machines []*machine
-	// disks are the kept ones, by diskKey.
+	// disks contains the kept disks, which outlive their machines, by diskKey.
 	disks map[string]*disk
+	// stamp is a counter that gives each disk write and each workflow run a unique number.
 	stamp int
 	slots map[string]*slot
 	pools map[string]*pool
@@ -59,15 +61,15 @@ type walk struct {
 
 	mu sync.Mutex
 	result
-	requests
+	fakeAgentState
 }
 
 // result is what came of a script.
 type result struct {
-	// broken names the first check that failed, and detail says how.
-	broken, detail string
-	counts         map[string]int
-	history        []string
+	// failedCheck names the first check that failed, or is empty. detail describes the failure.
+	failedCheck, detail string
+	counts              map[string]int
+	history             []string
 }
 
 type clients struct {
@@ -81,10 +83,10 @@ type clients struct {
 	provisionrv1.ClusterServiceClient
 }
 
-// play runs a script, whose first line is "order N", and then lets the pools settle.
-func play(t *testing.T, script []string) result {
+// runScript runs a script and then lets the pools settle. The first line, "order N", seeds the order of concurrent steps.
+func runScript(t *testing.T, script []string) result {
 	w := &walk{t: t, clouds: map[string]*sim.Cloud{}, disks: map[string]*disk{}, slots: map[string]*slot{}, pools: map[string]*pool{}}
-	w.counts, w.requests = map[string]int{}, newRequests()
+	w.counts, w.fakeAgentState = map[string]int{}, newFakeAgentState()
 	w.notary, w.needsReceipts = receipt.NewNotary(server{}, &w.compiler), slices.Contains(script, "snapshot save")
 	c := reconciletest.Config{Providers: map[string]provider.Provider{}, Objects: infrastructure(), NoAgents: true, Loop: w.configure}
 	must(fmt.Sscanf(script[0], "order %d", &c.Order))
@@ -102,7 +104,7 @@ func play(t *testing.T, script []string) result {
 		w.serveAPI()
 		w.lead()
 		for _, line := range slices.Concat(script[1:], []string{"settle"}) {
-			if w.holds() {
+			if w.passing() {
 				w.step(line)
 			}
 		}
@@ -131,15 +133,16 @@ func manifest(name string) *provisionrv1.Object {
 func (w *walk) fail(check, format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.broken == "" {
-		w.broken, w.detail = check, fmt.Sprintf(format, args...)
+	if w.failedCheck == "" {
+		w.failedCheck, w.detail = check, fmt.Sprintf(format, args...)
 	}
 }
 
-func (w *walk) holds() bool {
+// passing reports whether no check has failed yet.
+func (w *walk) passing() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.broken == ""
+	return w.failedCheck == ""
 }
 
 func (w *walk) count(kind, what string) {
@@ -161,14 +164,14 @@ func (w *walk) log(format string, args ...any) {
 	fmt.Fprintln(w.t.Output(), time.Now().UTC().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }
 
-// pass lets the machines work for a while.
-func (w *walk) pass(d time.Duration) {
-	for end := time.Now().Add(d); time.Now().Before(end) && w.holds(); {
+// advance advances virtual time by d, and simulates the machines at each tick.
+func (w *walk) advance(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end) && w.passing(); {
 		time.Sleep(tick)
 		w.checkProtection()
-		w.followClouds()
+		w.syncWithClouds()
 		for _, m := range w.machines {
-			w.work(m)
+			w.simulateTick(m)
 		}
 	}
 }

@@ -15,11 +15,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// raftConfig is a Raft configuration that this member always leads.
+// raftConfig is a fake Raft configuration.
 type raftConfig struct {
 	mu      sync.Mutex
 	servers map[string]string
-	// refuse counts the changes that fail first; adding is called before each.
+	// refuse is the number of calls of AddMember that fail first. adding, if set, is called before each successful call takes effect.
 	refuse int
 	adding func()
 }
@@ -45,10 +45,10 @@ func (r *raftConfig) RemoveMember(_ context.Context, name string) error {
 	return nil
 }
 
-// writing is held by the one that writes to the store, which has one writer.
+// writing serialises the tests' writes, because a store allows only one writer.
 var writing sync.Mutex
 
-func change(store *state.Store, with func(*state.Tx)) {
+func writeState(store *state.Store, with func(*state.Tx)) {
 	writing.Lock()
 	defer writing.Unlock()
 	tx := store.Begin()
@@ -63,8 +63,8 @@ func memberRow(name, address string) *provisionrv1.Member {
 	return &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name}, RaftAddress: address}
 }
 
-// keys commits the data key as wrapped for the members.
-func keys(tx *state.Tx, names ...string) {
+// putDataKeyFor commits the data key as wrapped for the members.
+func putDataKeyFor(tx *state.Tx, names ...string) {
 	key := &raftlogv1.SealedKey{Version: 1, Wrapped: map[string][]byte{}}
 	for _, name := range names {
 		key.Wrapped[name] = []byte{1}
@@ -72,22 +72,22 @@ func keys(tx *state.Tx, names ...string) {
 	tx.PutSealedKey(key)
 }
 
-// TestAdmission: whoever joined before this leader began, while Raft refused, or not completely, is in Raft as soon as it
-// can be, and stays out once it was removed.
+// The leader adds each member to Raft once its join is complete, retries after failures, and follows changes of address. A member that
+// is removed while it is being added stays out.
 func TestAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, config := state.New(), &raftConfig{servers: map[string]string{}, refuse: 3}
-		change(store, func(tx *state.Tx) {
+		writeState(store, func(tx *state.Tx) {
 			for name, address := range map[string]string{"a": "a:1", "b": "b:1", "c": "c:1"} {
 				tx.Put(memberRow(name, address))
 			}
-			keys(tx, "a", "b")
+			putDataKeyFor(tx, "a", "b")
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		a := &admission{store: store, raft: config, log: slog.New(slog.DiscardHandler)}
 		go func() { _ = a.run(ctx) }()
-		step := func(what string, want map[string]string) {
+		wantServers := func(what string, want map[string]string) {
 			t.Helper()
 			synctest.Wait()
 			config.mu.Lock()
@@ -96,24 +96,27 @@ func TestAdmission(t *testing.T) {
 				t.Errorf("%s: %v, want %v", what, config.servers, want)
 			}
 		}
-		step("refused", map[string]string{})
+		// The first three calls of AddMember fail, so a and b are added only by the retries. c stays out until it has a copy of the
+		// cluster's data key, which marks its join as complete.
+		wantServers("refused", map[string]string{})
 		<-time.After(admitRetry)
 		<-time.After(admitRetry)
-		step("tried again", map[string]string{"a": "a:1", "b": "b:1"})
-		change(store, func(tx *state.Tx) { keys(tx, "a", "b", "c") })
-		step("join completed", map[string]string{"a": "a:1", "b": "b:1", "c": "c:1"})
-		change(store, func(tx *state.Tx) { tx.Put(memberRow("b", "b:2")) })
-		step("moved", map[string]string{"a": "a:1", "b": "b:2", "c": "c:1"})
+		wantServers("tried again", map[string]string{"a": "a:1", "b": "b:1"})
+		writeState(store, func(tx *state.Tx) { putDataKeyFor(tx, "a", "b", "c") })
+		wantServers("join completed", map[string]string{"a": "a:1", "b": "b:1", "c": "c:1"})
+		writeState(store, func(tx *state.Tx) { tx.Put(memberRow("b", "b:2")) })
+		wantServers("moved", map[string]string{"a": "a:1", "b": "b:2", "c": "c:1"})
 
+		// Delete c's record after the loop has read the members but before it adds c. The loop must take c out of Raft again.
 		config.mu.Lock()
 		delete(config.servers, "c")
 		config.adding = func() {
 			if m := store.Read().Member("c"); m != nil {
-				change(store, func(tx *state.Tx) { tx.Delete(m) })
+				writeState(store, func(tx *state.Tx) { tx.Delete(m) })
 			}
 		}
 		config.mu.Unlock()
-		change(store, func(tx *state.Tx) { tx.Put(memberRow("a", "a:2")) })
-		step("removed while it was added", map[string]string{"a": "a:2", "b": "b:2"})
+		writeState(store, func(tx *state.Tx) { tx.Put(memberRow("a", "a:2")) })
+		wantServers("removed while it was added", map[string]string{"a": "a:2", "b": "b:2"})
 	})
 }

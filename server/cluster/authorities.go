@@ -18,10 +18,11 @@ import (
 // authorityRetry is the pause after a failed change of authorities, for example while a server is down.
 const authorityRetry = 10 * time.Second
 
-// followerLag is how long a healthy follower may take to apply what the leader has.
+// followerLag is how long a healthy follower may take to apply an entry that the leader has applied.
 const followerLag = time.Second
 
-// authorities looks after the cluster's certificate authorities, on the leader.
+// authorities runs the leader's loops that create, rotate and retire the cluster's certificate authorities (CAs). Package ca computes
+// the commands that are due, and these loops commit them to the Raft log.
 type authorities struct {
 	store   *state.Store
 	ca      *ca.CA
@@ -30,9 +31,9 @@ type authorities struct {
 	log     *slog.Logger
 }
 
-// keepSSH activates an SSH authority whenever there is none, while this member leads.
-func (a *authorities) keepSSH(ctx context.Context) error {
-	return a.follow(ctx, func(ctx context.Context) (time.Duration, error) {
+// maintainSSH activates an SSH authority whenever there is none, while this member leads.
+func (a *authorities) maintainSSH(ctx context.Context) error {
+	return a.runLoop(ctx, func(ctx context.Context) (time.Duration, error) {
 		command, err := a.ca.EnsureSSHAuthority()
 		if err != nil {
 			return authorityRetry, err
@@ -44,15 +45,16 @@ func (a *authorities) keepSSH(ctx context.Context) error {
 	}, state.TableCluster)
 }
 
-// keep retires old authorities and replaces those that expire soon, while this member leads.
-func (a *authorities) keep(ctx context.Context) error {
-	return a.follow(ctx, a.change, state.TableCluster)
+// maintainRotation retires old authorities and replaces those that expire soon, while this member leads.
+func (a *authorities) maintainRotation(ctx context.Context) error {
+	return a.runLoop(ctx, a.applyDueChanges, state.TableCluster)
 }
 
-// follow calls change when the authorities or another table change, or when it asked to be called. It logs each new error.
-func (a *authorities) follow(ctx context.Context, change func(context.Context) (time.Duration, error), table state.Table) error {
+// runLoop calls change until ctx ends: at once, whenever the table of authorities or the given table changes, and after the delay that
+// change last returned, unless that is 0. It logs errors, except conflicts and repeats of the previous error.
+func (a *authorities) runLoop(ctx context.Context, change func(context.Context) (time.Duration, error), table state.Table) error {
 	logged := ""
-	return follow(ctx, a.store, func(ctx context.Context) time.Duration {
+	return runOnChange(ctx, a.store, func(ctx context.Context) time.Duration {
 		wait, err := change(ctx)
 		if err != nil && !errs.Is(err, errs.Conflict) && err.Error() != logged {
 			logged = err.Error()
@@ -62,16 +64,16 @@ func (a *authorities) follow(ctx context.Context, change func(context.Context) (
 	}, state.TableAuthorities, table)
 }
 
-// change commits the authority changes that are due and returns the time until the next check. No authority is retired while
+// applyDueChanges commits the authority changes that are due and returns the time until the next check. No authority is retired while
 // a server is unreachable: that server may trust no other and would be locked out.
-func (a *authorities) change(ctx context.Context) (wait time.Duration, err error) {
+func (a *authorities) applyDueChanges(ctx context.Context) (wait time.Duration, err error) {
 	commands, retires, next, err := a.ca.Due()
 	if err != nil {
 		return authorityRetry, err
 	}
 	if retires {
-		if away := a.laggingMembers(ctx); len(away) > 0 {
-			return authorityRetry, fmt.Errorf("the previous authority stays trusted until %s is back or removed", strings.Join(away, ", "))
+		if lagging := a.laggingMembers(ctx); len(lagging) > 0 {
+			return authorityRetry, fmt.Errorf("the previous authority stays trusted until %s is back or removed", strings.Join(lagging, ", "))
 		}
 	}
 	for _, command := range commands {

@@ -29,13 +29,14 @@ type Config struct {
 	JoinToken, JoinAddress string
 	// NonVoting makes this member replicate the log without voting or leading. Default: it votes.
 	NonVoting bool
-	// HoldFeatureLevel keeps the cluster at its current feature level. Default: it rises.
+	// HoldFeatureLevel keeps the cluster at its current feature level, so that an upgrade can still be undone. Default: the level
+	// rises, which enables new features, as soon as all servers support a higher one.
 	HoldFeatureLevel bool
 	// RemoveDeadAfter is how long another member may be unreachable before this one, as the leader, removes it. Default: for ever.
 	RemoveDeadAfter time.Duration
 	// Listen opens the port for the other members.
 	Listen func() (net.Listener, error)
-	// Dial connects to them. Default: TCP.
+	// Dial connects to the other members. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Raft adjusts the configuration of consensus.
 	Raft func(*consensus.Config)
@@ -55,31 +56,31 @@ type Bootstrap struct {
 
 // Hooks connect a member's loops to the rest of its server. All are required.
 type Hooks struct {
-	// Check may refuse the state that the member has caught up with, which stops the member.
+	// Check is called with the state once the member has caught up with the leader. If it returns an error, the member stops.
 	Check func(*state.Snapshot) error
 	// Ready is called once the member has caught up, and its record and certificate are current. The loops start after it returns.
 	Ready func() error
 	// Remove removes another member under the rules of the API.
 	Remove func(ctx context.Context, caller *provisionrv1.Caller, name string) error
-	// Warn tells the operators.
+	// Warn raises a warning for the operators.
 	Warn func(ctx context.Context, reason, message string)
 }
 
 // check rejects a data directory in which the member cannot start.
 func (c *Config) check(id *identity) error {
-	if id.who != nil && id.who.Name != c.Name {
-		return errs.New(errs.Invalid, "cannot start as %s: %s belongs to member %s", c.Name, c.DataDir, id.who.Name).
-			WithHint("give --name %s or another data directory", id.who.Name)
+	if id.member != nil && id.member.Name != c.Name {
+		return errs.New(errs.Invalid, "cannot start as %s: %s belongs to member %s", c.Name, c.DataDir, id.member.Name).
+			WithHint("give --name %s or another data directory", id.member.Name)
 	}
 	if Removed(c.DataDir) {
 		return errs.New(errs.Conflict, "cannot start: this server was removed from the cluster").
 			WithHint("to rejoin, remove %s and start it with --join TOKEN --join-address HOST:PORT", c.DataDir)
 	}
-	if id.who == nil && c.Bootstrap == nil && c.JoinToken == "" {
+	if id.member == nil && c.Bootstrap == nil && c.JoinToken == "" {
 		return errs.New(errs.Invalid, "cannot start: %s belongs to no cluster", c.DataDir).
 			WithHint("create one with --bootstrap, or join one with --join TOKEN --join-address HOST:PORT")
 	}
-	if id.who == nil && c.Bootstrap != nil && c.NonVoting {
+	if id.member == nil && c.Bootstrap != nil && c.NonVoting {
 		return errs.New(errs.Invalid, "cannot create a cluster with a non-voting server").WithHint("omit --non-voting on the first server")
 	}
 	return nil

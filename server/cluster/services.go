@@ -11,13 +11,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// keepServices creates the authority for services when a pool first needs it and completes its rotations, while this member leads.
-func (a *authorities) keepServices(ctx context.Context) error {
-	return a.follow(ctx, a.changeServices, state.TablePools)
+// maintainServiceCA manages the CA that issues TLS certificates to the services on users' machines. It creates the CA when a pool first
+// requests a certificate, and advances the CA's rotations step by step. It runs while this server is the leader.
+func (a *authorities) maintainServiceCA(ctx context.Context) error {
+	return a.runLoop(ctx, a.updateServiceCA, state.TablePools)
 }
 
-// changeServices commits the changes that are due and returns the time until the next check, or zero if only a change needs one.
-func (a *authorities) changeServices(ctx context.Context) (time.Duration, error) {
+// updateServiceCA creates the service CA or commits the next step of its rotation, if either is due. It returns the time until the next
+// check, or zero if there is nothing to do until the state changes.
+func (a *authorities) updateServiceCA(ctx context.Context) (time.Duration, error) {
 	s := a.store.Read()
 	if len(state.ServiceAuthorities(s.Authorities())) == 0 {
 		if !wantsCertificates(s) {
@@ -57,8 +59,8 @@ func wantsCertificates(s *state.Snapshot) bool {
 	return false
 }
 
-// machinesBehind returns the working machines that may not have the current authorities in use, as one that waits for its turn. The next
-// step of a rotation would make them and their peers reject each other.
+// machinesBehind returns the slots of working machines that may not use the current CAs yet, for example because they are waiting for
+// permission to restart a service. The next step of a rotation would make them and their peers reject each other.
 func machinesBehind(s *state.Snapshot) (slots []string) {
 	var compiler desired.Compiler
 	for m := range s.Machines() {

@@ -14,18 +14,21 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// describeBackups says what a pool's backups have of the data that it loses, and what a new repository is worth.
+// describeBackups adds information about backups to a pool's change: how old the backups of the machines that get deleted are, and
+// warnings about where new backups are stored and who can read them.
 func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	if c.Kind != "Pool" {
 		return
 	}
-	before, after, slots := r.Before.Pool(c.Name), r.After.Pool(c.Name), distinct(r.wiped[c.Name])
+	before, after := r.Before.Pool(c.Name), r.After.Pool(c.Name)
+	slots := distinct(r.wipedSlots[c.Name])
 	if len(slots) > 0 {
 		ages := poolview.BackupAges(r.Before, before, r.Now, slots...)
 		ages = append(ages, poolview.LastBackups(r.After, slots...)...)
 		c.Warnings = append(c.Warnings, ages...)
 		OverviewOf(c).Backups = append(ages, backupScope(before))
 	}
+	// Machines lose their data while the backups move away from the server that stores their snapshots.
 	if host := repository.Host(r.Before, before); host != "" && len(slots) > 0 && after != nil && host != repository.Host(r.After, after) {
 		c.Warnings = append(c.Warnings, "the snapshots stay on server "+host+", where new machines cannot restore them")
 	}
@@ -53,25 +56,28 @@ func backupScope(p *provisionrv1.Pool) string {
 	return "the pool backs up only " + text.Few(saved)
 }
 
-// backups lists what is no longer saved or kept. Either may be nil.
-func (l *listing) backups(was, is *provisionrv1.Backups) {
-	if was == nil || is == nil {
+// addBackupLosses adds a line for each way in which the new backup settings save or retain less than the old ones. It adds nothing if
+// either is nil.
+func (l *lineList) addBackupLosses(oldSettings, newSettings *provisionrv1.Backups) {
+	if oldSettings == nil || newSettings == nil {
 		return
 	}
-	l.some("no longer backed up:", slices.Concat(missing(was.Paths, is.Paths, itself), missing(is.Exclude, was.Exclude, itself)))
-	if was.Load != "" && is.Load == "" {
+	l.addIfAny("no longer backed up:", slices.Concat(difference(oldSettings.Paths, newSettings.Paths, stringKey),
+		difference(newSettings.Exclude, oldSettings.Exclude, stringKey)))
+	if oldSettings.Load != "" && newSettings.Load == "" {
 		l.add("the snapshots of dumps can no longer be restored: keep backups.load while you need them")
 	}
-	if is.OncePer == "pool" && was.OncePer != "pool" {
+	if newSettings.OncePer == "pool" && oldSettings.OncePer != "pool" {
 		l.add("only the first machine is backed up")
 	}
-	before, now := spec.Kept(was.Keep), spec.Kept(is.Keep)
+	before, now := spec.Kept(oldSettings.Keep), spec.Kept(newSettings.Keep)
 	fewer := slices.DeleteFunc(slices.Sorted(maps.Keys(before)), func(unit string) bool { return now[unit] >= before[unit] })
 	switch {
-	case was.Repository != is.Repository:
+	case oldSettings.Repository != newSettings.Repository:
 		l.add("the snapshots stay in the earlier repository, where restores no longer look")
-	case is.AppendOnly:
-	case was.AppendOnly:
+	case newSettings.AppendOnly: // No snapshot is deleted.
+	// appendOnly is turned off, so the retention limits begin to apply.
+	case oldSettings.AppendOnly:
 		l.add("the snapshots beyond backups.keep are deleted after the next backup")
 	case len(fewer) > 0:
 		l.add("snapshots are deleted after the next backup, because backups.keep has fewer: %s", strings.Join(fewer, ", "))
@@ -81,8 +87,8 @@ func (l *listing) backups(was, is *provisionrv1.Backups) {
 // backupVerbs name the workflows that the servers make for a pool with backups.
 var backupVerbs = []string{"save", "restore", "drill"}
 
-// BackupOwner returns the pool for whose backups the servers made a workflow, or "". A person's copy of one has the annotation too,
-// but another name. w may be nil.
+// BackupOwner returns the name of the pool for which the servers generated the backup workflow w, or "" for any other workflow or nil.
+// It checks the name as well as the annotation, because a user's copy of a generated workflow has the annotation too.
 func BackupOwner(w *provisionrv1.Workflow) string {
 	pool := w.GetMetadata().GetAnnotations()[spec.BackupsAnnotation]
 	if slices.ContainsFunc(backupVerbs, func(verb string) bool { return w.GetMetadata().GetName() == spec.BackupWorkflow(pool, verb) }) {
@@ -91,7 +97,8 @@ func BackupOwner(w *provisionrv1.Workflow) string {
 	return ""
 }
 
-// checkBackupNames keeps people's workflows apart from those that the servers make for a pool.
+// checkBackupNames rejects a change to a generated backup workflow, and a pool whose backup workflows would take the name of a user's
+// workflow.
 func checkBackupNames(s *state.Snapshot, o *provisionrv1.Object) error {
 	if was := s.Workflow(o.GetWorkflow().GetMetadata().GetName()); BackupOwner(was) != "" && len(spec.Diff(state.ObjectOf(was), o)) > 0 {
 		return errs.New(errs.Conflict, "cannot change workflow %s: it follows from the backups of pool %s", spec.Name(o), BackupOwner(was)).

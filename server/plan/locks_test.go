@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// lockedState has a pool of one machine. lock is "off", "pending", "failing", or the ID "1" or "2", which is also the version of app.
+// lockedState returns a state with a pool of one machine. lock describes the pool's package lock: "off", "pending", "failing", or the
+// lock ID "1" or "2". The ID is also the locked version of the package app.
 func lockedState(t *testing.T, generation uint64, lock string) *state.Snapshot {
 	r := &provisionrv1.Revision{Pool: "web", Generation: generation, Spec: &provisionrv1.PoolSpec{Size: 1, PackageLock: "auto"}}
 	switch lock {
@@ -37,11 +38,12 @@ func lockedState(t *testing.T, generation uint64, lock string) *state.Snapshot {
 	return store.Read()
 }
 
-func TestPlanOfLock(t *testing.T) {
+// A package lock pins a pool's exact package versions. Each case changes the lock, and expects the plan to mention the consequence.
+func TestPlanDescribesPackageLockChanges(t *testing.T) {
 	for _, test := range []struct{ from, to, want string }{
-		{"off", "pending", "may restart its services"},
-		{"off", "1", "upgraded or downgraded"},
-		{"1", "2", "2 (security)"},
+		{"off", "pending", "may restart its services"}, // The versions are not resolved yet, so restarts are only possible.
+		{"off", "1", "upgraded or downgraded"},         // The existing machine must change to the locked versions.
+		{"1", "2", "2 (security)"},                     // Version 2 of app is a security update.
 		{"1", "off", "no longer locked"},
 	} {
 		r := &Plan{Request: Request{Before: lockedState(t, 1, test.from)}, After: lockedState(t, 2, test.to)}
@@ -53,6 +55,7 @@ func TestPlanOfLock(t *testing.T) {
 	}
 }
 
+// A wait for a pool continues while its package lock is being resolved, and ends as halted if resolving fails.
 func TestWaitForLock(t *testing.T) {
 	for lock, want := range map[string]provisionrv1.WaitResult{"pending": poolview.Undecided, "failing": poolview.Halted} {
 		s, start := lockedState(t, 1, lock), time.Unix(1e9, 0)

@@ -11,7 +11,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// LevelJoinTokens is the feature level from which join tokens record who holds them.
+// LevelJoinTokens is the feature level from which join tokens record the users that they were given to.
 const LevelJoinTokens = 8
 
 // NewJoinSalt returns the random part of a new join key or adoption token.
@@ -21,10 +21,11 @@ func NewJoinSalt() []byte {
 	return salt
 }
 
-// IsMachineToken reports whether a join token is a machine's and not a server's.
+// IsMachineToken reports whether a join token, the secret with which a new machine or server first authenticates to the cluster, is a
+// machine's. Only a machine's token belongs to a launch attempt.
 func IsMachineToken(t *raftlogv1.JoinToken) bool { return t.GetAttempt() > 0 }
 
-// MayHoldJoinTokens reports whether all the users are admins now.
+// MayHoldJoinTokens reports whether all the users may have join tokens, which requires being an enabled admin.
 func (s *Snapshot) MayHoldJoinTokens(users ...string) bool {
 	return !slices.ContainsFunc(users, func(name string) bool {
 		user := s.User(name).GetSpec()
@@ -32,7 +33,7 @@ func (s *Snapshot) MayHoldJoinTokens(users ...string) bool {
 	})
 }
 
-// AdoptionToken returns the valid token that was given out for adopting a machine, or nil.
+// AdoptionToken returns the valid join token that a user was given to adopt a machine (to add an existing host to a pool), or nil.
 func (s *Snapshot) AdoptionToken(machineID string) *raftlogv1.JoinToken {
 	t, m := s.JoinToken(machineID), s.Machine(machineID)
 	if !s.joinsByAdoption(m) || t.GetRevoked() || t.GetAttempt() != m.GetStatus().GetAttempt() {
@@ -49,7 +50,9 @@ func (s *Snapshot) joinsByAdoption(m *provisionrv1.Machine) bool {
 func (s *Snapshot) UnusedJoinTokens(now time.Time) (unused []*provisionrv1.UnusedJoinToken) {
 	for t := range s.JoinTokens() {
 		m := s.Machine(t.GetId())
+		// A server's token works until it expires or the server that used it has become a member.
 		admitsServer := t.GetExpires().AsTime().After(now) && s.Member(t.GetUsedBy()) == nil
+		// An adoption token works until the machine's agent has connected for the first time.
 		admitsMachine := s.AdoptionToken(t.GetId()) != nil && !m.GetStatus().GetSessionSeen()
 		if admitsServer || admitsMachine {
 			unused = append(unused, &provisionrv1.UnusedJoinToken{
@@ -60,7 +63,8 @@ func (s *Snapshot) UnusedJoinTokens(now time.Time) (unused []*provisionrv1.Unuse
 	return unused
 }
 
-// EndJoinToken makes a token invalid. A machine's record of it stays, because without one the token from the join key would be valid.
+// EndJoinToken revokes a token. A machine's token is marked as revoked instead of being deleted, because a machine without a record can
+// join with the token that is derived from the cluster's join key.
 func (tx *Tx) EndJoinToken(t *raftlogv1.JoinToken) {
 	if IsMachineToken(t) {
 		tx.Put(&raftlogv1.JoinToken{Id: t.GetId(), Attempt: t.GetAttempt(), Salt: t.GetSalt(), Revoked: true})
@@ -69,16 +73,16 @@ func (tx *Tx) EndJoinToken(t *raftlogv1.JoinToken) {
 	}
 }
 
-// ReplaceJoinKey changes the token of every machine, except where a launch is under way. Such a machine has its token already, and
-// providers refuse a repeated launch whose user data differs.
+// ReplaceJoinKey rotates the key from which machines' join tokens are derived. Machines that are being launched keep their tokens,
+// because they already have them, and because providers refuse a repeated launch whose user data differs.
 func (tx *Tx) ReplaceJoinKey(salt []byte) {
-	kept := tx.tokensOfLaunches()
+	preserved := tx.tokensOfLaunches()
 	for _, t := range slices.Collect(tx.JoinTokens()) {
 		if IsMachineToken(t) {
 			tx.Delete(t)
 		}
 	}
-	for _, t := range kept {
+	for _, t := range preserved {
 		tx.Put(t)
 	}
 	key := proto.CloneOf(tx.SealedKey())
@@ -104,6 +108,7 @@ func (s *Snapshot) tokensOfLaunches() (tokens []*raftlogv1.JoinToken) {
 			}
 		}
 	}
+	// The temporary machines that bake images join with tokens too.
 	for b := range s.Bakes() {
 		if b.GetLaunch() != nil {
 			keep(b.GetId(), b.GetLaunch().GetAttempt(), false)

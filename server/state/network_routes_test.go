@@ -6,21 +6,23 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-func TestOlderNetworksStayApartUntilTheyAsk(t *testing.T) {
+// A host routes between new networks by default. A network that predates this feature stays isolated until its spec sets routedTo.
+func TestOlderNetworksStayIsolatedUntilRoutedToIsSet(t *testing.T) {
 	network := func(routes bool, routedTo ...string) *provisionrv1.Network {
 		return &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Provider: "vms", RoutedTo: routedTo}, HostRoutes: routes}
 	}
+	const isolated, routed = false, true
 	for _, c := range []struct {
 		name            string
-		level           uint32
-		present, wanted *provisionrv1.Network
+		level           uint32                // the cluster's feature level; routing needs LevelPaths
+		present, wanted *provisionrv1.Network // the stored network, if any, and the network being applied
 		want            bool
 	}{
-		{"a new one", LevelPaths, nil, network(false), true},
-		{"a new one in an older log", LevelPaths - 1, nil, network(false), false},
-		{"an older one", LevelPaths, network(false), network(false), false},
-		{"an older one with routedTo", LevelPaths, network(false), network(false, "other"), true},
-		{"one that is applied again", LevelPaths, network(true), network(false), true},
+		{name: "new network", level: LevelPaths, wanted: network(isolated), want: routed},
+		{name: "new network below the feature level", level: LevelPaths - 1, wanted: network(isolated), want: isolated},
+		{name: "isolated network", level: LevelPaths, present: network(isolated), wanted: network(isolated), want: isolated},
+		{name: "isolated network gains routedTo", level: LevelPaths, present: network(isolated), wanted: network(isolated, "other"), want: routed},
+		{name: "routed network is applied again", level: LevelPaths, present: network(routed), wanted: network(isolated), want: routed},
 	} {
 		tx := New().Begin()
 		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: c.level})

@@ -21,7 +21,8 @@ func fillHistory(t testing.TB, store *state.Store, runs, steps int) {
 	tx := store.Begin()
 	for i := range runs {
 		tx.Put(&provisionrv1.WorkflowRun{
-			Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("old-%d", i)}, Workflow: "old", State: runstate.Succeeded, Started: timestamppb.Now(), Ended: timestamppb.Now(),
+			Metadata: &provisionrv1.Metadata{Name: fmt.Sprintf("old-%d", i)}, Workflow: "old",
+			State: runstate.Succeeded, Started: timestamppb.Now(), Ended: timestamppb.Now(),
 			Steps: slices.Repeat([]*provisionrv1.StepRun{{Name: "step", State: runstate.Succeeded, Output: "done"}}, steps),
 		})
 	}
@@ -31,21 +32,22 @@ func fillHistory(t testing.TB, store *state.Store, runs, steps int) {
 	store.Publish()
 }
 
-// BenchmarkStart alternates between starting a run with an empty history and with 1,000 runs of 100 steps, and compares the medians.
+// BenchmarkStart checks that a long history does not slow down the start of a run. It alternates between a cluster without earlier runs
+// and one with 1,000 runs of 100 steps, and prints the ratio of the median times, followed by "short" if that misses the goal.
 func BenchmarkStart(b *testing.B) {
-	var worlds [2]*world
-	for i := range worlds {
-		worlds[i] = &world{World: reconciletest.New(b, reconciletest.Config{})}
-		if err := worlds[i].apply(nil, manifest("flow", `steps: [{name: a, tell: hello}]`)); err != nil {
+	var envs [2]*testEnv
+	for i := range envs {
+		envs[i] = &testEnv{World: reconciletest.New(b, reconciletest.Config{})}
+		if err := envs[i].apply(nil, manifest("flow", `steps: [{name: a, tell: hello}]`)); err != nil {
 			b.Fatal(err)
 		}
 	}
-	fillHistory(b, worlds[1].Store(), 1000, 100)
+	fillHistory(b, envs[1].Store(), 1000, 100)
 	var times [2][]time.Duration
 	for n := 1; b.Loop(); n++ {
-		for i, w := range worlds {
+		for i, w := range envs {
 			began := time.Now()
-			err := w.start("flow", nil)
+			err := w.startWorkflow("flow", nil)
 			times[i] = append(times[i], time.Since(began))
 			tx := w.Store().Begin()
 			tx.Delete(w.Read().Run(fmt.Sprint("flow-", n))) // The history must keep its size.
@@ -65,11 +67,11 @@ func BenchmarkStart(b *testing.B) {
 	fmt.Printf("RESULT workflow_start_ratio %.2f x goal %.1f %s\n", ratio, goal, verdict)
 }
 
-// TestCostOfOutput counts all that a run commits when its command prints 1 MiB.
+// A command that prints 1 MiB must add at most 2 KiB to the Raft log.
 func TestCostOfOutput(t *testing.T) {
-	inWorld(t, 1, func(w *world) {
-		w.launch(w.printsOnWeb(strings.Repeat("x", 1<<20), ""))
-		w.reaches(runstate.Succeeded, "")
+	withWebPoolOfSize(t, 1, func(w *testEnv) {
+		w.startWorkflowWithSteps(w.stepThatPrints(strings.Repeat("x", 1<<20), ""))
+		w.waitForRun(runstate.Succeeded, "")
 		const goal = 2048
 		w.locked(func() {
 			verdict := "ok"

@@ -9,7 +9,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// notDrilled lists, by reason, the fields of a pool that drillSpec does not copy.
+// notDrilled lists the fields of a pool that drillSpec does not copy to the temporary pool of a backup drill, grouped by the reason.
 var notDrilled = map[string][]protoreflect.Name{
 	"a drill has one machine, for as long as its run lasts": {"size", "min_size", "keep_size", "scaling", "spot", "ttl", "machine_ttl", "rollout"},
 	"it is resolved before drillSpec is called":             {"extends", "providers", "provider_policy", "per_provider"},
@@ -21,6 +21,8 @@ var notDrilled = map[string][]protoreflect.Name{
 	"the agent runs them only after the restore":            {"checks"},
 }
 
+// A drill tests a backup by restoring it onto a temporary copy of the pool. This test fails for a new field of PoolSpec until drillSpec
+// copies the field or notDrilled explains why it does not.
 func TestDrillSpecCopiesEachFieldOrHasAReason(t *testing.T) {
 	reasons := map[protoreflect.Name]string{}
 	for reason, names := range notDrilled {
@@ -46,6 +48,7 @@ func TestDrillSpecCopiesEachFieldOrHasAReason(t *testing.T) {
 	}
 }
 
+// setSample sets a field to an arbitrary non-zero value.
 func setSample(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	switch {
 	case f.IsMap():
@@ -62,6 +65,8 @@ func setSample(m protoreflect.Message, f protoreflect.FieldDescriptor) {
 	}
 }
 
+// A drill reuses its pool's package lock (the pinned package versions). It always has a firewall, and the lock must still be usable if
+// the pool has disabled its own.
 func TestLockOfAPoolWithoutFirewallFitsItsDrill(t *testing.T) {
 	pool := &provisionrv1.PoolSpec{Firewall: &provisionrv1.Firewall{Disabled: true}, Backups: &provisionrv1.Backups{}}
 	lock := &provisionrv1.PackageLock{Inputs: state.LockInputs(pool)}

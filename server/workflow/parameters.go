@@ -22,8 +22,9 @@ const maxParameter, maxSecretParameter = 4096, 64 << 10
 // Sealer encrypts a revision of a secret, and returns the version of the data key.
 type Sealer func(name string, revision uint64, value []byte) (ciphertext []byte, keyVersion uint64, err error)
 
-// SealParameters replaces the values that a caller gave for secret parameters by the names of new secrets, as [Prepare] expects them.
-// An empty value counts as none. A dry run needs no values, and gets no secrets.
+// SealParameters encrypts the values given for secret parameters. It returns the parameters with each such value replaced by the name
+// of a new secret, as [Prepare] expects, and the new secrets. An empty value is treated as missing. A dry run needs no values and
+// creates no secrets.
 func SealParameters(w *provisionrv1.Workflow, req *provisionrv1.RunWorkflowRequest, seal Sealer) (map[string]string, []*provisionrv1.Secret, error) {
 	given := map[string]string{}
 	maps.Copy(given, req.GetParameters())
@@ -35,6 +36,7 @@ func SealParameters(w *provisionrv1.Workflow, req *provisionrv1.RunWorkflowReque
 		case value != "" && len(strings.TrimSpace(value)) < mask.MinLength, len(value) > maxSecretParameter, strings.ContainsRune(value, 0):
 			return nil, nil, errs.New(errs.Invalid, "cannot run workflow %s: parameter %s: a secret has %d to %d bytes, and no NUL",
 				req.GetName(), p.GetName(), mask.MinLength, maxSecretParameter).WithHint("a shorter one could not be masked in the output")
+		// A dry run gets a placeholder name, unless the parameter's default applies.
 		case req.GetDryRun() && (value != "" || p.Default == nil):
 			given[p.GetName()] = state.RunSecretName(p.GetName(), "at-start")
 		case value == "":
@@ -98,7 +100,7 @@ func checkParameter(s *state.Snapshot, p *provisionrv1.WorkflowParameter, value 
 	case p.GetType() != "secret" && runSecret != nil:
 		return errors.New("it is given a secret, but its type is not secret")
 	case p.GetType() == "secret" && value != "" && !state.IsRunSecret(value) && s.Secret(value) == nil:
-		// The text may be a password that was taken for a name.
+		// Do not quote the value: it may be a password that was given in place of a secret's name.
 		return errors.New("it names no stored secret: `provisionr get secrets` lists them")
 	case p.GetType() == "pool" && s.Pool(value) == nil, p.GetType() == "machine" && s.MachineNamed(value) == nil:
 		return fmt.Errorf("cannot find %s %q", p.GetType(), value)
@@ -133,7 +135,9 @@ func (c command) addParameters(run *provisionrv1.WorkflowRun) {
 	}
 }
 
-// findSecret returns a stored secret, or the value of a parameter that the run or one of its ancestors was given.
+// findSecret returns the named secret for use by a run. It can be a stored secret, or a secret parameter of the run or of one of its
+// parents. A run that is confined to a scope gets only the stored secrets that its rights allow, and no parameters of an unconfined
+// parent.
 func findSecret(s *state.Snapshot, run, name string) (*provisionrv1.Secret, error) {
 	starter := s.Run(run).GetStarter()
 	confined := starter.GetScope() != nil
@@ -144,7 +148,7 @@ func findSecret(s *state.Snapshot, run, name string) (*provisionrv1.Secret, erro
 		return secret, nil
 	}
 	secret, owner := s.RunSecret(name)
-	for r := range lineage(s, run) {
+	for r := range runAndAncestors(s, run) {
 		if r.GetMetadata().GetName() == owner {
 			if confined && r.GetStarter().GetScope() == nil {
 				return nil, outOfScope("secret", name)

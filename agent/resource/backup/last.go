@@ -6,16 +6,19 @@ import (
 	"slices"
 )
 
-// last makes the backup of a machine that is about to be deleted. The servers have chosen the machine, so it is backed up even if it has
-// already lost its slot or its place as the first of its pool.
-func (j *Job) last(ctx context.Context) error {
-	j.State.Machine.BesideSlot, j.want().FirstOnly = false, false
-	if !j.saves() {
+// saveFinal makes the last backup of a machine that is about to be deleted. It succeeds without a snapshot if the paths are empty and
+// no script (backups.dump or backups.before) could produce data.
+func (j *Job) saveFinal(ctx context.Context) error {
+	// Scheduled backups skip a machine whose replacement has taken over its name (BesideSlot), and may be limited to the pool's first
+	// machine (FirstOnly). Neither applies here, because the servers have requested a backup of this very machine.
+	j.State.Machine.BesideSlot, j.config().FirstOnly = false, false
+	if !j.shouldBackUp() {
 		return errors.New("the machine stands by, so it cannot be backed up")
 	}
+	// A path whose file system is not mounted may only look empty.
 	mayHaveData := func(path string) bool { return j.checkMounted(path) != nil || j.hasData(path) }
-	if j.want().Dump == "" && j.want().Before == "" && !slices.ContainsFunc(j.want().Paths, mayHaveData) {
-		j.say("%s has no data to back up", j.State.Machine.GetName())
+	if j.config().Dump == "" && j.config().Before == "" && !slices.ContainsFunc(j.config().Paths, mayHaveData) {
+		j.printf("%s has no data to back up", j.State.Machine.GetName())
 		return nil
 	}
 	return j.save(ctx)

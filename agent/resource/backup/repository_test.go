@@ -7,6 +7,9 @@ import (
 	"testing"
 )
 
+// A missing repository lets a service start without data, so rejected credentials must never be mistaken for one. testdata/stores.txt
+// has restic's error output for several storage backends, each under a line "== heading". A heading that begins with "missing" marks a
+// missing repository; all others are rejected credentials.
 func TestMissingRepositoryIsToldFromRefusedKey(t *testing.T) {
 	recorded, err := os.ReadFile("testdata/stores.txt")
 	if err != nil {
@@ -14,14 +17,14 @@ func TestMissingRepositoryIsToldFromRefusedKey(t *testing.T) {
 	}
 	for _, answer := range strings.Split(string(recorded), "\n== ")[1:] {
 		heading, stderr, _ := strings.Cut(answer, "\n")
-		// Releases before 0.17 print the same without their own verdict.
+		// restic before 0.17 prints the same message without this prefix.
 		if strings.Contains(heading, "azure") {
 			stderr = strings.Replace(stderr, "repository does not exist: ", "", 1)
 		}
 		err := &resticError{errors.New("failed"), tail{data: []byte(stderr)}}
 		missing := strings.HasPrefix(heading, "missing")
-		if says(err, saysMissing) != missing || strings.Contains(err.Error(), "refuses the credentials") == missing {
-			t.Errorf("%s: taken for missing: %v; %v", heading, says(err, saysMissing), err)
+		if stderrMatches(err, missingPattern) != missing || strings.Contains(err.Error(), "refuses the credentials") == missing {
+			t.Errorf("%s: classified as missing = %v, want %v; error: %v", heading, stderrMatches(err, missingPattern), missing, err)
 		}
 	}
 }

@@ -26,7 +26,8 @@ const (
 )
 
 const (
-	// withdrawsTag precedes the ID of a snapshot that does not count. No release takes a snapshot with this tag for data.
+	// withdrawsTag is the prefix of a tag, withdraws=ID, that marks snapshot ID as invalid. All releases of the agent also ignore the
+	// snapshot that carries the tag, so snapshots of verdicts are tagged withdraws=nothing to keep them from being restored.
 	withdrawsTag = "withdraws="
 	// verdictsTag precedes the UID of the pool that has written some verdicts.
 	verdictsTag = "verdicts-of="
@@ -45,7 +46,7 @@ func parseVerdict(tag string) (kind, id, value string) {
 	return kind, id, value
 }
 
-// unixTime returns a time long past for anything but a number of seconds.
+// unixTime parses a number of seconds since 1970. It returns 1970 itself for a malformed value.
 func unixTime(seconds string) time.Time {
 	n, _ := strconv.ParseInt(seconds, 10, 64)
 	return time.Unix(n, 0)
@@ -55,7 +56,7 @@ func unixTime(seconds string) time.Time {
 func (r *repository) addVerdicts(ctx context.Context, about snapshot, verdicts ...string) error {
 	m, date := r.State.Machine, about.Time.UTC().Add(-24*time.Hour) // restic reads it in the local time zone.
 	args := []string{"backup", "--stdin", "--stdin-filename=provisionr-verdicts", "--host=" + m.Name, "--time=" + date.Format(time.DateTime)}
-	for _, tag := range append([]string{"pool=" + m.Pool, verdictsTag + r.want().Uid, withdrawsTag + "nothing"}, verdicts...) {
+	for _, tag := range append([]string{"pool=" + m.Pool, verdictsTag + r.config().Uid, withdrawsTag + "nothing"}, verdicts...) {
 		args = append(args, "--tag="+tag)
 	}
 	// Unlike a reader, a pipe still has its content when restic is run again after it has found the repository locked.
@@ -77,17 +78,19 @@ func annotate(listing []snapshot) []snapshot {
 	for i := range all {
 		byID[all[i].ID] = &all[i]
 	}
-	void, accepted := map[string]bool{}, map[string]bool{}
+	withdrawn, accepted := map[string]bool{}, map[string]bool{}
 	for _, s := range listing {
 		for _, tag := range s.Tags {
 			if id, ok := strings.CutPrefix(tag, withdrawsTag); ok {
-				void[id], void[s.ID] = true, true
+				withdrawn[id], withdrawn[s.ID] = true, true
 			}
 			kind, id, value := parseVerdict(tag)
 			switch about := byID[id]; {
+			// The tag is not a verdict, or its snapshot is not in the listing.
 			case about == nil:
 			case kind == lacksVerdict:
 				about.Lacks = append(about.Lacks, value)
+			// A snapshot is suspect only while the larger one is still listed and no operator has accepted it.
 			case kind == suspectVerdict && byID[value] != nil && !accepted[id]:
 				about.smallerThan = value
 			case kind == acceptedVerdict:
@@ -97,7 +100,7 @@ func annotate(listing []snapshot) []snapshot {
 			}
 		}
 	}
-	return slices.DeleteFunc(all, func(s snapshot) bool { return void[s.ID] })
+	return slices.DeleteFunc(all, func(s snapshot) bool { return withdrawn[s.ID] })
 }
 
 // suspicion says why a snapshot is suspect and what to do, or returns "".
@@ -106,10 +109,11 @@ func (j *Job) suspicion(s snapshot) string {
 		return ""
 	}
 	return fmt.Sprintf("snapshot %s has far less data than %s: run `provisionr backup restore %s --snapshot %[2]s` to go back, "+
-		"or `provisionr backup accept %[3]s` if that is intended", s.ID, s.smallerThan, j.original().Machine.Name)
+		"or `provisionr backup accept %[3]s` if that is intended", s.ID, s.smallerThan, j.stateOfBackedUpMachine().Machine.Name)
 }
 
-// accept ends the suspicion of the latest snapshot. The one before the shrink is still kept for its time.
+// accept records an operator's confirmation that the latest snapshot is good although its data has shrunk. The snapshot before it is
+// still retained for keptFor.
 func (j *Job) accept(ctx context.Context) error {
 	r, err := j.repository(ctx)
 	if err != nil {
@@ -125,9 +129,9 @@ func (j *Job) accept(ctx context.Context) error {
 	}
 	if s.smallerThan != "" {
 		if err := r.addVerdicts(ctx, s, verdict(acceptedVerdict, s.ID, "")); err != nil {
-			return because("cannot accept snapshot "+s.ID, err)
+			return wrapError("cannot accept snapshot "+s.ID, err)
 		}
 	}
-	j.say("snapshot %s counts as a good backup", s.ID)
-	return j.note(func(r *record) { r.Suspect = "" })
+	j.printf("snapshot %s counts as a good backup", s.ID)
+	return j.updateRecord(func(r *record) { r.Suspect = "" })
 }

@@ -22,7 +22,8 @@ const (
 	requestTimeout = 5 * time.Second
 )
 
-// errOtherState means that the server signed for a desired state that has yet to arrive.
+// errOtherState means that the signed certificate does not match this agent's desired state, for example because the server already
+// knows a new name of the machine.
 var errOtherState = errors.New("the certificate is for another desired state")
 
 // record is the stored key and the newest certificate of one directory. The zero value has none.
@@ -32,7 +33,8 @@ type record struct {
 	Key      []byte        `json:"key"`
 	Cert     []byte        `json:"cert"`
 	Lifetime time.Duration `json:"lifetime"`
-	// RenewAt is by the machine's clock, so that a wrong clock cannot make each new certificate due.
+	// RenewAt is computed from the machine's clock, not from the certificate, so that a wrong clock cannot make each new certificate
+	// due at once.
 	RenewAt time.Time `json:"renew_at"`
 }
 
@@ -94,7 +96,7 @@ func (c *certificate) renew(ctx context.Context, old *record) (*record, error) {
 		return nil, err
 	}
 	lifetime := c.spec.GetLifetime().AsDuration()
-	// Machines that started together renew apart.
+	// Add jitter, so that machines that started together do not renew together.
 	r := &record{Path: c.spec.Path, Lifetime: lifetime, RenewAt: time.Now().Add(lifetime/2 - rand.N(lifetime/20))}
 	if r.Key, err = pki.EncodeKey(key); err != nil {
 		return nil, err

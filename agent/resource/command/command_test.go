@@ -21,8 +21,8 @@ import (
 )
 
 const (
-	password = "it's $ecret"
-	ran      = "/var/lib/provisionr-agent/commands/one.ran"
+	password      = "it's $ecret"
+	successMarker = "/var/lib/provisionr-agent/commands/one.ran"
 )
 
 // machine runs real scripts in its root directory, but without systemd.
@@ -67,14 +67,15 @@ func (m *machine) converge(c *agentv1.Command) error {
 	return r.Apply(m.t.Context())
 }
 
-// want converges a command, and compares its error and the file runs, to which the scripts add.
-func (m *machine) want(c *agentv1.Command, failure, runs string) {
+// expect converges a command. The error must contain wantError, or be nil if that is "". The test scripts append a letter to /runs at
+// each run, and wantRuns is the expected content: expect(c, "", "xx") means no error and two runs so far.
+func (m *machine) expect(c *agentv1.Command, wantError, wantRuns string) {
 	m.t.Helper()
-	if err := m.converge(c); (err == nil) != (failure == "") || err != nil && !strings.Contains(err.Error(), failure) {
-		m.t.Errorf("error %v, want %q", err, failure)
+	if err := m.converge(c); (err == nil) != (wantError == "") || err != nil && !strings.Contains(err.Error(), wantError) {
+		m.t.Errorf("error %v, want %q", err, wantError)
 	}
-	if got := m.read("/runs"); got != runs {
-		m.t.Errorf("runs %q, want %q", got, runs)
+	if got := m.read("/runs"); got != wantRuns {
+		m.t.Errorf("runs %q, want %q", got, wantRuns)
 	}
 }
 
@@ -83,20 +84,22 @@ func (m *machine) read(name string) string {
 	return string(content)
 }
 
+// A command's guard says whether its work is done: a path that must have data (Creates), or a script that must succeed (Test). Editing
+// the script does not rerun it; undoing its work does.
 func TestRunsOnlyWhileTheGuardFails(t *testing.T) {
 	for _, c := range []*agentv1.Command{{Creates: "/made"}, {Test: "test -e made"}} {
 		m := newMachine(t)
 		c.Run = "printf x >>runs; touch made"
-		m.want(c, "", "x")
-		first := m.read(ran)
+		m.expect(c, "", "x")
+		first := m.read(successMarker)
 		c.Run += " # edited"
-		m.want(c, "", "x")
+		m.expect(c, "", "x")
 		if err := m.Remove("/made"); err != nil {
 			t.Fatal(err)
 		}
-		m.want(c, "", "xx")
-		if m.read(ran) == first {
-			t.Errorf("%s is still %q", ran, first)
+		m.expect(c, "", "xx")
+		if m.read(successMarker) == first {
+			t.Errorf("%s is still %q", successMarker, first)
 		}
 	}
 }
@@ -104,45 +107,46 @@ func TestRunsOnlyWhileTheGuardFails(t *testing.T) {
 func TestRunsAgainWhenInputsChange(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Test: "true", Reruns: true, RunOn: []string{"/input"}}
-	m.want(c, "", "x")
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
+	m.expect(c, "", "x")
 	hosttest.Write(t, m.Host, "/input", "new")
-	m.want(c, "", "xx")
+	m.expect(c, "", "xx")
 	c.Environment = map[string]string{"A": "b"}
-	m.want(c, "", "xxx")
+	m.expect(c, "", "xxx")
 }
 
 // Safeguard: Without runOn, a script does not run again on data that it left half-way.
 func TestHalfDoneIsNeitherDoneNorOverwritten(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs; touch made; echo no space >&2; false; echo unreached", Creates: "/made"}
-	m.want(c, "(exit 1): no space", "x")
-	m.want(c, "left data in /made: no space", "x")
+	m.expect(c, "(exit 1): no space", "x")
+	m.expect(c, "left data in /made: no space", "x")
+	// A corrected script may run.
 	c.Run = "printf y >>runs"
-	m.want(c, "", "xy")
+	m.expect(c, "", "xy")
 }
 
 func TestSuccessWithoutEffectIsNotRepeated(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Creates: "/elsewhere"}
-	m.want(c, "its guard does not hold", "x")
-	m.want(c, "/elsewhere has no data", "x")
+	m.expect(c, "its guard does not hold", "x")
+	m.expect(c, "/elsewhere has no data", "x")
 	c.Creates = "/runs"
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 }
 
-// Safeguard: A test that gives no answer starts no script.
+// Safeguard: The script does not run if its test cannot be executed or is killed.
 func TestAGuardWithoutAnswerStartsNothing(t *testing.T) {
 	for _, test := range []string{"/no/such/program", "/etc", "kill -9 $$"} {
-		newMachine(t).want(&agentv1.Command{Run: "printf x >>runs", Test: test}, "its test cannot run", "")
+		newMachine(t).expect(&agentv1.Command{Run: "printf x >>runs", Test: test}, "its test cannot run", "")
 	}
 }
 
-// Safeguard: A test whose service is not up starts no script.
+// Safeguard: The script does not run while the service that its test depends on is not up.
 func TestATestIsNotBelievedWhileItsServiceStarts(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs; touch made", Test: "test -e made"}
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	if err := m.Remove("/made"); err != nil {
 		t.Fatal(err)
 	}
@@ -157,23 +161,24 @@ func TestATestIsNotBelievedWhileItsServiceStarts(t *testing.T) {
 
 func TestScriptGetsItsTextsUnchanged(t *testing.T) {
 	const odd = "a \"b\" \\ `c` $d\n%e\n"
-	newMachine(t).want(&agentv1.Command{
+	newMachine(t).expect(&agentv1.Command{
 		Run: "#!/usr/bin/env bash\ncat; printf %s \"$HOME $LANG ${BASH:+bash} $ODD\" >runs", Creates: "/runs",
 		Environment: map[string]string{"ODD": odd},
 	}, "", "/home/r C bash "+odd)
 }
 
 func TestFailureMasksSecrets(t *testing.T) {
-	newMachine(t).want(&agentv1.Command{
+	newMachine(t).expect(&agentv1.Command{
 		Run: `echo "bad $PW"; exit 3`, Creates: "/made", Render: true, Environment: map[string]string{"PW": `{{ secret "pw" }}`},
 	}, "(exit 3): bad [secret pw]", "")
 }
 
 func TestTimeout(t *testing.T) {
 	c := &agentv1.Command{Run: "sleep 60", Creates: "/made", Timeout: durationpb.New(10 * time.Millisecond)}
-	newMachine(t).want(c, "killed after 10ms", "")
+	newMachine(t).expect(c, "killed after 10ms", "")
 }
 
+// A script may interrupt services, so a check must report that it needs the servers' permission (a turn), and must not run it.
 func TestARunNeedsATurn(t *testing.T) {
 	m := newMachine(t)
 	run, err := converge.Check(t.Context(), []converge.Resource{m.resource(&agentv1.Command{Run: "printf x >>runs", Creates: "/runs"})})
@@ -193,7 +198,7 @@ func (changing) Check(context.Context) (converge.Diff, error) {
 func TestACheckForeseesTheRunThatAFileCauses(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Creates: "/runs", Reruns: true, RunOn: []string{"/input"}}
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	run, err := converge.Check(t.Context(), []converge.Resource{changing{}, m.resource(c)})
 	if err != nil || !strings.Contains(run.Outcomes[1].Interrupts, "/input changes") {
 		t.Errorf("a check gives %+v, %v, want an interruption", run, err)
@@ -204,21 +209,22 @@ func TestNewlyCoveredPathRunsNothingUntilItChanges(t *testing.T) {
 	m := newMachine(t)
 	c := &agentv1.Command{Run: "printf x >>runs", Test: "true", Reruns: true}
 	hosttest.Write(t, m.Host, "/jar", "1")
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	c.AlsoRunOn = []string{"/jar"}
 	if err := m.resource(c).(converge.Baselined).Baseline(); err != nil {
 		t.Fatal(err)
 	}
-	m.want(c, "", "x")
+	m.expect(c, "", "x")
 	hosttest.Write(t, m.Host, "/jar", "2")
-	m.want(c, "", "xx")
+	m.expect(c, "", "xx")
+	// Dropping the path from the list runs nothing. Deleting the file afterwards causes exactly one more run.
 	c.AlsoRunOn = nil
-	m.want(c, "", "xx")
+	m.expect(c, "", "xx")
 	if err := m.Remove("/jar"); err != nil {
 		t.Fatal(err)
 	}
-	m.want(c, "", "xxx")
-	m.want(c, "", "xxx")
+	m.expect(c, "", "xxx")
+	m.expect(c, "", "xxx")
 }
 
 func TestTheLogIsLabelledForConfinedPrograms(t *testing.T) {
@@ -226,8 +232,8 @@ func TestTheLogIsLabelledForConfinedPrograms(t *testing.T) {
 	m.Commands = commands
 	hosttest.EnableSELinux(t, m.Host, commands)
 	commands.Fail("sh", 1, "")
-	m.want(&agentv1.Command{Run: "nft", Creates: "/made"}, "exit 1", "")
+	m.expect(&agentv1.Command{Run: "nft", Creates: "/made"}, "exit 1", "")
 	if got := commands.Lines(); !slices.Contains(got, "chcon -t initrc_tmp_t /var/lib/provisionr-agent/commands/one.log") {
-		t.Errorf("ran %q", got)
+		t.Errorf("ran %q, want chcon on the log", got)
 	}
 }

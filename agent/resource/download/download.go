@@ -58,7 +58,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	db, pool := accounts.NewReader(h), starts.Of(s, h)
 	for _, d := range s.Pool.GetDownloads() {
 		list = append(list, &download{
-			host: h, accounts: db, want: d, pool: pool, client: client, broken: err, limits: defaultLimits,
+			host: h, accounts: db, want: d, pool: pool, client: client, clientErr: err, limits: defaultLimits,
 			nested: nestedIn(d.Path, s.Pool), services: s.Pool.GetServices(), early: pkgconf.Download(d, s.Pool),
 			stored: storedCandidates(d, s.Pool),
 		})
@@ -66,6 +66,11 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return append(list, unlistedDownloads(h, s.Pool, pool)...)
 }
 
+// download is the resource for one file or archive that is fetched from a URL and verified by its digest. What it has installed is
+// stored in an installRecord, against which Check detects drift.
+//
+// Its methods address the target as the name base in the open parent directory dir: "app" in /opt for /opt/app. part is the temporary
+// file in dir that receives the download.
 type download struct {
 	host     *host.Host
 	accounts *accounts.Reader
@@ -76,16 +81,16 @@ type download struct {
 	pool   *starts.Pool
 	client *fetch.Client
 	limits limits
-	// stored has the digests under which the servers may keep it.
+	// stored has the digests under which the servers may have a copy of the download.
 	stored [][]byte
-	// early means that it configures the package manager.
+	// early means that the download configures the package manager, and so must be installed before packages.
 	early bool
-	// broken is the error from creating client.
-	broken error
+	// clientErr is the error from creating client.
+	clientErr error
 
-	// mu guards seen, because proofs and the runner may call Check concurrently.
-	mu   sync.Mutex
-	seen seen
+	// mu guards cache, because proofs and the runner may call Check concurrently.
+	mu    sync.Mutex
+	cache recordCache
 }
 
 // Name implements converge.Resource.
@@ -135,7 +140,8 @@ func (d *download) Check(context.Context) (converge.Diff, error) {
 	defer d.mu.Unlock()
 	text, err := d.compare()
 	if text == "" && err == nil {
-		return systemdunit.Unread(d.host, d.want.Path), nil
+		// The content is right, but systemd may still have to reload it if it is a unit file.
+		return systemdunit.PendingReload(d.host, d.want.Path), nil
 	}
 	return converge.Diff{Text: textdiff.Bound(text)}, err
 }
@@ -148,7 +154,7 @@ func (d *download) compare() (string, error) {
 	}
 	dir, base, err := conffile.Parent(d.host, d.want.Path, false)
 	if errors.Is(err, fs.ErrNotExist) {
-		return d.missing(), nil
+		return d.missingDiff(), nil
 	}
 	if err != nil {
 		return "", err
@@ -156,12 +162,12 @@ func (d *download) compare() (string, error) {
 	defer dir.Close()
 	info, err := dir.Lstat(base)
 	if errors.Is(err, fs.ErrNotExist) {
-		return d.missing(), nil
+		return d.missingDiff(), nil
 	}
 	if err != nil {
 		return "", err
 	}
-	n, err := d.readNote()
+	n, err := d.readRecord()
 	if err != nil {
 		return "", err
 	}
@@ -170,20 +176,24 @@ func (d *download) compare() (string, error) {
 		return d.want.Path + ": its replacement was interrupted", nil
 	case info.IsDir() && !d.want.Extract:
 		return "", errs.New(errs.Conflict, "cannot write %s: it is a directory", d.want.Path)
+	// Without an install record (n is nil), the directory was not created by this download and may be used only if it is empty.
 	case info.IsDir() && n == nil && d.want.Extract:
 		if empty, err := isEmpty(dir, base); err != nil || !empty {
 			return "", errors.Join(err, errs.New(errs.Conflict, "cannot replace %s: it is a directory that this download did not create", d.want.Path).
 				WithHint("unpack into a directory of its own, or remove what is there"))
 		}
-		return d.missing(), nil
+		return d.missingDiff(), nil
 	case d.want.Extract && info.Mode().IsRegular() && n == nil:
 		return "", errs.New(errs.Conflict, "cannot replace %s by a directory: it is a file that this download did not create", d.want.Path).
 			WithHint("remove it, or unpack elsewhere")
+	// The path has the wrong type: an archive needs a directory, and any other download a regular file.
 	case info.IsDir() != d.want.Extract || !info.IsDir() && !info.Mode().IsRegular():
-		return d.want.Path + ": another kind of file\n" + d.missing(), nil
+		return d.want.Path + ": another kind of file\n" + d.missingDiff(), nil
+	// A plain file needs no install record, because its content can be compared with the manifest's digest.
 	case !d.want.Extract && !d.want.Decompress:
 	case n == nil:
-		return d.missing(), nil
+		return d.missingDiff(), nil
+	// The record describes another version of the download.
 	case !d.installed(n):
 		return fmt.Sprintf("%s:\n-%s\n+%s", d.want.Path, desired.Labeled(n.Sha256), desired.Labeled(d.digest().Hex())), nil
 	case d.hasGuessedModes(n):
@@ -192,7 +202,7 @@ func (d *download) compare() (string, error) {
 	return d.compareContent(dir, base, n, own)
 }
 
-func (d *download) missing() string {
+func (d *download) missingDiff() string {
 	what := d.want.Path + ": missing"
 	if d.want.Extract {
 		what = d.want.Path + "/: missing"
@@ -212,7 +222,7 @@ func isEmpty(dir *os.Root, base string) (bool, error) {
 
 // Interrupts implements converge.Interrupting: a new version restarts the services that use it. Repairing drift does not.
 func (d *download) Interrupts(ctx context.Context) (string, error) {
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil || d.installed(n) {
 		return "", err
 	}
@@ -220,7 +230,7 @@ func (d *download) Interrupts(ctx context.Context) (string, error) {
 	return starts.Restart(units, d.want.Path+" changes"), err
 }
 
-// Reloads implements converge.Reloading.
+// Reloads describes, for previews, the service reload that the change would cause, or returns "".
 func (d *download) Reloads(ctx context.Context) (string, error) {
 	return d.pool.Reloads(ctx, d.want.Path, "")
 }
@@ -230,17 +240,18 @@ func (d *download) Apply(ctx context.Context) error {
 	if err := d.pool.BeginReloads(d.want.Path); err != nil {
 		return err
 	}
-	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.put(ctx) })
+	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.fetchAndInstall(ctx) })
 }
 
-// FetchFailed implements converge.Fetching. A full disk does not count, because removing the old version may be the cure.
+// FetchFailed reports whether err means that the new version could not be fetched, in which case the agent removes no old software. It
+// is false for a full disk, because removing the old version may free the needed space.
 func (d *download) FetchFailed(_ context.Context, err error) bool {
 	return (errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Denied)) && !errors.Is(err, syscall.ENOSPC)
 }
 
-func (d *download) put(ctx context.Context) error {
-	if d.broken != nil {
-		return d.broken
+func (d *download) fetchAndInstall(ctx context.Context) error {
+	if d.clientErr != nil {
+		return d.clientErr
 	}
 	own, err := d.owner()
 	if err != nil {
@@ -254,6 +265,7 @@ func (d *download) put(ctx context.Context) error {
 	if err := d.checkExchange(dir); err != nil {
 		return err
 	}
+	// Nothing has to be fetched if only the modes were wrong.
 	if corrected, err := d.correctModes(dir, base); err != nil || corrected && d.intact() {
 		return err
 	}
@@ -283,7 +295,7 @@ func (d *download) put(ctx context.Context) error {
 	if err := d.host.Label("-R", d.want.Path); err != nil {
 		return err
 	}
-	return d.writeNote(entries)
+	return d.writeRecord(entries)
 }
 
 // intact reports whether the download is as desired.
@@ -301,7 +313,7 @@ func (d *download) install(ctx context.Context, dir *os.Root, base, part string,
 		if entries, err = d.unpack(ctx, dir, base, part, own); err != nil {
 			return nil, err
 		}
-		return entries, starts.Unpacked(d.host, d.want.Path, d.digest().Hex())
+		return entries, starts.RecordUnpacked(d.host, d.want.Path, d.digest().Hex())
 	case d.want.Decompress:
 		err = d.installDecompressed(ctx, dir, base, part, own)
 	default:
@@ -319,7 +331,7 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	if err != nil || !info.Mode().IsRegular() || d.want.Extract {
 		return false, nil
 	}
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
 	if err != nil {
 		return false, err
 	}
@@ -334,7 +346,7 @@ func (d *download) reuse(dir *os.Root, base string, own host.Owner) (bool, error
 	if err != nil {
 		return false, err
 	}
-	return true, d.writeNote(entries)
+	return true, d.writeRecord(entries)
 }
 
 // installFile puts a verified file in its place.
@@ -345,7 +357,8 @@ func (d *download) installFile(dir *os.Root, base, part string, own host.Owner) 
 	if err := dir.Chmod(part, d.mode()); err != nil {
 		return err
 	}
-	n, err := d.currentNote()
+	n, err := d.currentRecord()
+	// Without an install record, any file at the path was not written by this download, so save a copy before replacing it.
 	if err == nil && n == nil {
 		err = conffile.Keep(d.host, d.want.Path)
 	} else if err == nil {

@@ -11,19 +11,23 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// storedCandidates returns the files of the pool's lock that may be the download. The servers name files by SHA-256, so a download with
-// a SHA-512 may be any file that no other download claims.
+// storedCandidates returns the SHA-256 digests under which the servers may have a copy of d. They store copies for a pool with a
+// package lock, the record of the exact software that the pool installs.
+//
+// If the manifest gives d's SHA-256, only that digest can match. If it gives only a SHA-512, every stored file that does not belong to
+// another download is a candidate, and fetchTo tries each.
 func storedCandidates(d *agentv1.Download, pool *agentv1.PoolComponent) [][]byte {
 	return slices.DeleteFunc(slices.Clone(pool.GetPackageLock().GetDownloads()), func(digest []byte) bool {
-		claims := func(d *agentv1.Download) bool { return bytes.Equal(d.Sha256, digest) }
+		hasDigest := func(d *agentv1.Download) bool { return bytes.Equal(d.Sha256, digest) }
 		if len(d.Sha256) > 0 {
-			return !claims(d)
+			return !hasDigest(d)
 		}
-		return slices.ContainsFunc(pool.Downloads, claims)
+		return slices.ContainsFunc(pool.Downloads, hasDigest)
 	})
 }
 
-// fetchTo writes the download to a file. It tries the servers first. The manifest's digest makes the URLs an equally exact source.
+// fetchTo writes the download to a file. It tries the servers' copy first and then the URLs. Either is verified against the manifest's
+// digest.
 func (d *download) fetchTo(ctx context.Context, dir *os.Root, name string) error {
 	var failed error
 	for _, digest := range d.stored {

@@ -13,18 +13,19 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// leftAlone reports whether a file with ifMissing exists and is no longer as its package shipped it. The file itself is the record of
-// that, so nothing can be lost in a crash.
+// leftAlone implements the manifest's option ifMissing, which gives a file its initial content and then leaves it to the program that
+// uses it. It reports whether the file must not be written, because it exists and is not just the unmodified default of a package. This
+// is derived from the file itself, so there is no record that a crash could lose.
 func (f *file) leftAlone(ctx context.Context) (bool, error) {
 	if !f.spec.IfMissing || !conffile.Exists(f.host, f.want.Path) {
 		return false, nil
 	}
 	if !f.rewritten {
-		is, err := pristine(ctx, f.host, f.want.Path)
+		unmodified, err := pristine(ctx, f.host, f.want.Path)
 		if err != nil {
 			return false, err
 		}
-		f.rewritten = !is
+		f.rewritten = !unmodified
 	}
 	return f.rewritten, nil
 }

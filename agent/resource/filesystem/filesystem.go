@@ -46,8 +46,8 @@ func validate(s *desired.State, v *desired.Validator) {
 		isDevice := strings.HasPrefix(f.Device, "/dev/") && desired.IsPath(f.Device) && desired.IsWord(f.Device)
 		v.Require(f.Device == "" || isDevice, "device %q of file system %s", f.Device, f.Path)
 		v.Each("type of a file system", desired.OneOf("ext4", "xfs", "vfat"), f.Type)
-		v.Optional("label of a file system", desired.Made("_-"), f.Label)
-		v.Each("mount option", desired.Made("_.=:-"), f.Options...)
+		v.Optional("label of a file system", desired.AlphanumericOr("_-"), f.Label)
+		v.Each("mount option", desired.AlphanumericOr("_.=:-"), f.Options...)
 	}
 }
 
@@ -82,6 +82,8 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return append(append(list, newRequirements(s, h)...), mounts)
 }
 
+// filesystem is the resource for one entry of the manifest's filesystems. It formats the disk if that is blank, and mounts it through a
+// systemd unit.
 type filesystem struct {
 	host *host.Host
 	want *agentv1.Filesystem
@@ -93,10 +95,10 @@ type filesystem struct {
 	kind, label string
 	unit        string
 	after       []string
-	// mayBeFrozen is set during the final pass of a copy.
+	// mayBeFrozen is set during the final pass of copying the disks to a replacement machine, when the file system may be read-only.
 	mayBeFrozen bool
-	// mayBeMissing is set if the machine has stopped its services and only has to send other file systems. One that was started to
-	// fetch a slot's data lacks the disks that the pool has got since, and the final pass waits until it has converged.
+	// mayBeMissing is set during that pass on the sending machine, for a file system that is not being copied. A machine that was
+	// started only to send old data lacks the disks added to the pool since, and must still converge for the pass to begin.
 	mayBeMissing bool
 	// identify asks the controller of an NVMe disk.
 	identify func(*os.File) ([]byte, error)
@@ -203,6 +205,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 	if p.missing != "" {
 		return errs.New(errs.NotFound, "cannot make file system %s: %s", f.want.Path, p.missing).WithHint("see lsblk on the machine, and hardware.disks in the manifest")
 	}
+	// Format the disk if it is blank. Otherwise it already has the wanted file system, which is only recorded.
 	if p.make {
 		if err := f.make(ctx, p); err != nil {
 			return err
@@ -238,6 +241,7 @@ func (f *filesystem) Apply(ctx context.Context) error {
 		// The options differ. Reloading a mount unit remounts it in place.
 		err = units.ReloadOrRestart(ctx, f.unit)
 	}
+	// During the final pass of a copy, the file system must stay read-only. At other times, Thaw makes it writable again.
 	if err != nil || f.mayBeFrozen {
 		return err
 	}

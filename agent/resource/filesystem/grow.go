@@ -20,20 +20,22 @@ import (
 )
 
 const (
-	// sector is the unit of sizes in /sys/block, whatever the device's own is.
+	// sector is the unit, in bytes, in which sysfs reports the size of a block device.
 	sector = 512
-	// slack is more than a partition table and alignment leave unused, and less than a disk grows by.
+	// slack is the unused space, in bytes, from which a partition is grown. It is more than a partition table and alignment leave
+	// unused, and less than any enlargement of a disk.
 	slack = 512 << 20
 	// rescanEvery is the interval at which a disk is asked for its size, for nodeTimeout at most.
 	rescanEvery = time.Second
 )
 
-// grownDisk makes the space usable that the provider has added to a disk. Services do not wait for it.
+// grownDisk is the resource for a disk that the provider has enlarged. It makes the kernel notice the new size, and grows the partition
+// and the mounted file system. Services do not wait for it.
 type grownDisk struct {
 	host        *host.Host
 	all         []*agentv1.Filesystem
 	records     *records
-	number, gib uint32
+	number, gib uint32 // the disk's position in the manifest's hardware.disks, and its new size
 }
 
 func grownDisks(s *desired.State, h *host.Host, made *records) (list []*grownDisk) {
@@ -53,7 +55,7 @@ func (d *grownDisk) After() []string { return []string{"filesystem"} }
 
 // layout is a disk and what the pool has on it.
 type layout struct {
-	// name is the kernel's, and size what it believes, in bytes.
+	// name is the kernel's name for the disk, and size the size in bytes that the kernel currently reports.
 	name string
 	size int64
 	// want is the mounted file system that should fill it, or nil. device is the disk or its partition.
@@ -79,7 +81,7 @@ func (d *grownDisk) layout() (l layout, err error) {
 		return l, err
 	}
 	defer root.Close()
-	l.size = number(root, l.name, "size") * sector
+	l.size = sysfsNumber(root, l.name, "size") * sector
 	for _, want := range d.all {
 		at := mountAt(mounted, want.Path)
 		if at == nil && want.Disk == d.number {
@@ -186,8 +188,8 @@ func growPartition(ctx context.Context, h *host.Host, device string) error {
 		return err
 	}
 	defer root.Close()
-	disk, n := wholeOf(root, device), attribute(root, device, "partition")
-	if (number(root, disk, "size")-number(root, device, "size"))*sector < slack {
+	disk, n := wholeOf(root, device), sysfsAttribute(root, device, "partition")
+	if (sysfsNumber(root, disk, "size")-sysfsNumber(root, device, "size"))*sector < slack {
 		return nil
 	}
 	for _, c := range []host.Command{

@@ -35,17 +35,19 @@ func observeSizes(p *prove.Round) prove.Verdict {
 		if err != nil {
 			return prove.Failed(expected, prove.FirstLine(err.Error()), prove.Repairs)
 		}
-		found, small = append(found, fmt.Sprintf("disk %d has %s of %d", d.number, inGib(l.size), d.gib)), small || l.size < d.bytes()
+		found = append(found, fmt.Sprintf("disk %d has %s of %d", d.number, inGib(l.size), d.gib))
+		small = small || l.size < d.bytes()
 		if l.want == nil {
 			continue
 		}
 		var usage unix.Statfs_t
 		if err := unix.Statfs(path.Join(p.Host.Root, l.want.Path), &usage); err != nil {
-			return prove.Blind(expected, err)
+			return prove.CannotObserve(expected, err)
 		}
 		// statfs(2) leaves out the journal and the inode tables, which take less than an eighth.
 		size := int64(usage.Blocks) * int64(usage.Bsize)
-		found, small = append(found, l.want.Path+" has "+inGib(size)), small || size < d.bytes()/8*7
+		found = append(found, l.want.Path+" has "+inGib(size))
+		small = small || size < d.bytes()/8*7
 	}
 	if small {
 		return prove.Failed(expected, strings.Join(found, ", "), prove.Repairs)
@@ -77,7 +79,7 @@ func observe(p *prove.Round) prove.Verdict {
 	}
 	table, err := p.Host.ReadFile("/etc/fstab")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // A missing file is reported below as a missing entry.
-		return prove.Blind(expected, err)
+		return prove.CannotObserve(expected, err)
 	}
 	ids := uuids(p)
 	var wrong []string
@@ -89,6 +91,7 @@ func observe(p *prove.Round) prove.Verdict {
 			wrong = append(wrong, f.Path+" is not mounted")
 		case is[0] != kind:
 			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", f.Path, is[0], kind))
+		// During the final pass of a copy to a replacement machine, the file system is read-only on purpose.
 		case readOnly[f.Path] && !slices.Contains(f.Options, "ro") && p.State.Machine.GetCopy().GetFinal() == 0:
 			return prove.Failed(expected, f.Path+" is read-only", "look for disk errors with dmesg and fsck, then mount it again")
 		case id == "":
@@ -131,7 +134,10 @@ func mountUnit(p *prove.Round, place, id string) bool {
 func byUUID(table, place, id string) bool {
 	for line := range strings.Lines(table) {
 		fields := strings.Fields(line)
-		if len(fields) > 1 && unescape(fields[1]) == place && (strings.EqualFold(strings.Trim(fields[0], `"`), "UUID="+id) || strings.EqualFold(fields[0], "/dev/disk/by-uuid/"+id)) {
+		if len(fields) < 2 || unescape(fields[1]) != place {
+			continue
+		}
+		if strings.EqualFold(strings.Trim(fields[0], `"`), "UUID="+id) || strings.EqualFold(fields[0], "/dev/disk/by-uuid/"+id) {
 			return true
 		}
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/cloudinit"
 )
 
-// requirementFile follows a unit's name. Services are not restarted when this drop-in changes.
+// requirementFile is appended to a unit's name to form the path of its drop-in. Services are not restarted when this drop-in changes.
 const requirementFile = ".d/50-provisionr-filesystems.conf"
 
 // requirementFor returns the lines that keep a unit from starting without a file system. RequiresMountsFor= would do nothing until the
@@ -25,7 +25,9 @@ func requirementFor(path string) string {
 	return "After=" + host.UnitForPath(path, "mount") + "\nAssertPathIsMountPoint=" + strings.ReplaceAll(path, "%", "%%") + "\n"
 }
 
-// requirements keeps systemd from starting services without the pool's file systems.
+// requirements is the resource that keeps systemd from starting services without the pool's file systems. It gives each dependent
+// service a drop-in that asserts the mount points. Otherwise a database whose disk is missing at boot would start on the empty
+// directory below the mount.
 type requirements struct {
 	host  *host.Host
 	state *desired.State
@@ -41,7 +43,7 @@ func newRequirements(s *desired.State, h *host.Host) []converge.Resource {
 			return nil
 		}
 	}
-	return []converge.Resource{r, latecomers{r}}
+	return []converge.Resource{r, lateRequirements{r}}
 }
 
 // Name implements converge.Resource.
@@ -50,7 +52,8 @@ func (requirements) Name() string { return "mount/required" }
 // After implements converge.Ordered.
 func (requirements) After() []string { return []string{"package", "filesystem"} }
 
-// Regardless implements converge.Protecting. The drop-ins matter most when a disk is missing.
+// Regardless lists the dependencies whose failure does not block this resource: all of them, because the drop-ins matter most when a
+// disk is missing.
 func (r requirements) Regardless() []string { return r.After() }
 
 // installed returns the present drop-ins by unit.
@@ -132,21 +135,24 @@ func (r requirements) Apply(ctx context.Context) error {
 	return dropIns.Apply(func() error { return r.host.Units.DaemonReload(ctx) })
 }
 
-// latecomers extends the requirements to the units that the same run has created or started. It also starts the unlisted daemons that
-// systemd refused while a disk was missing. Listed services have their own resources for that.
-type latecomers struct{ requirements }
+// lateRequirements repeats requirements after the services, to cover the units that the same run has created or started. It also starts
+// the daemons outside the manifest that systemd refused to start while a disk was missing. The manifest's services have their own
+// resources for that.
+type lateRequirements struct{ requirements }
 
 // Name implements converge.Resource.
-func (latecomers) Name() string { return "mount/daemons" }
+func (lateRequirements) Name() string { return "mount/daemons" }
 
 // After implements converge.Ordered.
-func (latecomers) After() []string { return []string{"filesystem", "backup", "service", "daemon"} }
+func (lateRequirements) After() []string {
+	return []string{"filesystem", "backup", "service", "daemon"}
+}
 
-// Regardless implements converge.Protecting.
-func (latecomers) Regardless() []string { return []string{"service", "daemon"} }
+// Regardless lets this resource run even if a service has failed.
+func (lateRequirements) Regardless() []string { return []string{"service", "daemon"} }
 
 // refused returns the unlisted daemons to start. None may start during a copy of the disks.
-func (l latecomers) refused(services map[string]dependent) []string {
+func (l lateRequirements) refused(services map[string]dependent) []string {
 	if order := l.state.Machine.GetCopy(); order.GetReceives() || order.GetFinal() != 0 {
 		return nil
 	}
@@ -156,7 +162,7 @@ func (l latecomers) refused(services map[string]dependent) []string {
 }
 
 // Check implements converge.Resource.
-func (l latecomers) Check(ctx context.Context) (converge.Diff, error) {
+func (l lateRequirements) Check(ctx context.Context) (converge.Diff, error) {
 	dropIns, services, err := l.plan(ctx)
 	if err != nil {
 		return converge.Diff{}, err
@@ -169,7 +175,7 @@ func (l latecomers) Check(ctx context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l latecomers) Apply(ctx context.Context) error {
+func (l lateRequirements) Apply(ctx context.Context) error {
 	if err := l.requirements.Apply(ctx); err != nil {
 		return err
 	}

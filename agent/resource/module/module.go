@@ -34,7 +34,7 @@ var Kind = resource.Kind{Name: "module", Field: "modules", BeforeServices: true,
 
 func validate(s *desired.State, v *desired.Validator) {
 	for _, m := range s.Pool.Modules {
-		v.Each("kernel module", desired.Made("_-"), m.Name)
+		v.Each("kernel module", desired.AlphanumericOr("_-"), m.Name)
 		v.Optional("options of a kernel module", desired.IsLine, m.Options)
 	}
 }
@@ -71,6 +71,7 @@ func newModule(m *agentv1.KernelModule, h *host.Host) *module {
 	return &module{host: h, want: m, files: []conffile.File{load, probe}}
 }
 
+// module is the resource that loads or blocks one kernel module.
 type module struct {
 	host  *host.Host
 	want  *agentv1.KernelModule
@@ -138,7 +139,7 @@ type moduleState int
 
 const (
 	unloaded moduleState = iota
-	idle
+	idle                 // loaded, but unused
 	// inUse includes built-in modules, which cannot be unloaded either.
 	inUse
 )

@@ -25,6 +25,7 @@ type machine struct {
 	commands *hosttest.Commands
 }
 
+// newMachine returns a fake host with the modules in procModules loaded, and a fake modprobe that updates /proc/modules.
 func newMachine(t *testing.T) *machine {
 	h, c, _ := hosttest.New(t)
 	m := &machine{t, h, c}
@@ -52,37 +53,45 @@ func (m *machine) resources(want ...*agentv1.KernelModule) []converge.Resource {
 	return New(&desired.State{Pool: &agentv1.PoolComponent{Modules: want}}, &m.host)
 }
 
+// Apply must write a module's files for the next boot, and run modprobe only if the running kernel needs a change.
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
-		want      *agentv1.KernelModule
-		ran       string
-		load, has string
+		want                   *agentv1.KernelModule
+		ran                    string
+		loadConf, modprobeConf string
 	}{
-		{&agentv1.KernelModule{Name: "ip-vs"}, "modprobe ip-vs", "ip-vs\n", ""},
-		{&agentv1.KernelModule{Name: "br-netfilter", Options: "x=1 y=2"}, "", "br-netfilter\n", "options br-netfilter x=1 y=2\n"},
-		{&agentv1.KernelModule{Name: "virtio_net"}, "", "virtio_net\n", ""},
-		{&agentv1.KernelModule{Name: "floppy", Absent: true}, "modprobe -r floppy", "", "blacklist floppy\ninstall floppy /bin/false\n"},
-		{&agentv1.KernelModule{Name: "nf_conntrack", Absent: true}, "", "", "blacklist nf_conntrack\ninstall nf_conntrack /bin/false\n"},
+		// Not loaded yet.
+		{want: &agentv1.KernelModule{Name: "ip-vs"}, ran: "modprobe ip-vs", loadConf: "ip-vs\n"},
+		// Already loaded, so the options wait for the next load.
+		{want: &agentv1.KernelModule{Name: "br-netfilter", Options: "x=1 y=2"},
+			loadConf: "br-netfilter\n", modprobeConf: "options br-netfilter x=1 y=2\n"},
+		// Built into the kernel.
+		{want: &agentv1.KernelModule{Name: "virtio_net"}, loadConf: "virtio_net\n"},
+		// Loaded and unused, so it can be unloaded.
+		{want: &agentv1.KernelModule{Name: "floppy", Absent: true},
+			ran: "modprobe -r floppy", modprobeConf: "blacklist floppy\ninstall floppy /bin/false\n"},
+		// In use, so it is only blocked.
+		{want: &agentv1.KernelModule{Name: "nf_conntrack", Absent: true}, modprobeConf: "blacklist nf_conntrack\ninstall nf_conntrack /bin/false\n"},
 	} {
 		t.Run(c.want.Name, func(t *testing.T) {
 			m := newMachine(t)
 			r := m.resources(c.want)[0]
 			if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-				t.Errorf("before: %q, %v", d.Text, err)
+				t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after: %q, %v", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
 			if got := strings.Join(m.commands.Lines(), "; "); got != c.ran {
 				t.Errorf("ran %q, want %q", got, c.ran)
 			}
-			for dir, want := range map[string]string{loadDir: c.load, probeDir: c.has} {
+			for dir, want := range map[string]string{loadDir: c.loadConf, probeDir: c.modprobeConf} {
 				b, err := os.ReadFile(filepath.Join(m.host.Root, dir, "provisionr-"+c.want.Name+".conf"))
 				if string(b) != want || (err != nil) != (want == "") {
-					t.Errorf("%s: %q, %v", dir, b, err)
+					t.Errorf("%s: %q, %v, want %q", dir, b, err, want)
 				}
 			}
 		})
@@ -97,38 +106,39 @@ func TestUnloadedByHandIsDrift(t *testing.T) {
 	}
 	m.write("proc/modules", "")
 	if d, err := r.Check(t.Context()); err != nil || d.Text != "is not loaded" {
-		t.Errorf("got %q, %v", d.Text, err)
+		t.Errorf("got %q, %v, want: is not loaded", d.Text, err)
 	}
 }
 
-func TestStrays(t *testing.T) {
+func TestFilesOfUnlistedModulesAreRemoved(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/modules-load.d/provisionr-old.conf", "old\n")
 	m.write("etc/modprobe.d/provisionr-old.conf", "options old\n")
 	m.write("etc/modprobe.d/mine.conf", "options x\n")
 	r := m.resources()[0]
 	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "/etc/modprobe.d/provisionr-old.conf") {
-		t.Errorf("before: %q, %v", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want the leftover file", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after: %q, %v", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/modprobe.d/mine.conf")); err != nil {
 		t.Error(err)
 	}
 }
 
+// A container shares its host's kernel, so it must not load modules.
 func TestSharedKernel(t *testing.T) {
 	m := newMachine(t)
 	s := &desired.State{Machine: &agentv1.MachineComponent{SharedKernel: true}, Pool: &agentv1.PoolComponent{Modules: []*agentv1.KernelModule{{Name: "x"}}}}
 	if err := New(s, &m.host)[0].Apply(t.Context()); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want Unsupported", err)
 	}
 	if len(m.commands.Lines()) > 0 {
-		t.Errorf("ran %q", m.commands.Lines())
+		t.Errorf("ran %q, want no commands", m.commands.Lines())
 	}
 }
 
@@ -137,6 +147,6 @@ func TestModprobeThatFails(t *testing.T) {
 	m.commands.Fail("modprobe", 1, "FATAL: Module nothing not found")
 	err := m.resources(&agentv1.KernelModule{Name: "nothing"})[0].Apply(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "not found") || !strings.Contains(errs.HintOf(err), "6.1.0-18") {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want modprobe's message and a hint with the kernel release", err)
 	}
 }

@@ -42,6 +42,7 @@ func wantTool(repository string) *desired.State {
 	}}
 }
 
+// apt's option names are case-insensitive, so this setting must select version 1.10 from stable instead of version 2 from next.
 func TestDefaultReleaseInLowerCase(t *testing.T) {
 	h := withArchives(t)
 	hosttest.Write(t, *h, "/etc/apt/apt.conf.d/release", `apt::default-release "stable";`)
@@ -61,8 +62,10 @@ func TestMistypedNameChangesNoOtherPackage(t *testing.T) {
 			t.Errorf("%s was installed", name)
 		}
 	}
+	// By default, apt-get would treat "too." as a regular expression and install tool.
 	mistype("too.")
 	apply(t, h, wantTool("")) // It fails if tool is there already.
+	// By default, apt-get would treat "tool-" as a request to remove tool. Reading the file shows that it is still installed.
 	mistype("tool-")
 	read(t, h, "/opt/tool")
 }
@@ -73,6 +76,7 @@ func TestAutomaticRemovalBlocksNoInstallation(t *testing.T) {
 	apply(t, h, wantTool(""))
 }
 
+// A package that is tied to the repository stable gets the newest version there, although the repository next has version 2.
 func TestNewestVersionOfTheRepository(t *testing.T) {
 	h := withArchives(t)
 	apply(t, h, wantTool("stable"))
@@ -81,7 +85,7 @@ func TestNewestVersionOfTheRepository(t *testing.T) {
 	}
 }
 
-// TestHooksRun does so in a machine's first boot, where the agent is in a hurry.
+// apt's hooks must run even during the first boot, when the agent skips fsync for speed.
 func TestHooksRun(t *testing.T) {
 	h := withArchives(t)
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
@@ -92,10 +96,10 @@ func TestHooksRun(t *testing.T) {
 	}
 }
 
-// traced records the calls of fsync, with their files, in a log.
-type traced struct{ root, log string }
+// fsyncTracer records the calls of fsync, with their files, in a log.
+type fsyncTracer struct{ root, log string }
 
-func (c traced) Run(ctx context.Context, cmd host.Command) (host.Result, error) {
+func (c fsyncTracer) Run(ctx context.Context, cmd host.Command) (host.Result, error) {
 	cmd.Args = append([]string{"-f", "-y", "-A", "--seccomp-bpf", "-e", "trace=fsync", "-o", c.log, "chroot", c.root, cmd.Path}, cmd.Args...)
 	cmd.Path = "strace"
 	return host.Processes{}.Run(ctx, cmd)
@@ -112,7 +116,7 @@ func TestAdoptedMachineSyncs(t *testing.T) {
 		} else {
 			hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
 		}
-		h.Commands = traced{h.Root, log}
+		h.Commands = fsyncTracer{h.Root, log}
 		apply(t, h, wantTool(""))
 		calls, err := os.ReadFile(log)
 		if err != nil {

@@ -18,7 +18,7 @@ type installed struct {
 	provided map[string]bool
 	// provides has the same names by the package that provides them.
 	provides map[string][]string
-	// held are the packages that keep their version.
+	// held are the packages with an apt hold or a dnf exclusion, which keeps their version.
 	held map[string]bool
 	// broken describes partly installed packages, as "name is half-configured".
 	broken []string
@@ -43,7 +43,7 @@ type target struct {
 	repository string
 	// have is the installed version that will be replaced; empty for a new package.
 	have string
-	// dependency means that only the package lock names it.
+	// dependency means that the manifest does not list the package, and only the package lock (the pool's pinned versions) does.
 	dependency bool
 }
 
@@ -63,37 +63,38 @@ type change struct {
 	remove  []string
 	// keep lists wanted packages that are already correct and must not be removed.
 	keep []target
-	// hold and release are holds to add and remove; blocked are held packages that must change anyway.
-	hold, release, blocked []string
+	// hold and release are the apt holds to add and remove. heldToChange are packages with an apt hold that must change anyway.
+	hold, release, heldToChange []string
 	// pinned are the installed packages that have the version that the pool asks for, and held are all that have a hold.
 	pinned, held []target
-	// from are the packages whose required repository must be recorded.
+	// from maps each package that must come from a particular repository, and is not yet recorded as doing so, to that repository.
 	from map[string]string
 	// repair says that a transaction was interrupted.
 	repair bool
-	// reinstall unpacks the packages in install although they have that version.
+	// reinstall unpacks the packages in install even if that version is already installed.
 	reinstall bool
 	// onlyAdditions skips the transaction if it would change any installed package.
 	onlyAdditions bool
 	// obsolete lists the dependencies of earlier package locks, which may be removed.
 	obsolete []string
-	// completesLock means that the machine has the whole lock afterwards.
+	// completesLock means that all packages of the package lock are installed after this change.
 	completesLock bool
 }
 
-// diff compares what is wanted with what is installed.
+// diff returns the operations that turn the installed packages into the wanted packages. notes is the agent's stored record of the apt
+// holds that it added and of the repositories that packages came from.
 func (p *packages) diff(in *installed, notes *packageNotes) *change {
 	c := &change{repair: len(in.broken)+len(in.troubles) > 0, from: make(map[string]string)}
 	c.pinned, c.held = p.immovable(in)
 	c.lines = append(c.lines, in.troubles...)
 	c.lines = append(c.lines, in.broken[:min(len(in.broken), maxBroken)]...)
 	for _, w := range p.want {
-		version, real := in.versions[w.Name]
+		version, isInstalled := in.versions[w.Name]
 		if w.Absent {
-			if real {
+			if isInstalled {
 				c.lines = append(c.lines, "-"+w.Name+" "+version)
 				c.remove = append(c.remove, w.Name)
-				c.block(in, w.Name)
+				c.recordIfHeld(in, w.Name)
 			}
 			continue
 		}
@@ -104,6 +105,7 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 		}
 	}
 	p.diffLock(c, in, notes)
+	// Release only the apt holds that the agent itself added.
 	for _, name := range notes.Holds {
 		wanted := slices.ContainsFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name && p.wantsHold(w) && !w.Absent })
 		if !wanted && in.held[name] {
@@ -118,19 +120,23 @@ func (p *packages) diff(in *installed, notes *packageNotes) *change {
 	return c
 }
 
+// diffPresent adds to c the operations for one package that should be installed.
 func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w *agentv1.Package) {
-	version, real := in.versions[w.Name]
+	version, isInstalled := in.versions[w.Name]
 	t := target{name: w.Name, version: w.Version, repository: w.Repository, have: version}
 	wrong := w.Version != "" && !p.manager.matches(w.Version, version)
+	// A virtual package is enough unless a version, repository or apt hold is requested.
+	acceptsVirtual := w.Version == "" && w.Repository == "" && !w.Hold
 	switch {
-	// A virtual package is enough unless a version, repository or hold is requested.
-	case !real && w.Version == "" && w.Repository == "" && !w.Hold && in.provided[w.Name]:
+	// Another installed package provides this name.
+	case !isInstalled && acceptsVirtual && in.provided[w.Name]:
 		return
-	case !real:
+	case !isInstalled:
 		c.lines = append(c.lines, "+"+describePackage(w.Name, w.Version, w.Repository))
 	case wrong:
 		c.lines = append(c.lines, "-"+w.Name+" "+version, "+"+describePackage(w.Name, w.Version, w.Repository))
-		c.block(in, w.Name)
+		c.recordIfHeld(in, w.Name)
+	// The version is acceptable, but there is no record that it came from the requested repository.
 	case w.Repository != "" && notes.Origins[w.Name] != p.origin(w.Repository, version):
 		c.lines = append(c.lines, w.Name+" "+version+": not known to come from repository "+w.Repository)
 		c.from[w.Name] = w.Repository
@@ -145,10 +151,10 @@ func (p *packages) diffPresent(c *change, in *installed, notes *packageNotes, w 
 	}
 }
 
-// block records that a held package must change.
-func (c *change) block(in *installed, name string) {
+// recordIfHeld is called for a package that must change, and adds it to heldToChange if it has an apt hold.
+func (c *change) recordIfHeld(in *installed, name string) {
 	if in.held[name] {
-		c.blocked = append(c.blocked, name)
+		c.heldToChange = append(c.heldToChange, name)
 	}
 }
 

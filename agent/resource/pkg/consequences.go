@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -16,7 +15,9 @@ import (
 // operation is what a transaction does to one package. The version is empty for a removal.
 type operation struct{ name, version string }
 
-// consequences returns diff lines for the packages that a change installs, replaces or removes without naming them.
+// consequences returns diff lines for the indirect effects of a change: the packages that the package manager would also install,
+// replace or remove because of dependencies and conflicts. For example, installing nginx may give "+nginx-common 1.22.1". If the
+// simulation fails, it returns one line that says so.
 func (p *packages) consequences(ctx context.Context, c *change) (lines []string) {
 	if len(c.install)+len(c.remove) == 0 {
 		return nil
@@ -34,9 +35,10 @@ func (p *packages) consequences(ctx context.Context, c *change) (lines []string)
 	}
 	slices.SortStableFunc(operations, func(a, b operation) int { return cmp.Compare(a.name, b.name) })
 	for _, o := range slices.Compact(operations) {
-		if c.names(o.name) {
+		if c.mentions(o.name) {
 			continue
 		}
+		// An upgrade gets both a "-" and a "+" line, a removal only the first, and a new package only the second.
 		if have := in.versions[o.name]; have != "" || o.version == "" {
 			lines = append(lines, "-"+describePackage(o.name, have, ""))
 		}
@@ -50,23 +52,23 @@ func (p *packages) consequences(ctx context.Context, c *change) (lines []string)
 	return slices.Insert(lines, 0, "because of dependencies and conflicts:")
 }
 
-// aptOperation matches the lines that [parseSimulation] describes.
-var aptOperation = regexp.MustCompile(`(?m)^(?:Inst|Remv) (\S+)(?: \[\S+\])?(?: \((\S+))?`)
-
+// foresee simulates a change with apt-get, and returns all of its operations.
 func (a *apt) foresee(ctx context.Context, c *change) (all []operation, err error) {
-	said, err := a.simulateWithDependencies(ctx, c)
-	for _, m := range aptOperation.FindAllStringSubmatch(said, -1) {
-		all = append(all, operation{name: m[1], version: m[2]})
+	output, err := a.simulateWithDependencies(ctx, c)
+	for _, step := range packager.ParseAptSimulation(output) {
+		if step.Action != packager.AptPurge {
+			all = append(all, operation{name: step.Name, version: step.NewVersion})
+		}
 	}
 	return all, err
 }
 
-// foresee has dnf show its transactions, and declines them.
+// foresee runs dnf with --assumeno, and returns the operations of the transactions that it proposes.
 func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err error) {
 	const verb = "ask dnf what it would change"
 	options := slices.DeleteFunc(d.args(), func(arg string) bool { return arg == "-y" || arg == "-q" })
 	options = append(options, "--assumeno", "--setopt=clean_requirements_on_remove=False")
-	if len(c.blocked) > 0 {
+	if len(c.heldToChange) > 0 {
 		options = append(options, ignoreHolds)
 	}
 	install := []string{"install"}
@@ -74,6 +76,7 @@ func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err erro
 		install = append(install, t.argument("-"))
 	}
 	for _, request := range [][]string{install, append([]string{"remove"}, c.remove...)} {
+		// The request is a verb without packages.
 		if len(request) == 1 {
 			continue
 		}
@@ -82,6 +85,7 @@ func (d *dnf) foresee(ctx context.Context, c *change) (all []operation, err erro
 			return nil, fmt.Errorf("cannot %s: %w", verb, err)
 		}
 		table, _, shown := strings.Cut(string(r.Stdout), "Transaction Summary")
+		// --assumeno makes dnf exit with an error even for a valid transaction, so it has failed only if it printed no table.
 		if !shown && r.Exit != 0 {
 			return nil, packager.Classify(verb, r)
 		}
@@ -98,6 +102,7 @@ func parseDnfTable(table string) (all []operation) {
 		case len(f) == 0:
 		case line[0] != ' ':
 			heading = strings.TrimSuffix(f[0], ":")
+		// The package of the previous row replaces this one, which is therefore removed.
 		case f[0] == "replacing" && len(f) > 2 && len(all) > 0:
 			name := f[1]
 			if len(f) == 3 { // dnf 4 prints NAME.ARCHITECTURE VERSION.
@@ -106,6 +111,7 @@ func parseDnfTable(table string) (all []operation) {
 			if name != all[len(all)-1].name { // dnf 5 also lists the old version of an upgrade in this way.
 				all = append(all, operation{name: name})
 			}
+		// Too few columns for a package's row.
 		case len(f) < 5:
 		case heading == "Removing":
 			all = append(all, operation{name: f[0]})

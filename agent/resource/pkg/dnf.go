@@ -31,6 +31,7 @@ func (d *dnf) matches(want, have string) bool {
 	if have == "" {
 		return false
 	}
+	// Versions are [EPOCH:]VERSION-RELEASE. Here both have an epoch, or neither has.
 	if strings.Contains(want, ":") == strings.Contains(have, ":") {
 		release := strings.LastIndex(have, "-")
 		return want == have || release >= 0 && want == have[:release]
@@ -94,32 +95,34 @@ func (d *dnf) sideEffects(context.Context, *change) ([]string, error) { return n
 // while their holds stay in place.
 func (d *dnf) transact(ctx context.Context, c *change) error {
 	conf := dnfConf
-	if len(c.blocked) > 0 {
+	if len(c.heldToChange) > 0 {
 		conf = changeConf
-		if err := d.writeHolds(conf, nil, c.blocked); err != nil {
+		if err := d.writeHolds(conf, nil, c.heldToChange); err != nil {
 			return err
 		}
 	}
 	err := d.install(ctx, conf, c.install)
-	if len(c.remove) == 0 || err != nil && !errs.Is(err, errs.Conflict) {
+	failedWithoutConflict := err != nil && !errs.Is(err, errs.Conflict)
+	if len(c.remove) == 0 || failedWithoutConflict {
 		return err
 	}
 	if err == nil {
 		return d.remove(ctx, conf, c)
 	}
+	// The install hit a conflict, perhaps with a package that is to be removed. Remove first and try again.
 	in, err := d.packages(ctx)
 	if err != nil {
 		return err
 	}
-	var back []target
+	var rollback []target
 	for _, name := range c.remove {
-		back = append(back, target{name: name, version: in.versions[name]})
+		rollback = append(rollback, target{name: name, version: in.versions[name]})
 	}
 	if err := d.remove(ctx, conf, c); err != nil {
 		return err
 	}
 	if err := d.install(ctx, conf, c.install); err != nil {
-		return errors.Join(err, d.install(ctx, conf, back))
+		return errors.Join(err, d.install(ctx, conf, rollback))
 	}
 	return nil
 }
@@ -131,7 +134,8 @@ func (d *dnf) remove(ctx context.Context, conf string, c *change) error {
 		wanted = append(wanted, t.name)
 	}
 	args := d.argsWith(conf, append([]string{"--setopt=clean_requirements_on_remove=False", "remove"}, c.remove...)...)
-	// This needs a dry run, because in dnf 4 the option replaces the system's own protected packages. Declining counts as errs.Internal.
+	// Protect the wanted packages in a dry run only, because in dnf 4 the option replaces the system's own protected packages. A
+	// successful dry run returns errs.Internal, because --assumeno aborts it.
 	dryRun := append([]string{"--assumeno", "--setopt=protected_packages=" + strings.Join(wanted, ",")}, args...)
 	if err := d.run(ctx, "remove packages", slices.DeleteFunc(dryRun, func(arg string) bool { return arg == "-y" })); err != nil && !errs.Is(err, errs.Internal) {
 		return err
@@ -151,18 +155,20 @@ func (d *dnf) install(ctx context.Context, conf string, targets []target) error 
 	if !errs.Is(err, errs.NotFound) {
 		return err
 	}
+	// The cached metadata may be too old to list the package.
 	return d.run(ctx, "change packages", d.argsWith(conf, append([]string{"--refresh"}, specs...)...))
 }
 
+// offers returns the versions of the named packages that a repository has, newest first.
 func (d *dnf) offers(ctx context.Context, repository *agentv1.Repository, names []string) (map[string][]string, error) {
 	found := make(map[string][]string)
 	args := d.args(append([]string{"repoquery", "--disablerepo=*", "--enablerepo=" + repository.Name, "--setopt=excludepkgs=",
 		"--qf", "%{name} %{evr} %{arch}\n"}, names...)...)
-	said, err := packager.Output(ctx, d.host, "ask repository "+repository.Name, host.Command{Path: "dnf", Args: args, Timeout: d.limits.update})
+	output, err := packager.Output(ctx, d.host, "ask repository "+repository.Name, host.Command{Path: "dnf", Args: args, Timeout: d.limits.update})
 	if err != nil {
 		return nil, err
 	}
-	for line := range strings.Lines(said) {
+	for line := range strings.Lines(output) {
 		if f := strings.Fields(line); len(f) == 3 && f[2] != "src" {
 			found[f[0]] = append(found[f[0]], strings.TrimPrefix(f[1], "0:"))
 		}

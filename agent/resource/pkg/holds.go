@@ -6,9 +6,10 @@ import (
 	"slices"
 )
 
-// keepHolds records all holds before a transaction, because dpkg drops a hold when it starts to unpack the package, even if that fails.
-// Holds that an earlier transaction did not restore stay recorded.
-func (p *packages) keepHolds(ctx context.Context) error {
+// saveHolds stores the names of all packages with an apt hold (apt-mark hold) in the agent's state file, as packageNotes.Kept, so that
+// restoreHolds can reapply the holds after a transaction. dpkg drops an apt hold when it starts to unpack the package, even if that
+// fails. Names that an earlier transaction did not restore stay in the file.
+func (p *packages) saveHolds(ctx context.Context) error {
 	in, notes, err := p.state(ctx)
 	if err != nil {
 		return err

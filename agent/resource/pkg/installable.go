@@ -32,6 +32,7 @@ func InstallObstacle(ctx context.Context, s *desired.State, h *host.Host, want [
 	return p.manager.installObstacle(ctx, in, want)
 }
 
+// installObstacle simulates the installation on an empty system, leaving out the wanted packages that the image already has.
 func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv1.Package) (string, error) {
 	firstBoot := lastModified(a.host, machineIDPath)
 	inImage := func(name string) bool {
@@ -41,6 +42,7 @@ func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv
 	c := &change{}
 	for _, w := range want {
 		switch have := in.versions[w.Name]; {
+		// The image has a suitable version, so a new machine need not install it.
 		case inImage(w.Name) && (w.Version == "" || w.Version == have):
 		case have == "" && w.Version == "" && in.provided[w.Name]: // The image may have what provides it.
 		default:
@@ -55,7 +57,8 @@ func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv
 	}
 	_, err := packager.PinDependencies(ctx, a.simulator(c, nothingInstalled...), c.aptTargets())
 	// A dependency that the repositories lack is no obstacle if the image has it.
-	if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) && !slices.ContainsFunc(strings.Fields(err.Error()), inImage) {
+	realConflict := errs.Is(err, errs.Conflict) && !slices.ContainsFunc(strings.Fields(err.Error()), inImage)
+	if errs.Is(err, errs.NotFound) || realConflict {
 		_, reason, _ := strings.Cut(err.Error(), ": ")
 		return reason, nil
 	}
@@ -66,7 +69,11 @@ func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv
 func (d *dnf) installObstacle(ctx context.Context, in *installed, want []*agentv1.Package) (string, error) {
 	refresh := []string{"--refresh"}
 	for _, w := range want {
-		if w.Version == "" || d.matches(w.Version, in.versions[w.Name]) && d.mayBeInImage(ctx, w.Name) {
+		if w.Version == "" {
+			continue
+		}
+		// A version that comes with the image need not be in any repository.
+		if d.matches(w.Version, in.versions[w.Name]) && d.mayBeInImage(ctx, w.Name) {
 			continue
 		}
 		args := d.args(append(refresh, ignoreHolds, "--setopt=*.skip_if_unavailable=False", "repoquery", w.Name+"-"+w.Version)...)
@@ -85,7 +92,7 @@ func (d *dnf) installObstacle(ctx context.Context, in *installed, want []*agentv
 // mayBeInImage is false only for a package that is known to have been installed after the first boot.
 func (d *dnf) mayBeInImage(ctx context.Context, name string) bool {
 	args := append(d.rootArgs("--root="), "--query", "--queryformat", `%{INSTALLTIME}\n`, name)
-	said, err := packager.Output(ctx, d.host, "ask rpm about "+name, host.Command{Path: "rpm", Args: args})
-	seconds, unreadable := strconv.ParseInt(strings.TrimSpace(said), 10, 64)
-	return err != nil || unreadable != nil || time.Unix(seconds, 0).Before(lastModified(d.host, machineIDPath))
+	output, err := packager.Output(ctx, d.host, "ask rpm about "+name, host.Command{Path: "rpm", Args: args})
+	seconds, parseErr := strconv.ParseInt(strings.TrimSpace(output), 10, 64)
+	return err != nil || parseErr != nil || time.Unix(seconds, 0).Before(lastModified(d.host, machineIDPath))
 }

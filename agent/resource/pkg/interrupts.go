@@ -11,10 +11,14 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Interrupts implements converge.Interrupting: replacing or removing a package may restart or stop its services.
-func (p *packages) Interrupts(ctx context.Context) (string, error) { return p.interrupts(ctx, whole) }
+// Interrupts describes the packages that Apply would replace or remove while services are running, or returns "". Such a change may
+// restart or stop the services, so the agent defers it until the servers permit an interruption.
+func (p *packages) Interrupts(ctx context.Context) (string, error) {
+	return p.interrupts(ctx, wholeChange)
+}
 
-// interrupts describes what the portion of the required change that part selects would interrupt.
+// interrupts describes the services that a package change would interrupt, or returns "". part selects the portion of the change to
+// consider.
 func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (string, error) {
 	running, err := p.pool.Running(ctx)
 	if err != nil || running == "" {
@@ -30,6 +34,8 @@ func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (
 	} else if err != nil {
 		return "", err
 	}
+	// If nothing is replaced directly, look for indirect interruptions: first the removal of unneeded dependencies, then the side
+	// effects of installing new packages.
 	if len(c.replaced()) == 0 {
 		if err := p.removeUnneeded(ctx, c); err != nil {
 			return "", err
@@ -45,11 +51,11 @@ func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (
 	if err != nil || len(replaced) == 0 {
 		return "", err
 	}
-	return p.pool.Under(ctx, "change packages", strings.Join(replaced, ", "))
+	return p.pool.DescribeInterruption(ctx, "change packages", strings.Join(replaced, ", "))
 }
 
-// ApplyRest implements converge.Divisible. It repairs interrupted transactions and adds packages that change no others. With dnf
-// everything waits, because its side effects are not known in advance.
+// ApplyRest applies the harmless part of a deferred change: it repairs interrupted transactions, and installs new packages if that
+// changes no installed package. With dnf it does nothing, because dnf's side effects are not known in advance.
 func (p *packages) ApplyRest(ctx context.Context) error {
 	if _, ok := p.manager.(*dnf); ok {
 		return nil
@@ -70,16 +76,16 @@ func (p *packages) ApplyRest(ctx context.Context) error {
 
 // replaced describes the packages that change version or are removed.
 func (c *change) replaced() []string {
-	var words []string
+	var phrases []string
 	for _, t := range c.install {
 		if t.have != "" {
-			words = append(words, t.name+" "+t.have+" to "+cmp.Or(t.version, "another version"))
+			phrases = append(phrases, t.name+" "+t.have+" to "+cmp.Or(t.version, "another version"))
 		}
 	}
 	for _, name := range c.remove {
-		words = append(words, name+" is removed")
+		phrases = append(phrases, name+" is removed")
 	}
-	return words
+	return phrases
 }
 
 // additions returns the part of a change that only adds packages.
@@ -97,20 +103,22 @@ func (c *change) additions() *change {
 	return a
 }
 
-// sideEffects simulates the transaction with apt-get.
+// sideEffects describes the installed packages that apt-get would replace or remove to make a change.
 func (a *apt) sideEffects(ctx context.Context, c *change) ([]string, error) {
 	if a.lock != nil {
 		return a.lockedSideEffects(ctx, c)
 	}
 	simulate := host.Command{Path: "apt-get", Args: a.installArgs(c, "--simulate"), Timeout: a.limits.update}
-	said, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
+	output, err := packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
+	// A pinned package may need particular versions of its dependencies, which apt-get does not choose by itself.
 	if errs.Is(err, errs.Conflict) {
-		said, err = a.simulateWithDependencies(ctx, c)
+		output, err = a.simulateWithDependencies(ctx, c)
 	}
-	return parseSimulation(said), err
+	return describeReplacedAndRemoved(output), err
 }
 
-// simulateWithDependencies returns what apt-get says that it would do once the pins have their dependencies.
+// simulateWithDependencies adds the dependency versions that pinned packages need to a change, and returns the output of apt-get
+// --simulate.
 func (a *apt) simulateWithDependencies(ctx context.Context, c *change) (string, error) {
 	c, err := a.withDependencies(ctx, c)
 	if err != nil {
@@ -120,19 +128,18 @@ func (a *apt) simulateWithDependencies(ctx context.Context, c *change) (string, 
 	return packager.Output(ctx, a.host, "ask apt-get what it would change", simulate)
 }
 
-// parseSimulation describes the replacements and removals in apt-get's output. Lines have the form "Remv NAME [OLD]" or "Inst NAME [OLD]
-// (NEW ARCHIVE [ARCHITECTURE])", without OLD for a new package.
-func parseSimulation(said string) []string {
-	var words []string
-	for line := range strings.Lines(said) {
-		f := strings.Fields(line)
+// describeReplacedAndRemoved returns a sorted phrase for each installed package that the output of apt-get --simulate replaces or
+// removes, such as "libc6 2.36-1 to 2.36-2" or "nano is removed".
+func describeReplacedAndRemoved(simulation string) []string {
+	var phrases []string
+	for _, step := range packager.ParseAptSimulation(simulation) {
 		switch {
-		case len(f) >= 2 && f[0] == "Remv":
-			words = append(words, f[1]+" is removed")
-		case len(f) >= 4 && f[0] == "Inst" && strings.HasPrefix(f[2], "["):
-			words = append(words, f[1]+" "+strings.Trim(f[2], "[]")+" to "+strings.TrimPrefix(f[3], "("))
+		case step.Action == packager.AptRemove:
+			phrases = append(phrases, step.Name+" is removed")
+		case step.Action == packager.AptInstall && step.OldVersion != "":
+			phrases = append(phrases, step.Name+" "+step.OldVersion+" to "+step.NewVersion)
 		}
 	}
-	slices.Sort(words)
-	return slices.Compact(words)
+	slices.Sort(phrases)
+	return slices.Compact(phrases)
 }

@@ -27,7 +27,8 @@ func rpmDatabase() (files []string) {
 	return files
 }
 
-// dnfInventory works in a throwaway copy of the machine's files, because even queries write logs, locks and caches.
+// dnfInventory lists the installed packages and their pending updates. It runs rpm and dnf in a throwaway copy of the machine's files,
+// because even queries write logs, locks and caches.
 func dnfInventory(ctx context.Context, h *host.Host) (*inventory, error) {
 	d := &dnf{host: h}
 	in := &inventory{compare: func(a, b string) (int, error) { return compareRPM(a, b), nil }}
@@ -47,10 +48,10 @@ func dnfInventory(ctx context.Context, h *host.Host) (*inventory, error) {
 	return in, err
 }
 
-func parseRPMQuery(output string) (packages []item) {
+func parseRPMQuery(output string) (packages []inventoryPackage) {
 	for _, f := range rows(output, 4) {
-		p := item{name: f[0], arch: f[1], version: f[2], source: f[0], sourceVersion: f[2]}
-		// NAME-VERSION-RELEASE.src.rpm has no epoch, so the package's own stands in if the rest is equal.
+		p := inventoryPackage{name: f[0], arch: f[1], version: f[2], source: f[0], sourceVersion: f[2]}
+		// NAME-VERSION-RELEASE.src.rpm has no epoch, so keep the binary package's version if the two differ only in the epoch.
 		if parts := strings.Split(strings.TrimSuffix(f[3], ".src.rpm"), "-"); len(parts) > 2 {
 			p.source = strings.Join(parts[:len(parts)-2], "-")
 			if version := strings.Join(parts[len(parts)-2:], "-"); version != withoutEpoch(p.version) {
@@ -62,7 +63,7 @@ func parseRPMQuery(output string) (packages []item) {
 	return packages
 }
 
-func (d *dnf) addUpdates(ctx context.Context, packages []item) error {
+func (d *dnf) addUpdates(ctx context.Context, packages []inventoryPackage) error {
 	held, err := d.excluded()
 	if err != nil {
 		return err
@@ -89,7 +90,7 @@ func (d *dnf) upgrades(ctx context.Context, filter ...string) ([][]string, error
 	return rows(out, 3), err
 }
 
-func highestUpgrade(p *item, upgrades [][]string) (highest string) {
+func highestUpgrade(p *inventoryPackage, upgrades [][]string) (highest string) {
 	for _, f := range upgrades {
 		name, arch, version := f[0], f[1], f[2]
 		fits := arch == p.arch || arch == "noarch" || p.arch == "noarch"
@@ -100,7 +101,8 @@ func highestUpgrade(p *item, upgrades [][]string) (highest string) {
 	return highest
 }
 
-// dnfRefreshed takes the output of dnf repolist. dnf touches a repository's primary list whenever it finds it current.
+// dnfRefreshed returns when the oldest repository cache was last known to be current. repositories is the output of dnf repolist. dnf
+// touches a repository's primary list whenever it finds it up to date.
 func dnfRefreshed(h *host.Host, repositories string) time.Time {
 	var times []time.Time
 	_, table, _ := strings.Cut(repositories, "repo name")

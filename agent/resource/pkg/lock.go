@@ -14,18 +14,22 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// packageLock is the resolved lock of the machine's pool.
+// packageLock is the pool's package lock: the exact versions of its packages and their dependencies. The servers resolve the lock and
+// store the package files, so that all machines install the same versions.
 type packageLock struct {
 	*agentv1.PackageLock
-	// byName has the packages that have a file. dpkg keeps all architectures of a package at one version, so one entry stands for all.
+	// byName indexes the packages that have a stored file. dpkg keeps all architectures of a package at one version, so one entry per
+	// name is enough.
 	byName map[string]*agentv1.LockedPackage
-	// wanted has the listed and implied packages, and unwanted those that are absent or that chrony replaces.
+	// wanted has the packages that the manifest lists or that the agent itself needs. unwanted has the packages that the manifest lists
+	// as absent, and the time daemons that chrony replaces.
 	wanted, unwanted map[string]bool
 }
 
 func newPackageLock(lock *agentv1.PackageLock, want []*agentv1.Package) *packageLock {
 	l := &packageLock{PackageLock: lock, byName: map[string]*agentv1.LockedPackage{}, wanted: map[string]bool{}, unwanted: map[string]bool{}}
 	for _, locked := range lock.Packages {
+		// If several architectures share a name, a required entry is not overwritten.
 		if len(locked.Sha256) > 0 && !l.requires(locked.Name) {
 			l.byName[locked.Name] = locked
 		}
@@ -41,9 +45,11 @@ func newPackageLock(lock *agentv1.PackageLock, want []*agentv1.Package) *package
 	return l
 }
 
+// requires reports whether the lock needs a package to be installed. For its other packages, it only sets the version if they are
+// present.
 func (l *packageLock) requires(name string) bool { return l.byName[name].GetRequired() }
 
-// replaces reports whether there is a lock, and it has another version of a package.
+// replaces reports whether the lock has the named package at a version other than the given one. It is false for a nil lock.
 func (l *packageLock) replaces(name, version string) bool {
 	return l != nil && l.byName[name] != nil && l.byName[name].Version != version
 }
@@ -52,6 +58,7 @@ func (l *packageLock) replaces(name, version string) bool {
 func (p *packages) useLock(lock *agentv1.PackageLock) {
 	a, ok := p.manager.(*apt)
 	if !ok || lock.GetId() == "" {
+		// A lock without an ID is one that the servers have yet to resolve.
 		p.lockPending = ok && lock != nil
 		return
 	}
@@ -67,7 +74,7 @@ func (p *packages) useLock(lock *agentv1.PackageLock) {
 	}
 }
 
-// Vet implements converge.Vetted: no package changes while the lock is pending.
+// Vet implements converge.Vetted. It blocks all package changes until the servers have resolved the lock.
 func (p *packages) Vet(context.Context) error {
 	if p.lockPending {
 		return converge.LockPending{FirstBoot: conffile.Exists(p.host, cloudinit.FirstBootPath)}
@@ -75,10 +82,11 @@ func (p *packages) Vet(context.Context) error {
 	return nil
 }
 
-// Vet implements converge.Vetted.
+// Vet blocks the installation of the locale's packages until the servers have resolved the lock.
 func (l localePackages) Vet(ctx context.Context) error { return l.all.Vet(ctx) }
 
-// diffLock adds to a change what the lock asks for beyond the listed and implied packages.
+// diffLock adds to c the operations that bring dependencies and the image's packages to their locked versions. The caller has already
+// handled the wanted and unwanted packages.
 func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 	if p.lockPending {
 		c.lines = append(c.lines, "exact versions and dependencies are known once the pool's package lock is resolved")
@@ -90,16 +98,21 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 	lacksRequired := false
 	for _, locked := range l.Packages {
 		name, have := locked.Name, in.versions[locked.Name]
-		lacksRequired = lacksRequired || locked.Required && have == ""
-		if have == locked.Version || l.byName[name] != locked || l.wanted[name] || l.unwanted[name] {
+		if locked.Required && have == "" {
+			lacksRequired = true
+		}
+		isIndexed := l.byName[name] == locked
+		handledByCaller := l.wanted[name] || l.unwanted[name]
+		if have == locked.Version || !isIndexed || handledByCaller {
 			continue
 		}
+		// An optional entry neither installs a missing package nor downgrades a kernel or boot loader.
 		if !locked.Required && (have == "" || keepsNewer(locked, have)) {
 			continue
 		}
 		if have != "" {
 			c.lines = append(c.lines, "-"+name+" "+have)
-			c.block(in, name)
+			c.recordIfHeld(in, name)
 		}
 		c.lines = append(c.lines, "+"+name+" "+locked.Version)
 		c.install = append(c.install, target{name: name, version: locked.Version, have: have, dependency: true})
@@ -108,6 +121,7 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 		// A wanted name that the lock does not have is virtual, and the lock has chosen the package that provides it.
 		c.install = slices.DeleteFunc(c.install, func(t target) bool { return t.version == "" })
 	}
+	// The machine has not finished installing this lock, so dependencies of earlier locks may be left to remove.
 	if notes.Lock.Installed != l.Id {
 		c.lines = append(c.lines, "+package lock "+l.Id)
 		c.obsolete = l.obsolete(in, notes)
@@ -118,8 +132,8 @@ func (p *packages) diffLock(c *change, in *installed, notes *packageNotes) {
 	c.completesLock = true
 }
 
-// bootsMachine reports whether a package is part of a kernel or a boot loader.
-func bootsMachine(name string) bool {
+// isBootPackage reports whether a package is part of a kernel or a boot loader.
+func isBootPackage(name string) bool {
 	if name == "linux-libc-dev" {
 		return false
 	}
@@ -129,7 +143,7 @@ func bootsMachine(name string) bool {
 
 // keepsNewer reports whether the image's kernel or boot loader stays, because the locked version is older.
 func keepsNewer(locked *agentv1.LockedPackage, have string) bool {
-	if locked.Required || !bootsMachine(locked.Name) {
+	if locked.Required || !isBootPackage(locked.Name) {
 		return false
 	}
 	order, err := compareDeb(have, locked.Version)

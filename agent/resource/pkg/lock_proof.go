@@ -10,7 +10,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// observeLock compares dpkg's database with a lock. It names the packages that the lock does not decide, kernels first.
+// observeLock checks the packages found in dpkg's database against the pool's package lock, the list of exact versions that all of its
+// machines must have. On success, the result also lists the installed packages that the lock does not cover, kernels first.
 func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Verdict {
 	expected := "the versions of package lock " + lock.Id
 	var wrong []string
@@ -20,6 +21,7 @@ func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Ve
 		case !got.installed && locked.Required:
 			wrong = append(wrong, locked.Name+" is not installed")
 		case !got.installed, len(locked.Sha256) == 0, keepsNewer(locked, got.version):
+			// Exempt: an optional package that is missing, a package without a stored file, or a newer kernel or boot loader.
 		case got.version != locked.Version:
 			wrong = append(wrong, fmt.Sprintf("%s is %s instead of %s", locked.Name, got.version, locked.Version))
 		default:
@@ -32,8 +34,9 @@ func observeLock(lock *agentv1.PackageLock, found map[string]dpkgEntry) prove.Ve
 	var kernels, others []string
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		switch got := found[name]; {
+		// Only installed packages that did not match the lock above are listed.
 		case !got.installed, matching[name]:
-		case bootsMachine(name):
+		case isBootPackage(name):
 			kernels = append(kernels, name+" "+got.version)
 		default:
 			others = append(others, name+" "+got.version)

@@ -19,25 +19,26 @@ const (
 	maxLedger  = 4 << 20
 )
 
-// packageNotes is the state that the package manager does not track.
+// packageNotes is the agent's persistent record of facts about packages that the package manager does not track.
 type packageNotes struct {
-	// Holds lists the holds that the agent added.
+	// Holds lists the apt holds (or dnf exclusions) that the agent added.
 	Holds []string `json:"holds,omitempty"`
-	// Kept lists all holds from before the current transaction; see keepHolds.
+	// Kept lists all apt holds from before the current transaction, so that they can be restored if dpkg drops them.
 	Kept []string `json:"kept,omitempty"`
-	// Origins maps a package to its version and repository; see origin.
+	// Origins maps a package's name to its repository and version, as "REPOSITORY@HASH=VERSION".
 	Origins map[string]string `json:"origins,omitempty"`
-	// Lock is shared between copies of the notes, so its fields are replaced and never changed in place.
-	Lock lockNotes `json:"lock,omitzero"`
+	// Lock tracks the dependencies that the pool's package lock installed. Copies of the notes share its slices and map, so those must
+	// be replaced and never modified in place.
+	Lock lockRecord `json:"lock,omitzero"`
 }
 
-// ledger caches the notes, which only this resource writes.
-type ledger struct {
+// notesCache keeps the packageNotes in memory, which is safe because only the package resource writes their file.
+type notesCache struct {
 	host *host.Host
 	last *packageNotes
 }
 
-func (l *ledger) read() (*packageNotes, error) {
+func (l *notesCache) read() (*packageNotes, error) {
 	if l.last != nil {
 		return l.last, nil
 	}
@@ -54,7 +55,7 @@ func (l *ledger) read() (*packageNotes, error) {
 func (p *packages) updateNotes(f func(*packageNotes)) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	old, err := p.ledger.read()
+	old, err := p.notesCache.read()
 	if err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func (p *packages) updateNotes(f func(*packageNotes)) error {
 	if err := conffile.SaveJSON(p.host, ledgerPath, n); err != nil {
 		return err
 	}
-	p.ledger.last = n
+	p.notesCache.last = n
 	return nil
 }
 
@@ -126,7 +127,7 @@ func (p *packages) chooseVersion(c *change, in *installed, name, repository stri
 		listed := p.want[slices.IndexFunc(p.want, func(w *agentv1.Package) bool { return w.Name == name })]
 		at = len(c.install)
 		c.install = append(c.install, target{name: name, version: listed.Version, repository: repository, have: have})
-		c.block(in, name)
+		c.recordIfHeld(in, name)
 	}
 	want := c.install[at].version
 	found := slices.IndexFunc(offers, func(v string) bool { return want == "" || p.manager.matches(want, v) })

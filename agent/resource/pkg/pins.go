@@ -11,12 +11,14 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// wantsHold reports whether the agent holds a listed package.
+// wantsHold reports whether a package of the manifest should be protected from upgrades by an apt hold or a dnf exclusion. The manifest
+// can request that directly. With dnf (holdsPins), pinning an exact version implies it.
 func (p *packages) wantsHold(w *agentv1.Package) bool {
-	return w.Hold || p.holdsPins && w.Version != ""
+	return w.Hold || (p.holdsPins && w.Version != "")
 }
 
-// immovable returns the installed packages that must not change for the sake of another.
+// immovable returns the installed packages that must not change as a side effect: the packages at their pinned version, and the
+// packages with an apt hold.
 func (p *packages) immovable(in *installed) (pinned, held []target) {
 	for _, w := range p.want {
 		if have := in.versions[w.Name]; !w.Absent && w.Version != "" && p.manager.matches(w.Version, have) {
@@ -31,18 +33,20 @@ func (p *packages) immovable(in *installed) (pinned, held []target) {
 	return pinned, held
 }
 
-// names reports whether a change installs or removes a package by name.
-func (c *change) names(name string) bool {
+// mentions reports whether a change installs or removes a package by name.
+func (c *change) mentions(name string) bool {
 	return slices.Contains(c.remove, name) || slices.ContainsFunc(c.install, func(t target) bool { return t.name == name })
 }
 
 // untouched returns the targets that a change neither installs nor removes.
 func (c *change) untouched(targets []target) []target {
-	return slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return c.names(t.name) })
+	return slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return c.mentions(t.name) })
 }
 
-// withDependencies returns a change that also installs the versions of other packages that its pins need.
+// withDependencies returns c extended by the exact versions of the dependencies that its pinned packages need. For example, pinning
+// app=1.0 may need libapp=1.0, where apt-get by itself would choose the newest libapp and fail.
 func (a *apt) withDependencies(ctx context.Context, c *change) (*change, error) {
+	// Nothing is pinned, so apt-get may choose the versions itself.
 	if len(c.pinned) == 0 && !slices.ContainsFunc(c.install, func(t target) bool { return t.version != "" }) {
 		return c, nil
 	}
@@ -64,7 +68,8 @@ func (a *apt) withDependencies(ctx context.Context, c *change) (*change, error) 
 	return &all, nil
 }
 
-// simulator runs apt's programs with further settings, and apt-get with the options of the real transaction.
+// simulator returns a function that runs apt's programs with extra settings. apt-get also gets the options of the real transaction for
+// c, so that a simulation gives the same result.
 func (a *apt) simulator(c *change, settings ...string) packager.Apt {
 	return func(ctx context.Context, program string, args ...string) (host.Result, error) {
 		options := settings

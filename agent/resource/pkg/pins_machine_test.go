@@ -22,11 +22,11 @@ type pinLab struct {
 func newPinLab(t *testing.T) *pinLab {
 	l := &pinLab{t, hosttest.Debian(t)}
 	hosttest.Write(t, l.host, "/etc/apt/sources.list", "deb [trusted=yes] copy:/archive stable main\n")
-	l.offer("1", "2", "3")
+	l.publish("1", "2", "3")
 	return l
 }
 
-func (l *pinLab) offer(versions ...string) {
+func (l *pinLab) publish(versions ...string) {
 	a := hosttest.NewArchive(l.T, l.host.Root+"/archive")
 	for _, v := range versions {
 		a.Add("main", "app", v, "Depends: missing | lib (= "+v+")\n", nil)
@@ -55,6 +55,7 @@ func (l *pinLab) expect(want string) {
 	}
 }
 
+// Pinning one package must move its dependencies and dependents to matching versions. The steps run in order on one machine.
 func TestPinBringsItsDependencies(t *testing.T) {
 	l := newPinLab(t)
 	for _, step := range []struct{ listed, installed string }{
@@ -80,8 +81,11 @@ func TestPinsAndHoldsYieldToNoOtherPackage(t *testing.T) {
 		}
 		l.expect("app=1 base=1 lib=1")
 	}
+	// modern needs base 3, but app 1 needs base 1.
 	refuses("app=1 modern")
+	// app 1 needs lib 1.
 	refuses("app=1 lib=2")
+	// app 2 needs lib 2, which the apt hold on lib prevents.
 	run(t, "chroot", l.host.Root, "apt-mark", "hold", "app", "lib")
 	refuses("app=2")
 }
@@ -93,33 +97,35 @@ func TestPreviewNamesAllThatAptWouldDo(t *testing.T) {
 	s.Consequences = true
 	const want = "+app 1\nbecause of dependencies and conflicts:\n-base 3\n+base 1\n+lib 1\n-modern 1"
 	if d, err := New(s, &l.host)[0].Check(t.Context()); err != nil || d.Text != want {
-		t.Errorf("got %q, %v", d.Text, err)
+		t.Errorf("got %q, %v, want %q", d.Text, err, want)
 	}
 	l.expect("base=3 modern=1")
 	apply(t, &l.host, s)
 	l.expect("app=1 base=1 lib=1")
 }
 
+// InstallObstacle reports why a replacement machine could not install the pool's packages. A pinned version that has left the
+// repository is such a reason, unless it came with the image, which means that it was installed before /etc/machine-id was written.
 func TestWithdrawnVersionIsAnObstacle(t *testing.T) {
 	l, s := newPinLab(t), pinnedPool("app=1")
 	hosttest.Write(t, l.host, machineIDPath, "")
 	apply(t, &l.host, s)
 	check := func() (string, error) { return InstallObstacle(t.Context(), s, &l.host, s.Pool.Packages[1:]) }
 	if got, err := check(); got != "" || err != nil {
-		t.Errorf("while it is on offer: %q, %v", got, err)
+		t.Errorf("while it is on offer: %q, %v, want no obstacle", got, err)
 	}
-	l.offer("2")
+	l.publish("2")
 	run(t, "touch", "--date=+1 minute", l.host.Root+"/archive/dists/stable/InRelease") // apt compares whole seconds.
 	if got, err := check(); !strings.Contains(got, "'1' for 'app'") || err != nil {
-		t.Errorf("after it is withdrawn: %q, %v", got, err)
+		t.Errorf("after it is withdrawn: %q, %v, want the missing version", got, err)
 	}
 	run(t, "rm", "-r", l.host.Root+"/archive/dists")
 	if got, err := check(); got != "" || err == nil {
-		t.Errorf("while the repository cannot be read: %q, %v", got, err)
+		t.Errorf("while the repository cannot be read: %q, %v, want only an error", got, err)
 	}
 	hosttest.Write(t, l.host, machineIDPath, "booted after the installation")
 	if got, err := check(); got != "" || err != nil {
-		t.Errorf("if it came with the image: %q, %v", got, err)
+		t.Errorf("if it came with the image: %q, %v, want no obstacle", got, err)
 	}
 }
 
@@ -138,11 +144,11 @@ func TestPinWithDnf(t *testing.T) {
 	next := fedora(&agentv1.Package{Name: "app", Version: "2.0"})
 	next.Consequences = true
 	if diff, err := New(next, h)[0].Check(t.Context()); err != nil || !strings.HasSuffix(diff.Text, "-lib 1.0-1\n+lib 2.0-1") {
-		t.Errorf("the preview is %q, %v", diff.Text, err)
+		t.Errorf("the preview is %q, %v, want the upgrade of lib", diff.Text, err)
 	}
 	for version, want := range map[string]string{"1.0": "", "0.9": "version 0.9 of app is in no repository"} {
 		if got, err := InstallObstacle(t.Context(), next, h, []*agentv1.Package{{Name: "app", Version: version}}); got != want || err != nil {
-			t.Errorf("the obstacle to version %s is %q, %v", version, got, err)
+			t.Errorf("the obstacle to version %s is %q, %v, want %q", version, got, err, want)
 		}
 	}
 }

@@ -24,10 +24,13 @@ const (
 	policyMarker = "# provisionr-agent: services stay down during a package transaction"
 )
 
-// policy denies (exit 101) starting a unit that was not running; a unit that a package stops for its upgrade may start again. See
-// /usr/share/doc/init-system-helpers/README.policy-rc.d.gz. If one of several units is denied, deb-systemd-invoke skips them all. The
-// script therefore reads the units from its parent's or grandparent's command line, records those to start, and restarts those that are
-// running.
+// policy is the policy-rc.d script that the agent installs during a package transaction, so that new services do not start before they
+// are configured. Debian's maintainer scripts call it with a unit and an action, and exit status 101 denies the action (see
+// /usr/share/doc/init-system-helpers/README.policy-rc.d.gz). It denies starting a unit that was not running. A unit that a package
+// stops for its upgrade may start again.
+//
+// If one of several units is denied, deb-systemd-invoke skips them all. The script therefore reads all the units from its parent's or
+// grandparent's command line. It records the units that were to be started, and restarts the running units itself.
 const policy = `#!/bin/sh
 ` + policyMarker + `
 ran=` + ranDir + `
@@ -64,7 +67,7 @@ func policyIsOurs(h *host.Host) (bool, error) {
 // hasStalePolicy reports whether an interrupted transaction left its policy behind.
 func hasStalePolicy(h *host.Host) bool {
 	mine, err := policyIsOurs(h)
-	return mine || err == nil && conffile.Exists(h, policySaved)
+	return mine || (err == nil && conffile.Exists(h, policySaved))
 }
 
 // denyServices installs the agent's policy, after cleaning up any interrupted transaction's.
@@ -88,6 +91,7 @@ func allowServices(h *host.Host) error {
 	mine, err := policyIsOurs(h)
 	switch {
 	case err != nil:
+	// The administrator's policy was set aside. Put it back.
 	case conffile.Exists(h, policySaved):
 		err = inPolicyDir(h, func(dir *os.Root) error {
 			if err := dir.Rename(path.Base(policySaved), path.Base(policyPath)); err != nil {
@@ -95,6 +99,7 @@ func allowServices(h *host.Host) error {
 			}
 			return removeSavedPolicy(dir) // rename does nothing if both names link to the same file
 		})
+	// The machine had no policy before the agent's.
 	case mine:
 		err = conffile.Remove(h, policyPath)
 	}

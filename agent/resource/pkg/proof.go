@@ -12,10 +12,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// proofs registers the check that confirms that the machine has the desired packages. It combines the package resources' own checks
+// with an independent reading of dpkg's database.
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_PACKAGES, Covers: []string{"package", "reinstall"}, Waits: true,
 	Judge: func(_ context.Context, p *prove.Round) prove.Verdict {
-		return p.UnlessFailing("proxy", noteUnrepaired(p.Host, prove.Both(p.Resources("packages", "package", "reinstall"), observe(p))))
+		return p.UnlessFailing("proxy", adviseUnrepaired(p.Host, prove.Both(p.Resources("packages", "package", "reinstall"), observe(p))))
 	},
 }}
 
@@ -25,17 +27,19 @@ type dpkgEntry struct {
 	installed, held bool
 }
 
-// observe checks presence, version and hold in dpkg's database. On systems without dpkg, the resource's check decides. So it does
-// for the origin, which it records at installation: a repository may since have dropped the installed version.
+// observe checks each package's presence, version and apt hold in dpkg's database. Systems without dpkg rely on the resource's own
+// check. A package's origin is not checked here either. The resource records it at installation, because the repository may later drop
+// the installed version.
 func observe(p *prove.Round) prove.Verdict {
 	wanted, lock := p.State.Pool.GetPackages(), p.State.Pool.GetPackageLock()
 	content, err := p.Host.ReadFile("/var/lib/dpkg/status")
-	if errors.Is(err, fs.ErrNotExist) || len(wanted) == 0 && lock == nil {
+	nothingWanted := len(wanted) == 0 && lock == nil
+	if errors.Is(err, fs.ErrNotExist) || nothingWanted {
 		return prove.Nothing
 	}
 	const expected = "packages as desired"
 	if err != nil {
-		return prove.Blind(expected, err)
+		return prove.CannotObserve(expected, err)
 	}
 	found, provided := dpkgEntries(content)
 	var wrong []string
@@ -44,6 +48,7 @@ func observe(p *prove.Round) prove.Verdict {
 		switch {
 		case w.Absent && got.installed:
 			wrong = append(wrong, w.Name+" "+got.version+" is installed")
+		// As desired: the package is absent, or is a virtual name that an installed package provides.
 		case w.Absent, !got.installed && w.Version == "" && provided[w.Name]:
 		case !got.installed:
 			wrong = append(wrong, w.Name+" is not installed")
@@ -53,6 +58,7 @@ func observe(p *prove.Round) prove.Verdict {
 			wrong = append(wrong, w.Name+" is not held back")
 		}
 	}
+	// A lock, the pool's list of exact versions, has an ID once the servers have resolved it.
 	if lock.GetId() != "" && len(wrong) == 0 {
 		return observeLock(lock, found)
 	}
@@ -82,7 +88,7 @@ func dpkgEntries(content []byte) (map[string]dpkgEntry, map[string]bool) {
 				p.held = strings.HasPrefix(text, "hold ")
 			}
 		}
-		if old, second := found[name]; name == "" || second && old.installed {
+		if name == "" || found[name].installed {
 			continue // a second architecture
 		}
 		found[name] = p

@@ -18,30 +18,31 @@ const (
 	maxEmptied = 1 << 20
 )
 
-// repair completes an interrupted transaction. If that was unsynced and began in an earlier boot, power was cut: its packages are all
-// installed again, because the files that their scripts wrote cannot be checked.
+// repair completes an interrupted dpkg transaction. If the transaction ran without fsync and began in an earlier boot, repair assumes a
+// power cut and reinstalls all of its packages, because the files that their scripts wrote cannot be verified.
 func (a *apt) repair(ctx context.Context) error {
 	var note unsyncedNote
 	if err := conffile.LoadJSON(a.host, unsyncedPath, maxNote, &note); err != nil {
 		return err
 	}
-	cut := conffile.Exists(a.host, unsyncedPath) && (note.Boot == "" || note.Boot != bootID(a.host))
-	if cut {
+	powerCut := conffile.Exists(a.host, unsyncedPath) && (note.Boot == "" || note.Boot != bootID(a.host))
+	if powerCut {
 		if err := a.rollBack(ctx, &note.journal); err != nil {
 			return err
 		}
 	}
 	// apt-get refuses to run until dpkg has done this.
-	unconfigured := a.run(ctx, "complete the interrupted package transaction",
+	configureErr := a.run(ctx, "complete the interrupted package transaction",
 		host.Command{Path: "dpkg", Args: []string{"--force-confdef", "--force-confold", "--configure", "-a"}, Timeout: a.limits.configure})
-	again, err := a.damaged(ctx, &note, cut)
+	toReinstall, err := a.damaged(ctx, &note, powerCut)
 	if err != nil {
-		return errors.Join(unconfigured, err)
+		return errors.Join(configureErr, err)
 	}
-	if len(again) == 0 {
-		err = unconfigured
+	// dpkg's failure matters only if no reinstallation follows that could fix it.
+	if len(toReinstall) == 0 {
+		err = configureErr
 	} else {
-		err = a.reinstall(ctx, again)
+		err = a.reinstall(ctx, toReinstall)
 	}
 	if err != nil {
 		return err
@@ -49,15 +50,15 @@ func (a *apt) repair(ctx context.Context) error {
 	return a.endUnsynced()
 }
 
-// damaged returns the packages that dpkg did not finish unpacking and, after a power cut, all that the transaction unpacked. Held
-// ones keep their version.
-func (a *apt) damaged(ctx context.Context, note *unsyncedNote, cut bool) ([]target, error) {
-	answer, err := a.ask(ctx, "list the packages", "dpkg-query", "--show", "--showformat",
+// damaged returns the packages to reinstall: the packages that dpkg did not finish unpacking and, after a power cut, every package that
+// the transaction unpacked. A package with an apt hold keeps its version, unless the pool's package lock sets the versions.
+func (a *apt) damaged(ctx context.Context, note *unsyncedNote, powerCut bool) ([]target, error) {
+	answer, err := a.commandOutput(ctx, "list the packages", "dpkg-query", "--show", "--showformat",
 		`${Package}\t${binary:Package}\t${Version}\t${db:Status-Want}\t${db:Status-Status}\t${Conffiles}\r`)
 	if err != nil {
 		return nil, err
 	}
-	var again []target
+	var toReinstall []target
 	for record := range strings.SplitSeq(answer, "\r") {
 		f := strings.SplitN(record, "\t", 6)
 		if len(f) < 6 {
@@ -65,7 +66,9 @@ func (a *apt) damaged(ctx context.Context, note *unsyncedNote, cut bool) ([]targ
 		}
 		name, qualified, version, selection, state, conffiles := f[0], f[1], f[2], f[3], f[4], f[5]
 		present := state != "not-installed" && state != "config-files"
-		unpacked := cut && present && note.Had[name] != version && (note.Had != nil || a.unpackedSince(qualified, note.Began))
+		mayBeDamaged := powerCut && present && note.Had[name] != version
+		// note.Had has the versions from before the transaction. Older agents did not record it, so then file times decide.
+		unpacked := mayBeDamaged && (note.Had != nil || a.unpackedSince(qualified, note.Began))
 		if unpacked {
 			if err := a.removeEmptied(conffiles); err != nil {
 				return nil, err
@@ -73,14 +76,15 @@ func (a *apt) damaged(ctx context.Context, note *unsyncedNote, cut bool) ([]targ
 		}
 		// A version that cannot be configured must not keep the machine from returning to the locked one.
 		superseded := a.lock.replaces(name, version) && (state == "unpacked" || state == "half-configured")
+		// An empty version leaves the choice to apt, or to the lock.
 		if selection != "hold" || a.lock != nil {
 			version = ""
 		}
 		if unpacked || superseded || state == "half-installed" {
-			again = append(again, target{name: qualified, version: version})
+			toReinstall = append(toReinstall, target{name: qualified, version: version})
 		}
 	}
-	return again, nil
+	return toReinstall, nil
 }
 
 // removeEmptied removes the configuration files, given as lines of path and MD5, that lost their content. dpkg reinstalls missing ones
@@ -91,6 +95,7 @@ func (a *apt) removeEmptied(conffiles string) error {
 		if !ok || sum == emptyMD5 {
 			continue
 		}
+		// Keep the file unless it is known to be empty or all zeros.
 		if content, err := conffile.Read(a.host, path, maxEmptied); err != nil || len(bytes.Trim(content, "\x00")) > 0 {
 			continue
 		}
@@ -108,7 +113,7 @@ func (a *apt) reinstall(ctx context.Context, targets []target) error {
 	}
 	c := &change{install: targets}
 	options := slices.Concat(synced, []string{"--reinstall", "--fix-broken", "--allow-change-held-packages", "-o", "Dpkg::Options::=--force-confmiss"})
-	if err := a.get(ctx, c, options...); err == nil {
+	if err := a.runAptGet(ctx, c, options...); err == nil {
 		return nil
 	}
 	for _, t := range targets {
@@ -120,7 +125,7 @@ func (a *apt) reinstall(ctx context.Context, targets []target) error {
 	if err := a.update(ctx); err != nil {
 		return err
 	}
-	return a.get(ctx, c, options...)
+	return a.runAptGet(ctx, c, options...)
 }
 
 // removeAll removes the files of a directory that match a pattern.

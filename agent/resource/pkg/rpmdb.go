@@ -18,6 +18,7 @@ import (
 )
 
 const (
+	// rpmCopy caches the list of installed packages. Its first line is the cache key.
 	rpmCopy    = conffile.StateDir + "/rpm-packages"
 	maxRPMCopy = 16 << 20
 )
@@ -95,7 +96,7 @@ func (d *dnf) queryRPM(ctx context.Context) ([]byte, error) {
 	return content, conffile.Remove(d.host, raw)
 }
 
-// key identifies a state of the database; it is empty if there is none.
+// key returns a cache key that changes with rpm's database files. It is empty if there is no database.
 func (d *dnf) key() (string, error) {
 	var b strings.Builder
 	for _, name := range rpmDirs {
@@ -127,10 +128,12 @@ func parseRPM(content []byte) *installed {
 	in := &installed{versions: make(map[string]string), provided: make(map[string]bool)}
 	for line := range strings.Lines(string(content)) {
 		f := strings.SplitN(strings.TrimRight(line, "\n"), "\t", 3)
+		// rpm lists imported signing keys as packages named gpg-pubkey.
 		if len(f) != 3 || f[0] == "" || f[0] == "gpg-pubkey" {
 			continue
 		}
 		version := strings.TrimPrefix(f[1], "0:")
+		// Some packages, such as kernels, are installed in several versions. Use the highest.
 		if old, twice := in.versions[f[0]]; !twice || compareRPM(version, old) > 0 {
 			in.versions[f[0]] = version
 		}

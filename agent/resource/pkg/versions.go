@@ -34,8 +34,8 @@ func (v *Versions) Get() (versions map[string]string, digest string) {
 	return nil, ""
 }
 
-// Refresh reads the package database if it or the listed packages have changed. After an error there are no versions. There are none
-// with a lock either, because the proof of packages then compares each machine with the lock.
+// Refresh rereads the package database if it or the listed packages have changed. It clears the versions after an error. It also clears
+// them if the pool has a package lock, because each machine is then compared with the lock's pinned versions instead.
 func (v *Versions) Refresh(ctx context.Context, s *desired.State, h *host.Host) error {
 	var listed []string
 	for _, p := range s.Pool.GetPackages() {
@@ -80,6 +80,7 @@ func dpkgDependencies(_ context.Context, h *host.Host) (dpkg.Packages, error) {
 // rpmDependencies returns rpm's packages in the form of dpkg's. It works in a throwaway copy, because a query writes to the database.
 func rpmDependencies(ctx context.Context, h *host.Host) (all dpkg.Packages, err error) {
 	const format = `%{NAME}\t%{EVR}\t[%{REQUIRENAME} ]\t[%{PROVIDENAME} ]\t[%{FILENAMES} ]\n`
+	// This host cannot make a throwaway copy.
 	if h.Scratch == nil {
 		return nil, nil
 	}
@@ -98,7 +99,7 @@ func parseRPMDependencies(output string) dpkg.Packages {
 		if other, twice := all[name]; twice && compareRPM(other.Version, p.Version) >= 0 {
 			continue
 		}
-		// Every name in an expression such as "(a or perl(B))" counts.
+		// Treat every name in an expression such as "(a or perl(B))" as a dependency.
 		for word := range strings.FieldsSeq(f[2]) {
 			word = strings.TrimLeft(word, "(")
 			unmatched := max(0, strings.Count(word, ")")-strings.Count(word, "("))

@@ -13,48 +13,49 @@ import (
 )
 
 const (
-	// askEvery is the interval of apt updates when no source changes, plus a per-machine offset of up to askSpread. The system's own
-	// daily update does not report failures.
-	askEvery  = 24 * time.Hour
-	askSpread = 6 * time.Hour
-	// askAgain is the retry interval after apt rejects unchanged sources.
-	askAgain = 10 * time.Minute
+	// updateInterval is the time between apt updates when no source changes. Each machine adds an offset of up to updateJitter. The
+	// agent runs its own updates because the system's daily update does not report failures.
+	updateInterval = 24 * time.Hour
+	updateJitter   = 6 * time.Hour
+	// retryInterval is the retry interval after apt rejects unchanged sources.
+	retryInterval = 10 * time.Minute
 )
 
-// Time alone brings these reasons for an update, so they are not drift.
+// These reasons for an update arise only because time has passed, so they are not reported as drift.
 const (
 	rereadDue = "apt has not read every source for a day"
 	retryDue  = "apt could not reach every source at its last update"
 )
 
-// archives updates apt's lists after a source changes and about once a day. Nothing depends on it, because the package resource
-// fetches lists when it needs them.
-type archives struct {
+// listUpdater is the resource that runs apt-get update after a source changes and about once a day, so that a broken repository is
+// noticed. No resource depends on it, because the package resource fetches lists when it needs them.
+type listUpdater struct {
 	host  *host.Host
 	every time.Duration
 }
 
-func newArchives(s *desired.State, h *host.Host) *archives {
+func newListUpdater(s *desired.State, h *host.Host) *listUpdater {
 	sum := fnv.New64a()
 	sum.Write([]byte(s.Machine.GetMachineId()))
-	return &archives{host: h, every: askEvery + time.Duration(sum.Sum64()%uint64(askSpread))}
+	return &listUpdater{host: h, every: updateInterval + time.Duration(sum.Sum64()%uint64(updateJitter))}
 }
 
 // Name implements converge.Resource.
-func (a *archives) Name() string { return "archives/apt" }
+func (a *listUpdater) Name() string { return "archives/apt" }
 
 // After implements converge.Ordered: the package resource may have fetched all lists already.
-func (a *archives) After() []string { return []string{"proxy", "repository", "package"} }
+func (a *listUpdater) After() []string { return []string{"proxy", "repository", "package"} }
 
 // Check implements converge.Resource.
-func (a *archives) Check(context.Context) (converge.Diff, error) {
+func (a *listUpdater) Check(context.Context) (converge.Diff, error) {
 	why, _, err := a.updateReason()
 	return converge.Diff{Text: why, Routine: why == rereadDue || why == retryDue}, err
 }
 
-// updateReason returns why an update is needed, or "", and the result of the last one.
-func (a *archives) updateReason() (string, packager.Answer, error) {
-	last, err := packager.Asked(a.host)
+// updateReason returns why an update is needed, or "", and the result of the last update. In that result, Refusal is set if apt
+// rejected a source, and Outage if it could not reach one.
+func (a *listUpdater) updateReason() (string, packager.UpdateResult, error) {
+	last, err := packager.LastUpdate(a.host)
 	if err != nil {
 		return "", last, err
 	}
@@ -77,13 +78,13 @@ func (a *archives) updateReason() (string, packager.Answer, error) {
 }
 
 // Apply implements converge.Resource. A temporarily unreachable archive is only a warning if its lists were fetched before.
-func (a *archives) Apply(ctx context.Context) error {
+func (a *listUpdater) Apply(ctx context.Context) error {
 	why, last, err := a.updateReason()
 	if err != nil || why == "" {
 		return err
 	}
-	if why == last.Refusal && time.Since(last.At) < askAgain {
-		return errs.New(errs.Conflict, "%s", last.Refusal).WithHint("the agent retries within %s; to try now, run: apt-get update", askAgain)
+	if why == last.Refusal && time.Since(last.At) < retryInterval {
+		return errs.New(errs.Conflict, "%s", last.Refusal).WithHint("the agent retries within %s; to try now, run: apt-get update", retryInterval)
 	}
 	err = packager.Update(ctx, a.host, trialTimeout)
 	if still, _, err2 := a.updateReason(); err2 == nil && still == "" {

@@ -14,7 +14,7 @@ import (
 // maxRelease bounds a release file that is read for its signatures. Those of whole distributions have about 300 KiB.
 const maxRelease = 4 << 20
 
-// expiries returns the deadlines of the repositories' installed keys.
+// expiries returns when the installed signing keys of the pool's repositories expire, so that operators can be warned in advance.
 func expiries(p *prove.Round) []prove.Expiry {
 	var all []prove.Expiry
 	for _, r := range p.State.Pool.GetRepositories() {
@@ -29,7 +29,8 @@ func expiries(p *prove.Round) []prove.Expiry {
 	return all
 }
 
-// deadlines returns a deadline for each suite whose signatures apt has kept, or else one for the whole keyring.
+// deadlines returns when a repository's signatures will stop being valid because its keys expire. There is one deadline for each signed
+// Release file in apt's lists directory or, if there are none, one for the whole keyring.
 func deadlines(p *prove.Round, r *agentv1.Repository) []expiry.Deadline {
 	var ring keyfile.Keyring
 	for _, ending := range []string{".asc", ".gpg"} {

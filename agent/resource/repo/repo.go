@@ -50,7 +50,8 @@ func layoutOf(s *desired.State) layout {
 	return aptLayout
 }
 
-// onlyMirrors leaves out the pool's repositories, which stay with their packages when a machine leaves.
+// onlyMirrors returns only the resource for mirrors. It is used when a machine leaves its cluster, because the pool's repositories
+// stay, like their packages.
 func onlyMirrors(s *desired.State, h *host.Host) []converge.Resource {
 	return slices.DeleteFunc(New(s, h), func(r converge.Resource) bool { _, ok := r.(*mirrors); return !ok })
 }
@@ -60,13 +61,14 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	l := layoutOf(s)
 	client, err := fetch.New(s.Machine)
 	m := &mirrors{host: h, layout: l, prefixes: s.Machine.GetPackageMirrors()}
-	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, broken: err, keys: make(map[string][]byte)}
+	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, clientErr: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
 	r.locked = s.Pool.GetPackageLock().GetId() != ""
+	// A locked pool installs from the servers, so it need not wait for apt's lists. Audit mode only reports differences.
 	if r.locked && !s.Pool.GetAudit() {
-		list = append(list, &backgroundArchives{archives: newArchives(s, h)})
+		list = append(list, &backgroundListUpdater{listUpdater: newListUpdater(s, h)})
 	} else if len(r.repos) > 0 && l == aptLayout {
-		list = append(list, newArchives(s, h))
+		list = append(list, newListUpdater(s, h))
 	}
 	return list
 }
@@ -78,35 +80,37 @@ func renderDnf(repo *agentv1.Repository, key string, lists bool) []byte {
 		"\nenabled=1\ngpgcheck=1\nrepo_gpgcheck=" + signed + "\ngpgkey=file://" + key + "\n")
 }
 
+// sources is the resource that manages the source files and keys of the pool's repositories.
 type sources struct {
-	host    *host.Host
-	layout  layout
-	repos   []*agentv1.Repository
-	mirrors *mirrors
-	client  *fetch.Client
-	broken  error
-	// locked means that the repositories were read when the pool's package lock was resolved, and may be gone by now.
+	host      *host.Host
+	layout    layout
+	repos     []*agentv1.Repository
+	mirrors   *mirrors
+	client    *fetch.Client
+	clientErr error
+	// locked means that the pool installs pinned packages from the Provisionr servers (a package lock). Its repositories are then
+	// configured without being tested, because they were read when the lock was made and may have disappeared since.
 	locked bool
 	// keys caches keys by repository. Those given by URL are absent until read from disk or fetched.
 	keys map[string][]byte
 	// wanted are the repositories whose keys are known; files has their files, and those to be removed.
-	wanted []*wanted
+	wanted []*wantedRepo
 	files  []conffile.File
 }
 
-// wanted is the desired state of a repository.
-type wanted struct {
+// wantedRepo is the desired state of a repository.
+type wantedRepo struct {
 	repo *agentv1.Repository
 	// key and source are its files; shared are keys of other repositories that it needs as well.
 	key, source conffile.File
 	shared      []conffile.File
-	// beside is another source file for the same archive, if any.
-	beside string
+	// overlappingSource is another source file for the same archive, if any.
+	overlappingSource string
 	// err is why the repository cannot be installed.
 	err error
 }
 
-func (w *wanted) files() []conffile.File {
+func (w *wantedRepo) files() []conffile.File {
 	return append([]conffile.File{w.key, w.source}, w.shared...)
 }
 
@@ -144,8 +148,8 @@ func (r *sources) Check(context.Context) (converge.Diff, error) {
 // Apply implements converge.Resource. An unavailable key or archive blocks only its own repository. After a change, the package resource
 // updates the lists.
 func (r *sources) Apply(ctx context.Context) error {
-	if r.broken != nil {
-		return r.broken
+	if r.clientErr != nil {
+		return r.clientErr
 	}
 	if err := r.refresh(); err != nil {
 		return err
@@ -162,13 +166,15 @@ func (r *sources) Apply(ctx context.Context) error {
 		}
 		r.keys[repo.Name] = key
 	}
+	// Render again, to include the repositories whose keys were just fetched.
 	if err := r.refresh(); err != nil {
 		return errors.Join(append(failed, err)...)
 	}
 	return errors.Join(append(failed, r.installReadable(ctx))...)
 }
 
-// FetchFailed implements converge.Fetching. A conflict with another source does not count, because removing that file may be the cure.
+// FetchFailed reports whether an error of Apply is a download failure, which leaves the installed software usable. A conflict with
+// another source is not, because removing that file may fix it.
 func (r *sources) FetchFailed(_ context.Context, err error) bool { return !errs.Is(err, errs.Conflict) }
 
 // keyPath returns the path of a key. apt infers from the extension whether it is armoured (sources.list(5), Signed-By).
@@ -218,10 +224,11 @@ func (r *sources) renderWanted() error {
 		if err != nil {
 			return err
 		}
+		// The key has yet to be fetched.
 		if key == nil {
 			continue
 		}
-		w := &wanted{repo: repo, key: conffile.File{Path: r.keyPath(repo.Name, key), Content: key}}
+		w := &wantedRepo{repo: repo, key: conffile.File{Path: r.keyPath(repo.Name, key), Content: key}}
 		w.source.Path = r.layout.sources + "/" + repo.Name + r.layout.ending
 		if r.layout == aptLayout {
 			r.renderApt(w, others)
@@ -290,7 +297,7 @@ func (r *sources) findStale(files []conffile.File) ([]string, error) {
 	wanted := func(path string) bool {
 		return slices.ContainsFunc(files, func(f conffile.File) bool { return f.Path == path })
 	}
-	waits := func(name string) bool {
+	awaitsKey := func(name string) bool {
 		return slices.ContainsFunc(r.repos, func(repo *agentv1.Repository) bool { return repo.Name == name && r.keys[name] == nil })
 	}
 	keys, err := conffile.List(r.host, r.layout.keys, keyPrefix+"*")
@@ -299,7 +306,7 @@ func (r *sources) findStale(files []conffile.File) ([]string, error) {
 	}
 	for _, name := range keys {
 		bare := strings.TrimSuffix(strings.TrimSuffix(strings.TrimPrefix(name, keyPrefix), ".asc"), ".gpg")
-		if path := r.layout.keys + "/" + name; !wanted(path) && !waits(bare) {
+		if path := r.layout.keys + "/" + name; !wanted(path) && !awaitsKey(bare) {
 			stale = append(stale, path)
 		}
 	}
@@ -309,7 +316,7 @@ func (r *sources) findStale(files []conffile.File) ([]string, error) {
 	}
 	for _, name := range names {
 		path := r.layout.sources + "/" + name
-		if wanted(path) || waits(strings.TrimSuffix(name, r.layout.ending)) {
+		if wanted(path) || awaitsKey(strings.TrimSuffix(name, r.layout.ending)) {
 			continue
 		}
 		content, err := conffile.Read(r.host, path, maxSource)

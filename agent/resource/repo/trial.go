@@ -27,13 +27,16 @@ const (
 
 type file = conffile.File
 
-// installReadable installs the repositories that the package manager can read, and leaves the others unchanged.
+// installReadable writes the source and key files of the pool's repositories, and deletes obsolete files. One bad source can break the
+// package manager, so it first tests each repository in a scratch directory, and then all sources together. A repository that fails its
+// test keeps its current files, and is named in the error.
 func (r *sources) installReadable(ctx context.Context) error {
 	var failed []error
 	var files []file
 	refused := make(map[string]bool)
 	for _, w := range r.wanted {
 		err := w.err
+		// A pool with a package lock installs from the servers, and its repositories may be gone, so they are not tested.
 		if err == nil && !r.locked {
 			err = r.testRepository(ctx, w)
 		}
@@ -41,8 +44,8 @@ func (r *sources) installReadable(ctx context.Context) error {
 			files = append(files, w.files()...)
 			continue
 		}
-		if w.beside != "" {
-			err = fmt.Errorf("%w; %s reads the archive too", err, w.beside)
+		if w.overlappingSource != "" {
+			err = fmt.Errorf("%w; %s reads the archive too", err, w.overlappingSource)
 		}
 		refused[w.repo.Name] = true
 		failed = append(failed, fmt.Errorf("repository %s stays as it was: %w", w.repo.Name, err))
@@ -52,7 +55,7 @@ func (r *sources) installReadable(ctx context.Context) error {
 			files = append(files, f)
 		}
 	}
-	if err := r.testTogether(ctx, files); err != nil {
+	if err := r.checkCompatible(ctx, files); err != nil {
 		return errors.Join(append(failed, err)...)
 	}
 	// Order the writes so that every source has its key, and an old source is removed before its replacement appears.
@@ -82,8 +85,8 @@ func (r *sources) owner(name string) string {
 }
 
 // testRepository tests a repository in isolation with its own key. One already in use is skipped, so that other changes need no network.
-func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
-	if read, err := r.isInstalled(w); err != nil || read {
+func (r *sources) testRepository(ctx context.Context, w *wantedRepo) (err error) {
+	if installed, err := r.isInstalled(w); err != nil || installed {
 		return err
 	}
 	dir := trialDir
@@ -107,7 +110,7 @@ func (r *sources) testRepository(ctx context.Context, w *wanted) (err error) {
 }
 
 // tryDnf tests a repository with signed metadata, and without only if it has no signature. An invalid signature is an error.
-func (r *sources) tryDnf(ctx context.Context, w *wanted, source file, key string) error {
+func (r *sources) tryDnf(ctx context.Context, w *wantedRepo, source file, key string) error {
 	for _, signed := range []bool{true, false} {
 		source.Content, w.source.Content = renderDnf(w.repo, key, signed), renderDnf(w.repo, w.key.Path, signed)
 		if err := conffile.Apply(r.host, &source); err != nil {
@@ -122,11 +125,13 @@ func (r *sources) tryDnf(ctx context.Context, w *wanted, source file, key string
 }
 
 // isInstalled reports whether the repository's key is installed and the current sources cover all of it.
-func (r *sources) isInstalled(w *wanted) (bool, error) {
+func (r *sources) isInstalled(w *wantedRepo) (bool, error) {
 	if key, err := conffile.ReadOptional(r.host, w.key.Path, maxKey); err != nil || !bytes.Equal(key, w.key.Content) {
 		return false, err
 	}
 	source, err := conffile.ReadOptional(r.host, w.source.Path, maxFile)
+	// Comparing the file is enough, except for an existing apt source that differs. That may only mean that components have moved
+	// between it and the machine's other sources, which is checked below.
 	if err != nil || len(source) == 0 || bytes.Equal(source, w.source.Content) || r.layout == dnfLayout {
 		return err == nil && bytes.Equal(source, w.source.Content), err
 	}
@@ -134,11 +139,11 @@ func (r *sources) isInstalled(w *wanted) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	there := append(others, aptsources.Parse(w.source.Path, string(source))...)
+	allSources := append(others, aptsources.Parse(w.source.Path, string(source))...)
 	for _, uri := range w.repo.Uris {
 		for _, suite := range w.repo.Suites {
 			p := part{uri: uri, suite: suite}
-			if !covered(&p, there) || len(missing(w.repo, &p, there)) > 0 {
+			if !covered(&p, allSources) || len(uncoveredComponents(w.repo, &p, allSources)) > 0 {
 				return false, nil
 			}
 		}
@@ -146,16 +151,16 @@ func (r *sources) isInstalled(w *wanted) (bool, error) {
 	return true, nil
 }
 
-// testTogether tests whether apt would accept its sources with our files in place.
-func (r *sources) testTogether(ctx context.Context, files []file) error {
+// checkCompatible calls testTogether, and adds the sources that share an archive to its error.
+func (r *sources) checkCompatible(ctx context.Context, files []file) error {
 	err := testTogether(ctx, r.host, r.layout, files)
 	if err == nil {
 		return nil
 	}
 	var beside []string
 	for _, w := range r.wanted {
-		if w.beside != "" {
-			beside = append(beside, fmt.Sprintf("%s reads an archive of %s", w.source.Path, w.beside))
+		if w.overlappingSource != "" {
+			beside = append(beside, fmt.Sprintf("%s reads an archive of %s", w.source.Path, w.overlappingSource))
 		}
 	}
 	return errs.New(errs.KindOf(err), "the repositories stay as they were: %w; %s", err, strings.Join(beside, ", ")).WithHint("%s", errs.HintOf(err))
@@ -174,6 +179,7 @@ func testTogether(ctx context.Context, h *host.Host, l layout, files []file) (er
 	if err != nil {
 		return err
 	}
+	// Build the future directory of sources in trialDir: links to the files that stay, then copies of the new files.
 	for _, name := range names {
 		there := l.sources + "/" + name
 		if !slices.ContainsFunc(files, func(f file) bool { return f.Path == there }) {

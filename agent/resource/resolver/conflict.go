@@ -14,17 +14,19 @@ import (
 	"github.com/provisionr/provisionr/internal/port"
 )
 
-// rivalPath names the DNS server that was found on the stub's port. The port stays free for it while it restarts or the machine boots.
+// rivalPath stores the name of the DNS server that was found on port 53, so that the agent leaves the port free while that server
+// restarts or the machine boots.
 const rivalPath = conffile.StateDir + "/port-53"
 
 // wildcardServers listen on all addresses unless they are configured otherwise.
 var wildcardServers = []string{"dnsmasq.service", "pdns.service"}
 
-// rival is another DNS server that needs the stub's port.
+// rival is another DNS server that listens on port 53 of all addresses. It conflicts with the relay, the agent's process that serves
+// the cluster's names on port 53 of a loopback address (stub).
 type rival struct {
 	// name is its service, or else its program.
 	name string
-	// listens is false while it is away and expected back.
+	// listens is false if the server is not listening at the moment, but is expected to start.
 	listens bool
 }
 
@@ -47,6 +49,7 @@ func (v *rival) String() string { return v.problem() + ": " + v.remedy() }
 
 // findRival returns the server that the relay would collide with, or nil.
 func (r *resolver) findRival(ctx context.Context) (*rival, error) {
+	// The relay already has the port, or systemd is starting or stopping its socket.
 	if socket, err := r.host.Units.Unit(ctx, RelaySocket); err != nil || socket.Runs() || socket.Changing() {
 		return nil, err
 	}
@@ -67,27 +70,32 @@ func (r *resolver) findRival(ctx context.Context) (*rival, error) {
 	return r.absentRival(ctx, harmless)
 }
 
-// absentRival returns a server that may come back for the port, or nil. The harmless ones are listening on their own addresses.
+// absentRival returns a server that is not listening but is expected to need the port, or nil. harmless lists the servers that listen
+// only on specific addresses.
 func (r *resolver) absentRival(ctx context.Context, harmless []string) (*rival, error) {
-	known, err := r.read(rivalPath)
+	recordedRival, err := r.read(rivalPath)
 	if err != nil {
 		return nil, err
 	}
-	away, isService := known != "" && !slices.Contains(harmless, known), strings.HasSuffix(known, ".service")
-	if away && isService {
-		if u, err := r.host.Units.Unit(ctx, known); err != nil || u.File == "enabled" || u.Runs() || u.Changing() {
-			return &rival{name: known}, err
+	notListening, isService := recordedRival != "" && !slices.Contains(harmless, recordedRival), strings.HasSuffix(recordedRival, ".service")
+	// A recorded service keeps its claim to the port while it is enabled, running, starting or stopping.
+	if notListening && isService {
+		if u, err := r.host.Units.Unit(ctx, recordedRival); err != nil || u.File == "enabled" || u.Runs() || u.Changing() {
+			return &rival{name: recordedRival}, err
 		}
 	}
-	// The rest are guesses, which must not cost a machine the names that it already relies on.
+	// The remaining checks are heuristics. Skip them if the machine already uses the stub, because a wrong guess would break its DNS.
 	if used, err := r.usesStub(ctx); err != nil || used {
 		return nil, err
 	}
-	if away && !isService {
-		return &rival{name: known}, nil
+	// systemd cannot tell whether a program outside any service will return, so assume that it will.
+	if notListening && !isService {
+		return &rival{name: recordedRival}, nil
 	}
-	for _, name := range without(wildcardServers, harmless) {
-		if u, err := r.host.Units.Unit(ctx, name); err != nil || u.File == "enabled" && (u.Active == "inactive" || u.Changing()) {
+	for _, name := range subtract(wildcardServers, harmless) {
+		u, err := r.host.Units.Unit(ctx, name)
+		mayStart := u.File == "enabled" && (u.Active == "inactive" || u.Changing())
+		if err != nil || mayStart {
 			return &rival{name: name}, err
 		}
 	}
@@ -114,7 +122,7 @@ func (r *resolver) claimPort(ctx context.Context) error {
 	return errs.New(errs.Conflict, "%s", v.problem()).WithHint("%s", v.remedy())
 }
 
-// losses names a conflict over the port before the machine is enforced.
+// losses reports a conflict over port 53 in advance, before the agent starts to change the machine.
 func losses(ctx context.Context, _ *desired.State, h *host.Host) ([]string, error) {
 	v, err := (&resolver{host: h}).findRival(ctx)
 	if err != nil || v == nil {

@@ -10,10 +10,11 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// leave takes the stub out of every mechanism, since the machine may have changed from one to another.
+// leave restores name resolution when the machine leaves its cluster. It removes the stub (the agent's DNS server on loopback) from the
+// configuration of every supported resolver, because the machine may have switched between them.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
 	r := &resolver{host: h}
-	f, err := r.facts(ctx)
+	f, err := r.readFacts(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -27,36 +28,40 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 	}
 	err = errors.Join(
 		r.restoreConf(f),
-		removeDropIn(dropInPath, unit, f.resolvedRuns),
+		removeDropIn(dropInPath, resolvedUnit, f.resolvedRuns),
 		removeDropIn(managerConf, managerUnit, f.managerRuns),
 		r.removeLines(ctx, f),
 	)
 	if err != nil {
 		return "", err // The machine may still need the relay.
 	}
-	after, err := r.facts(ctx)
+	after, err := r.readFacts(ctx)
 	if err != nil {
 		return "", err
 	}
 	return lostSearchNote(f.conf, after.conf), r.removeRelay(ctx)
 }
 
-// lostSearchNote names the search domains that ended when resolv.conf went back to the program that generates it.
+// lostSearchNote returns a message about the search domains that were lost when another program took over resolv.conf again, or "".
 func lostSearchNote(before, after string) string {
-	lost := without(searchDomains(before), append(searchDomains(after), "."))
+	lost := subtract(searchDomains(before), append(searchDomains(after), "."))
+	// Report a loss only if the previous file was the agent's, which plainConf's header shows.
 	if len(lost) == 0 || !strings.HasPrefix(before, string(plainConf(""))) {
 		return ""
 	}
 	return "another program writes " + confPath + " again: add these search domains to its settings: " + strings.Join(lost, " ")
 }
 
-// restoreConf restores resolv.conf. If the machine was given other servers meanwhile, as by DHCP, it gets those instead of the original's.
-// Changes to the search list and the options stay too.
+// restoreConf restores /etc/resolv.conf from the agent's backup (conffile.GiveBack), or only discards the backup (conffile.Forget) if
+// another program has rewritten the file. If the machine has received other name servers since the backup, for example by DHCP, the
+// file lists the new servers. Edits to the search list and the options are preserved too.
 func (r *resolver) restoreConf(f facts) error {
-	kept := conffile.Kept(r.host, confPath)
-	if f.target == stubLink && kept && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
+	hasBackup := conffile.HasBackup(r.host, confPath)
+	// The agent pointed the link at systemd-resolved's stub file. Restore the original link.
+	if f.target == stubLink && hasBackup && conffile.IsLink(r.host, conffile.KeptPath(confPath)) {
 		return conffile.GiveBack(r.host, confPath)
 	}
+	// plainConf("") is the header with which the agent's own resolv.conf begins.
 	rest, ours := strings.CutPrefix(f.conf, string(plainConf("")))
 	if !ours {
 		return conffile.Forget(r.host, confPath)
@@ -73,12 +78,15 @@ func (r *resolver) restoreConf(f facts) error {
 	for server := range strings.FieldsSeq(recorded) {
 		servers += "nameserver " + server + "\n"
 	}
-	current := len(without(nameservers(servers), nameservers(string(original.Content)))) == 0
+	serversUnchanged := len(subtract(nameservers(servers), nameservers(string(original.Content)))) == 0
 	unedited := string(plainConf(string(original.Content))) == f.conf
+	backupIsCurrent := serversUnchanged && unedited
 	switch {
-	case kept && (original.Link != "" || current && unedited):
+	// A link leads to a file that another program keeps current, so it can always be restored.
+	case hasBackup && (original.Link != "" || backupIsCurrent):
 		return conffile.GiveBack(r.host, confPath)
-	case kept && current:
+	// Only the search list or options were edited. Combine them with the backup's servers and comments.
+	case hasBackup && serversUnchanged:
 		servers = withoutSettings(string(original.Content))
 	}
 	return conffile.Rewrite(r.host, confPath, []byte(servers+rest))
@@ -102,5 +110,5 @@ func (r *resolver) removeLines(ctx context.Context, f facts) error {
 			files = append(files, conffile.File{Path: edit.path, Content: []byte(before + after)})
 		}
 	}
-	return conffile.NewSet(r.host, "leave-resolvconf", files...).Apply(func() error { return r.update(ctx) })
+	return conffile.NewSet(r.host, "leave-resolvconf", files...).Apply(func() error { return r.runResolvconf(ctx) })
 }

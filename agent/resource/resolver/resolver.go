@@ -23,11 +23,11 @@ import (
 const UpstreamsPath = conffile.UpstreamsPath
 
 const (
-	confPath   = "/etc/resolv.conf"
-	uplinkPath = "/run/systemd/resolve/resolv.conf"
-	stubLink   = "../run/systemd/resolve/stub-resolv.conf"
-	dropInPath = "/etc/systemd/resolved.conf.d/provisionr.conf"
-	unit       = "systemd-resolved.service"
+	confPath     = "/etc/resolv.conf"
+	uplinkPath   = "/run/systemd/resolve/resolv.conf"
+	stubLink     = "../run/systemd/resolve/stub-resolv.conf"
+	dropInPath   = "/etc/systemd/resolved.conf.d/provisionr.conf"
+	resolvedUnit = "systemd-resolved.service"
 
 	managerDir   = "/run/NetworkManager"
 	managerUnit  = "NetworkManager.service"
@@ -56,6 +56,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	return []converge.Resource{&resolver{host: h, state: s, zones: zones}}
 }
 
+// resolver is the resource that routes the machine's queries for the cluster's zones to the stub, the agent's DNS server on loopback.
 type resolver struct {
 	host  *host.Host
 	state *desired.State
@@ -68,25 +69,25 @@ func (r *resolver) Name() string { return "resolver/system" }
 // Triggers implements converge.Triggered.
 func (r *resolver) Triggers() []converge.Trigger {
 	all := resource.OnFiles(confPath, uplinkPath, dropInPath, UpstreamsPath, managerConf, headPath, settingsPath)
-	for _, name := range append([]string{unit, RelaySocket}, wildcardServers...) {
+	for _, name := range append([]string{resolvedUnit, RelaySocket}, wildcardServers...) {
 		all = append(all, converge.Trigger{Kind: converge.OnUnit, Name: name})
 	}
 	return all
 }
 
-// plan holds the steps required on a machine with these facts.
+// plan lists the changes that the machine's resolver configuration needs.
 type plan struct {
 	// record is the file of upstreams; nil where none are known.
 	record *conffile.File
-	// quiet are files that change without a reload, in order.
-	quiet []conffile.File
+	// noReloadFiles are files that change without a reload, in order.
+	noReloadFiles []conffile.File
 	// settings holds the configuration of the resolver or of the program that writes resolv.conf, if any. A reload applies it.
 	settings *conffile.Set
 	reload   func(ctx context.Context) error
 	// stale means that this configuration was written but is not in effect.
 	stale string
-	// needed is a zone whose route is worth a restart of systemd-resolved.
-	needed string
+	// neededZone, if set, is a zone that the machine uses and that systemd-resolved must be restarted to route.
+	neededZone string
 	// conf is /etc/resolv.conf, or nil if another program writes it.
 	conf *conffile.File
 	// relink says that /etc/resolv.conf must lead to systemd-resolved.
@@ -94,12 +95,12 @@ type plan struct {
 }
 
 func (r *resolver) plan(ctx context.Context) (*plan, error) {
-	f, err := r.facts(ctx)
+	f, err := r.readFacts(ctx)
 	if err != nil {
 		return nil, err
 	}
 	m := detect(f)
-	p := &plan{relink: m == resolvedAround}
+	p := &plan{relink: m == resolvedBypassed}
 	if up := upstreams(f, m); len(up) > 0 {
 		var b strings.Builder
 		for _, a := range up {
@@ -111,31 +112,34 @@ func (r *resolver) plan(ctx context.Context) (*plan, error) {
 		p.settings = conffile.NewSet(r.host, "resolver", conffile.File{Path: path, Content: content})
 	}
 	switch m {
-	case resolved, resolvedAround:
+	case resolved, resolvedBypassed:
 		if err := r.planRoutes(p, f); err != nil {
 			return nil, err
 		}
 	case networkManager:
-		configure(managerConf, []byte(leaveConf))
+		configure(managerConf, []byte(unmanagedConf))
 		p.reload = func(ctx context.Context) error { return r.host.Units.ReloadOrRestart(ctx, managerUnit) }
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	case debianResolvconf:
 		configure(headPath, conffile.WithLine(f.head, headLine))
-		p.reload = r.update
+		p.reload = r.runResolvconf
 	case openresolv:
 		configure(settingsPath, conffile.WithLine(f.settings, settingsLine))
-		p.reload = r.update
+		p.reload = r.runResolvconf
 	default:
 		p.conf = &conffile.File{Path: confPath, Content: plainConf(f.conf), Keep: true}
 	}
-	if servers := nameservers(f.conf); (m == debianResolvconf || m == openresolv) && (len(servers) == 0 || servers[0] != stub) {
+	servers := nameservers(f.conf)
+	usesResolvconf := m == debianResolvconf || m == openresolv
+	stubIsFirst := len(servers) > 0 && servers[0] == stub
+	if usesResolvconf && !stubIsFirst {
 		p.stale = confPath + ": does not have " + stub.String() + " as its first server"
 	}
 	return p, nil
 }
 
-// update runs resolvconf to regenerate resolv.conf.
-func (r *resolver) update(ctx context.Context) error {
+// runResolvconf runs resolvconf to regenerate resolv.conf.
+func (r *resolver) runResolvconf(ctx context.Context) error {
 	_, err := command.Run(ctx, r.host, host.Command{Path: "resolvconf", Args: []string{"-u"}})
 	return err
 }
@@ -176,16 +180,17 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale, relay)...)}, err
 }
 
-// Interrupts implements converge.Interrupting. Setting the resolver up and repairing it wait for no turn.
+// Interrupts describes the restart of systemd-resolved that a new zone needs, or returns "". The agent defers that restart until the
+// servers permit an interruption. The initial setup and repairs are not deferred.
 func (r *resolver) Interrupts(ctx context.Context) (string, error) {
 	p, err := r.plan(ctx)
-	if err != nil || p.needed == "" {
+	if err != nil || p.neededZone == "" {
 		return "", err
 	}
-	return "restart " + unit + ": this machine now uses the zone " + p.needed, nil
+	return "restart " + resolvedUnit + ": this machine now uses the zone " + p.neededZone, nil
 }
 
-// ApplyRest implements converge.Divisible.
+// ApplyRest applies everything except the restart that Interrupts reports.
 func (r *resolver) ApplyRest(ctx context.Context) error { return r.apply(ctx, false) }
 
 // Apply implements converge.Resource.
@@ -206,15 +211,17 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 	if err := r.claimPort(ctx); err != nil {
 		return err
 	}
-	if err := conffile.NewSet(r.host, "resolver-zones", p.quiet...).Apply(nil); err != nil {
+	if err := conffile.NewSet(r.host, "resolver-zones", p.noReloadFiles...).Apply(nil); err != nil {
 		return err
 	}
-	if p.settings != nil && (mayInterrupt || p.needed == "") {
+	// Settings for a new zone restart systemd-resolved, so they wait until an interruption is permitted.
+	if p.settings != nil && (mayInterrupt || p.neededZone == "") {
 		reloaded := false
 		err := p.settings.Apply(func() error {
 			reloaded = true
 			return p.reload(ctx)
 		})
+		// The settings were already written but are not in effect, so reload anyway.
 		if err == nil && p.stale != "" && !reloaded {
 			err = p.reload(ctx)
 		}
@@ -236,9 +243,9 @@ func (r *resolver) apply(ctx context.Context, mayInterrupt bool) error {
 	return nil
 }
 
-func (r *resolver) facts(ctx context.Context) (facts, error) {
+func (r *resolver) readFacts(ctx context.Context) (facts, error) {
 	var f facts
-	for name, runs := range map[string]*bool{unit: &f.resolvedRuns, managerUnit: &f.managerRuns} {
+	for name, runs := range map[string]*bool{resolvedUnit: &f.resolvedRuns, managerUnit: &f.managerRuns} {
 		if name == managerUnit && !conffile.Exists(r.host, managerDir) {
 			continue // it has not run since the boot
 		}
@@ -249,7 +256,7 @@ func (r *resolver) facts(ctx context.Context) (facts, error) {
 		*runs = u.Runs()
 	}
 	if f.resolvedRuns {
-		f.displaced = displaced(r.earlierSettings())
+		f.displaced = serversToReplace(r.earlierSettings())
 	}
 	dir, base, err := conffile.Parent(r.host, confPath, false)
 	if err != nil {

@@ -11,7 +11,9 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 )
 
-// Interrupts implements converge.Interrupting. A new service waits for pending stops and restarts, since it may need their ports.
+// Interrupts describes the stop or restart that Apply would cause, such as "restart web.service: changed since its start:
+// /etc/web.conf", or returns "". The agent defers such a change until the servers permit it. A service that has never run reports the
+// pending stops and restarts of other services instead, so that it waits for them, since it may need their ports.
 func (s *service) Interrupts(ctx context.Context) (string, error) {
 	fresh, err := s.New(ctx)
 	if err != nil || !fresh {
@@ -27,11 +29,11 @@ func (s *service) Interrupts(ctx context.Context) (string, error) {
 	return what, err
 }
 
-// peers holds the resources of all listed and unlisted services.
+// peers gives each service access to the pool's other services, and to the resource that cleans up after removed services.
 type peers struct {
 	unlisted *unlisted
 	services []*service
-	// order is set once it is known for all services.
+	// order caches the start order, once it is known for all services.
 	order *unitOrder
 }
 
@@ -39,7 +41,7 @@ type peers struct {
 func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 	for _, other := range p.services {
 		unwritten := other.want.Content != nil && !conffile.Exists(other.host, contentPath(other.want.Name))
-		if !unwritten || other.broken != nil || other.startupPending(ctx) {
+		if !unwritten || other.renderErr != nil || other.startupPending(ctx) {
 			continue
 		}
 		u, err := other.host.Units.Unit(ctx, other.want.Name)
@@ -59,7 +61,7 @@ func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 
 // ownInterruption describes the pending stop or restart of this service, or of a template's instances.
 func (s *service) ownInterruption(ctx context.Context) (string, error) {
-	if s.broken != nil {
+	if s.renderErr != nil {
 		return "", nil
 	}
 	if host.IsTemplate(s.want.Name) {
@@ -73,38 +75,42 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 		return "", nil
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
+	// Starting a unit interrupts nothing, except for a socket whose service is running: that service must be restarted.
 	if err == nil && !u.Runs() && s.want.Running {
-		behind, err := s.socketService(ctx)
-		if err != nil || behind == "" {
+		activatedService, err := s.socketService(ctx)
+		if err != nil || activatedService == "" {
 			return "", err
 		}
-		return starts.Restart([]string{behind}, s.want.Name+" starts before it"), nil
+		return starts.Restart([]string{activatedService}, s.want.Name+" starts before it"), nil
 	}
+	// A stopped unit has nothing to interrupt, and neither has a timer or path unit (!Serves).
 	if err != nil || !u.Runs() || !starts.Serves(s.want.Name) {
 		return "", err
 	}
 	if !s.want.Running {
+		// An idle unit, such as a oneshot at work, is left to finish.
 		if s.idle(u) {
 			return "", nil
 		}
 		return "stop " + s.want.Name + ": the manifest lists it as stopped", nil
 	}
-	if s, err = s.inEffect(); err != nil {
+	if s, err = s.withTrial(); err != nil {
 		return "", err
 	}
-	is, _, lookErr := s.look(ctx, u)
+	current, _, lookErr := s.assess(ctx, u)
 	why, whyErr := s.outdatedAfter(ctx, u)
-	// A change that has begun is completed even if the machine has lost its turn.
-	is.turn, err = s.starts.Begun(s.want.Name, s.watched)
-	is.outdated = why != ""
-	if err := errors.Join(lookErr, whyErr, err); err != nil || !decide(is).has(awaitTurn) {
+	// A change that has begun is completed even if the machine has lost its turn, which is its permission to interrupt services.
+	current.turn, err = s.starts.Begun(s.want.Name, s.watched)
+	current.outdated = why != ""
+	if err := errors.Join(lookErr, whyErr, err); err != nil || !decide(current).has(awaitTurn) {
 		return "", err
 	}
 	return starts.Restart([]string{s.want.Name}, why), nil
 }
 
-// outdatedAfter is like outdated, but for the time when the unit's own files have been written.
+// outdatedAfter returns why the unit will need a restart once its own unit files have been written, or "".
 func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error) {
+	// A restart is already due, after a rollback or after a restart that left the old processes running.
 	if s.trial.RestartOwed || conffile.Exists(s.host, s.survivorsPath()) {
 		return s.outdated(ctx, u)
 	}
@@ -116,11 +122,11 @@ func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error
 	if err != nil || len(changed) > 0 {
 		return "changed since its start: " + strings.Join(changed, ", "), err
 	}
-	gone, err := s.code.Replaced(ctx, u)
-	if err != nil || gone == "" {
+	replacedFile, err := s.code.Replaced(ctx, u)
+	if err != nil || replacedFile == "" {
 		return "", err
 	}
-	return gone + " was replaced", nil
+	return replacedFile + " was replaced", nil
 }
 
 // New implements converge.Newcomer: a unit is new if it is not running and the agent has never started it.
@@ -140,7 +146,7 @@ func (s *service) hashAfter() (map[string]string, error) {
 		return nil, err
 	}
 	for _, unit := range s.units {
-		files, err := s.unitFiles(unit)
+		files, err := s.unrejectedUnitFiles(unit)
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +159,7 @@ func (s *service) hashAfter() (map[string]string, error) {
 	return now, nil
 }
 
-// Interrupts implements converge.Interrupting.
+// Interrupts names the running units that Apply would stop because they have left the manifest, or returns "".
 func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
 	found, err := l.find()
 	if err != nil {

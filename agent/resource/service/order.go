@@ -14,11 +14,13 @@ import (
 // stampDir has a file NAME.ran for each command, which gets new content with each successful run.
 const stampDir = conffile.StateDir + "/commands/"
 
+// isStamp reports whether a path is a stamp: a file that the agent changes to trigger a restart after a command or an account change.
 func isStamp(path string) bool {
 	return strings.HasPrefix(path, stampDir) || strings.HasPrefix(path, starts.AccountStamps)
 }
 
-// followCommands orders the service after the commands that precede it, and has it restarted by those that name it.
+// followCommands orders the service after the manifest's commands that precede it. If a command lists the service in Before, each
+// successful run of the command also restarts the service.
 func (s *service) followCommands(commands []*agentv1.Command) {
 	s.prerequisites = slices.Clone(s.prerequisites)
 	for _, c := range commands {
@@ -32,10 +34,10 @@ func (s *service) followCommands(commands []*agentv1.Command) {
 	}
 }
 
-// Baseline implements converge.Baselined.
+// Baseline records the state of the unit's files and program before a desired state is applied, so that later changes can be detected.
 func (s *service) Baseline() error { return errors.Join(s.starts.Baseline(s.want), s.code.Baseline()) }
 
-// Follows implements converge.Following.
+// Follows implements converge.Following. It returns the listed services that systemd's After= and Before= put before this one.
 func (s *service) Follows(ctx context.Context) ([]string, error) {
 	if !s.want.Running || len(s.peers.services) == 1 {
 		return nil, nil
@@ -60,8 +62,8 @@ func (s *service) Follows(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Regardless implements converge.Protecting. These kinds replace code, so the restart belongs in their turn, but their failure must not
-// keep a service down.
+// Regardless returns the kinds of resources that come before the service, but whose failure must not keep it from starting.
+// Reinstallations and upgrades come first because they replace code, so that the service restarts in the same interruption.
 func (s *service) Regardless() []string { return []string{"reinstall", "upgrade"} }
 
 // After implements converge.Ordered.

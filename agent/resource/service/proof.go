@@ -24,14 +24,15 @@ var proofs = []prove.Proof{{
 	},
 }}
 
-// judge proves that the pool's services are as desired and stay up. Of several failures it reports the gravest.
+// judge checks that the pool's services are in the desired state and stay up. It combines the outcome of the agent's last attempt to
+// apply the desired state (p.Run) with each unit's current health, and reports the most severe failure.
 func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 	v := p.Resources("services", "service", "daemon", "timer")
 	last, err := p.Run()
 	if err != nil {
 		return v
 	}
-	// Finding the cause of a failure may take longer than the other proofs have. The monitor sets its own limit.
+	// Diagnosing a failure may exceed the proofs' deadline, so drop that deadline. The monitor has its own timeout.
 	ctx, monitor := context.WithoutCancel(ctx), p.State.Monitor(p.Host)
 	var reloaded []string
 	allUp := true
@@ -43,10 +44,12 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 			reloaded = append(reloaded, want.GetName())
 		}
 		status, err := monitor.Look(ctx, want.GetName())
+		// An error from systemd does not replace a failure that has already been diagnosed.
 		if err != nil && v.Failure == nil {
 			return prove.Unprovable(v.Expected, prove.FirstLine(err.Error()), "see whether systemd answers on the machine")
 		}
 		resource := "service/" + want.GetName()
+		// The agent has not yet had the chance to start this unit, so being down is not its failure.
 		if status.Unstarted && !reached(last, resource) {
 			continue
 		}
@@ -54,8 +57,10 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		if status.Failure == nil {
 			continue
 		}
-		// A change that waits for its turn has no failure. It will be excused, and must not take a failure with it.
-		if v.Failure == nil && !prove.Failing(last, "service") || vitals.Graver(status.Failure.Kind, v.Failure.GetKind()) {
+		// v may have failed only because a change is waiting for permission to restart a unit. Package prove disregards such a failure
+		// (see Proof.Waits), so a real failure of a unit must replace it.
+		noFailureYet := v.Failure == nil && !prove.Failing(last, "service")
+		if noFailureYet || vitals.MoreSevere(status.Failure.Kind, v.Failure.GetKind()) {
 			v = prove.FailedWith(v.Expected, status.Failure.Of(resource))
 		}
 	}
@@ -63,16 +68,18 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		v.Found = "running, but nothing confirms that the last reload took effect: " + strings.Join(reloaded, ", ")
 		v.Remedy = "give the service a `confirm` command that asks the program, or name the files in restartOn"
 	}
+	// StillServes tells the servers that the proof has failed although every service is up.
 	v.StillServes = allUp && v.State == agentv1.ProofState_PROOF_STATE_FAILED
-	return noteLacks(ctx, p, v)
+	return adviseUnappliedSettings(ctx, p, v)
 }
 
-// steadilyUp reports whether a unit and its parts are up, and have been for long enough to count on them. A timer's job may have failed.
+// steadilyUp reports whether a unit and its parts have been up for long enough to be considered stable. It ignores a failed job of a
+// timer.
 func steadilyUp(status vitals.Status) bool {
 	return !status.Shaky && (status.Failure == nil || status.Failure.Kind == agentv1.FailureKind_FAILURE_KIND_JOB)
 }
 
-// reached reports whether a run has dealt with a resource, instead of predating or deferring it.
+// reached reports whether a convergence run included the resource and did not defer it.
 func reached(run *converge.Run, resource string) bool {
 	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool { return o.Resource == resource && !o.Deferred() })
 }

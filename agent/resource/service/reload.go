@@ -22,12 +22,14 @@ func OnlyReloads(diff string) bool {
 	return strings.HasPrefix(diff, reloadDue) && !strings.Contains(diff, "\n")
 }
 
-// pendingReload says why the unit must be reloaded, or "". One that systemd is starting or stopping is judged after that.
+// pendingReload returns why the unit must be reloaded, or "": a file in the manifest's reloadOn has changed, a rollback (recorded in
+// s.trial) has restored earlier files, or the confirm command has not verified the last reload. It returns "" while systemd is starting
+// or stopping the unit.
 func (s *service) pendingReload(ctx context.Context, u host.Unit) (string, error) {
 	if u.Changing() {
 		return "", nil
 	}
-	switch files, err := s.unread(); {
+	switch files, err := s.changedSinceLoad(); {
 	case err != nil:
 		return "", err
 	case len(files) > 0:
@@ -40,8 +42,8 @@ func (s *service) pendingReload(ctx context.Context, u host.Unit) (string, error
 	return "", nil
 }
 
-// unread returns the hashes of the files that have changed since the unit was started or reloaded with them.
-func (s *service) unread() (map[string]string, error) {
+// changedSinceLoad returns the hashes of the files that have changed since the unit was started or reloaded with them.
+func (s *service) changedSinceLoad() (map[string]string, error) {
 	loaded, err := starts.Loaded(s.host, s.want.Name)
 	if err != nil {
 		return nil, err
@@ -58,7 +60,7 @@ func (s *service) unread() (map[string]string, error) {
 	return now, err
 }
 
-// Reloads implements converge.Reloading.
+// Reloads describes the reload that Apply would perform, for display in a preview, or returns "".
 func (s *service) Reloads(ctx context.Context) (string, error) {
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	if err != nil || !u.Runs() || !s.want.Running {
@@ -70,7 +72,8 @@ func (s *service) Reloads(ctx context.Context) (string, error) {
 	return starts.Reload([]string{s.want.Name}, "it has yet to read its files"), nil
 }
 
-// canReload reports whether the unit can reload, or need not. The reload itself reports an error.
+// canReload reports whether the unit supports reloading or has no reloadOn files. It returns true after an error, which the reload
+// itself then reports.
 func (s *service) canReload(ctx context.Context) bool {
 	if len(s.want.ReloadOn) == 0 {
 		return true
@@ -87,34 +90,38 @@ func (s *service) cannotReload() error {
 	}
 }
 
-// reload reloads the unit, and records its files as taken or as suspect.
+// reload reloads the unit. It records the unit's files as loaded on success, and as the suspected cause on failure.
 func (s *service) reload(ctx context.Context) error {
 	files, hashErr := starts.Hash(s.host, s.want.ReloadOn)
-	unread, unreadErr := s.unread()
+	changedFiles, unreadErr := s.changedSinceLoad()
 	d, err := s.host.Units.Inspect(ctx, s.want.Name)
 	if err := errors.Join(hashErr, unreadErr, err); err != nil {
 		return err
 	}
-	err = s.reloadFamily(ctx, d)
+	err = s.reloadAndConfirm(ctx, d)
 	switch {
+	// The unit was reloaded with its restored files after a rollback, so there is no new change to blame or to confirm.
 	case s.fellBack:
+	// Blame the changed files, or all reloadOn files if none has changed.
 	case err != nil:
-		if s.trial.Suspects = unread; len(unread) == 0 {
+		s.trial.Suspects = changedFiles
+		if len(changedFiles) == 0 {
 			s.trial.Suspects = files
 		}
 		err = errors.Join(err, s.saveTrial())
 	default:
+		// Without a confirm command, record that nothing has verified this reload. With one, remove that record.
 		note := conffile.File{Path: unconfirmedDir + s.want.Name, Content: []byte(d.Invocation), Absent: s.want.Confirm != ""}
 		err = conffile.Apply(s.host, &note)
 	}
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.forgetRestarts(files), starts.PutLoaded(s.host, s.want.Name, files), s.took())
+	return errors.Join(s.forgetRestarts(files), starts.PutLoaded(s.host, s.want.Name, files), s.recordFilesLoaded())
 }
 
-// reloadFamily reloads the unit and those that it passes a reload on to, and has that confirmed.
-func (s *service) reloadFamily(ctx context.Context, d host.Detail) error {
+// reloadAndConfirm reloads the unit and the units to which it propagates reloads, and then runs the service's confirm command, if any.
+func (s *service) reloadAndConfirm(ctx context.Context, d host.Detail) error {
 	asked, before := time.Now(), s.host.Processes(d.Group)
 	// systemd reloads the parts of a wrapper such as postgresql.service itself, but neither waits for them nor tells how they fared.
 	for _, unit := range append([]string{s.want.Name}, d.ReloadsToo...) {
@@ -144,7 +151,8 @@ func (s *service) reloadUnit(ctx context.Context, unit string) error {
 	return nil
 }
 
-// forgetRestarts keeps files that have moved from restartOn to reloadOn from restarting the unit when they leave the manifest.
+// forgetRestarts removes the given reloadOn files from the record of files that the unit was started with. Otherwise a file that was
+// moved from restartOn to reloadOn would still restart the unit when it leaves the manifest.
 func (s *service) forgetRestarts(files map[string]string) error {
 	known, err := s.starts.Units()
 	if err != nil || known[s.want.Name] == nil {

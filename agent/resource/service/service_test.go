@@ -23,6 +23,7 @@ func resource(h *host.Host, want *agentv1.Service) converge.Resource {
 	return service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{want}}}, h)[1]
 }
 
+// Each case gives the desired running and enabled settings, the unit's actual state, and the expected diff and systemd jobs.
 func TestConverge(t *testing.T) {
 	for _, c := range []struct {
 		name             string
@@ -31,24 +32,30 @@ func TestConverge(t *testing.T) {
 		diff             string
 		log              []string
 	}{
-		{"as wanted", true, true, host.Unit{Load: "loaded", Active: "active", File: "enabled"}, "", nil},
-		{"down", true, true, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"}, "is inactive, wanted running", []string{"start " + unit}},
-		{"failed", true, true, host.Unit{Load: "loaded", Active: "failed", File: "enabled"}, "is failed, wanted running", []string{"start " + unit}},
-		{"not at boot", true, true, host.Unit{Load: "loaded", Active: "active", File: "disabled"}, "is disabled, wanted enabled", []string{"enable " + unit}},
-		{"at the next boot no more", true, true, host.Unit{Load: "loaded", Active: "active", File: "enabled-runtime"}, "is enabled-runtime, wanted enabled", []string{"enable " + unit}},
-		{"both", true, true, host.Unit{Load: "loaded", Active: "inactive", File: "disabled"}, "is inactive, wanted running\nis disabled, wanted enabled", []string{"enable " + unit, "start " + unit}},
-		{"static", true, true, host.Unit{Load: "loaded", Active: "active", File: "static"}, "", nil},
-		{"to stop", false, false, host.Unit{Load: "loaded", Active: "active", File: "enabled"}, "is active, wanted stopped\nis enabled, wanted not enabled", []string{"stop " + unit, "disable " + unit}},
-		{"stopped", false, false, host.Unit{Load: "loaded", Active: "failed", File: "masked"}, "", nil},
-		{"stopped, but at boot", false, true, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"}, "", nil},
-		{"not there and not wanted", false, false, host.Unit{Load: "not-found", Active: "inactive"}, "", nil},
+		{name: "as wanted", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "enabled"}},
+		{name: "down", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "inactive", File: "enabled"},
+			diff: "is inactive, wanted running", log: []string{"start " + unit}},
+		{name: "failed", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "failed", File: "enabled"},
+			diff: "is failed, wanted running", log: []string{"start " + unit}},
+		{name: "disabled", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "disabled"},
+			diff: "is disabled, wanted enabled", log: []string{"enable " + unit}},
+		{name: "enabled until reboot", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "enabled-runtime"},
+			diff: "is enabled-runtime, wanted enabled", log: []string{"enable " + unit}},
+		{name: "down and disabled", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "inactive", File: "disabled"},
+			diff: "is inactive, wanted running\nis disabled, wanted enabled", log: []string{"enable " + unit, "start " + unit}},
+		{name: "static", running: true, enabled: true, unit: host.Unit{Load: "loaded", Active: "active", File: "static"}},
+		{name: "to stop", unit: host.Unit{Load: "loaded", Active: "active", File: "enabled"},
+			diff: "is active, wanted stopped\nis enabled, wanted not enabled", log: []string{"stop " + unit, "disable " + unit}},
+		{name: "stopped", unit: host.Unit{Load: "loaded", Active: "failed", File: "masked"}},
+		{name: "stopped, but at boot", enabled: true, unit: host.Unit{Load: "loaded", Active: "inactive", File: "enabled"}},
+		{name: "not there and not wanted", unit: host.Unit{Load: "not-found", Active: "inactive"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			h, _, u := hosttest.New(t)
 			u.Set(unit, c.unit)
 			r := resource(&h, &agentv1.Service{Name: unit, Running: c.running, Enabled: c.enabled})
 			if d, err := r.Check(t.Context()); err != nil || d.Text != c.diff {
-				t.Errorf("before: %q, %v", d.Text, err)
+				t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, c.diff)
 			}
 			if c.diff == "" {
 				return
@@ -57,10 +64,10 @@ func TestConverge(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after: %q, %v", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 			}
 			if got := u.Log(); !slices.Equal(got, c.log) {
-				t.Errorf("units: %q", got)
+				t.Errorf("units: %q, want %q", got, c.log)
 			}
 		})
 	}
@@ -77,54 +84,54 @@ func TestRestartsWhenAFileChanged(t *testing.T) {
 		}
 	}
 	want := &agentv1.Service{Name: unit, Running: true, Enabled: true, RestartOn: []string{"/etc/zoo.cfg", "/etc/none"}}
-	settle := func(action string) {
+	expectJob := func(action string) {
 		t.Helper()
 		before := len(u.Log())
 		r := resource(&h, want) // as after a restart of the agent
 		d, err := r.Check(t.Context())
 		if err != nil || d.Empty() != (action == "") {
-			t.Errorf("before: %q, %v", d.Text, err)
+			t.Errorf("Check before Apply = %q, %v, want a diff: %t", d.Text, err, action != "")
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("after: %q, %v", d.Text, err)
+			t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
 		}
 		if got := strings.Join(u.Log()[before:], ", "); got != action {
 			t.Errorf("units: %q, want %q", got, action)
 		}
 	}
 	write("a")
-	settle("start " + unit)
-	settle("")
+	expectJob("start " + unit)
+	expectJob("")
 	write("b")
-	settle("restart " + unit)
+	expectJob("restart " + unit)
 	write("b")
-	settle("")
-	// A file that the manifest has no more may be another than the one that the unit was started with.
+	expectJob("")
+	// A file that has left the manifest causes one last restart if it differs from the content that the unit was started with.
 	want.RestartOn = nil
-	settle("")
+	expectJob("")
 	write("c")
-	settle("restart " + unit)
+	expectJob("restart " + unit)
 	write("d")
-	settle("")
+	expectJob("")
 	want.RestartOn = []string{"/etc/zoo.cfg"}
-	settle("restart " + unit)
-	// A record that was torn makes the unit restart once more.
+	expectJob("restart " + unit)
+	// A corrupt record makes the unit restart once more.
 	if err := os.WriteFile(filepath.Join(h.Root, "var/lib/provisionr-agent/restarts.json"), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	settle("restart " + unit)
+	expectJob("restart " + unit)
 }
 
 func TestUnitThatDoesNotExist(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	r := resource(&h, &agentv1.Service{Name: unit, Running: true})
 	if d, err := r.Check(t.Context()); err != nil || d.Text != "unit does not exist" {
-		t.Errorf("check: %q, %v", d.Text, err)
+		t.Errorf("check: %q, %v, want: unit does not exist", d.Text, err)
 	}
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
-		t.Errorf("apply: %v", err)
+		t.Errorf("apply: %v, want NotFound with a hint", err)
 	}
 }

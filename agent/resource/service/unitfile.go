@@ -33,7 +33,7 @@ func unitFiles(h *host.Host, want *agentv1.Service) ([]conffile.File, error) {
 	content := conffile.File{Path: contentPath(want.Name), Content: []byte(header + want.GetContent()), Absent: want.Content == nil || want.Masked, Keep: !want.Masked}
 	if content.Absent {
 		// The link that masks a unit is not ours.
-		ours, err := systemdunit.Begins(h, content.Path, header)
+		ours, err := systemdunit.FileStartsWith(h, content.Path, header)
 		if err != nil || !ours {
 			return files, err
 		}
@@ -41,7 +41,8 @@ func unitFiles(h *host.Host, want *agentv1.Service) ([]conffile.File, error) {
 	return append(files, content), nil
 }
 
-// watched returns the files whose change restarts the unit: restartOn, its account's stamp, its own and its template's.
+// watched returns the files whose change restarts the unit: the manifest's restartOn files, a marker file that the agent updates when
+// the unit's account changes, and the unit files and drop-ins of the unit and its template.
 func watched(want *agentv1.Service, units []*agentv1.Service) []string {
 	files := append(slices.Clone(want.RestartOn), starts.AccountStamps+want.Name)
 	for _, unit := range units {
@@ -70,8 +71,9 @@ func splitName(unit string) (base, ending string) {
 	return strings.TrimSuffix(unit, ext), strings.TrimPrefix(ext, ".")
 }
 
-// unitFiles returns the desired files of the unit or its template, without those that a unit has rejected.
-func (s *service) unitFiles(of *agentv1.Service) ([]conffile.File, error) {
+// unrejectedUnitFiles returns the desired files of the unit or its template. It omits files whose change was rolled back because a unit failed
+// with it.
+func (s *service) unrejectedUnitFiles(of *agentv1.Service) ([]conffile.File, error) {
 	files, err := unitFiles(s.host, of)
 	return slices.DeleteFunc(files, func(f conffile.File) bool {
 		_, refused := errors.AsType[*converge.Refusal](s.pool.Refusal(f.Path))
@@ -79,15 +81,15 @@ func (s *service) unitFiles(of *agentv1.Service) ([]conffile.File, error) {
 	}), err
 }
 
-// keepUnitFiles saves those that are about to change, for the unit or for a template's instances.
-func (s *service) keepUnitFiles(ctx context.Context) error {
+// snapshotUnitFiles saves rollback copies of the unit files that are about to change, for the unit or for a template's instances.
+func (s *service) snapshotUnitFiles(ctx context.Context) error {
 	var users []string
 	for _, other := range s.peers.services {
 		if other.want.Name == s.want.Name || templateOf(other.want.Name) == s.want.Name {
 			users = append(users, other.want.Name)
 		}
 	}
-	files, err := s.unitFiles(s.want)
+	files, err := s.unrejectedUnitFiles(s.want)
 	for _, f := range files {
 		if diff, _ := conffile.Check(s.host, &f); diff != "" { // The write reports the error.
 			err = errors.Join(err, s.pool.Keep(ctx, f.Path, users...))
@@ -98,10 +100,10 @@ func (s *service) keepUnitFiles(ctx context.Context) error {
 
 // files returns the desired unit file and drop-in, which depend on what exists.
 func (s *service) files() (*conffile.Set, error) {
-	if s.broken != nil {
-		return nil, s.broken
+	if s.renderErr != nil {
+		return nil, s.renderErr
 	}
-	files, err := s.unitFiles(s.want)
+	files, err := s.unrejectedUnitFiles(s.want)
 	if err != nil {
 		return nil, err
 	}
@@ -114,14 +116,14 @@ func (s *service) write(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.keepUnitFiles(ctx); err != nil {
+	if err := s.snapshotUnitFiles(ctx); err != nil {
 		return err
 	}
-	before, was := s.installSection()
-	if err := set.Apply(func() error { return s.host.Units.DaemonReload(ctx) }); err != nil || !was {
+	before, existed := s.installSection()
+	if err := set.Apply(func() error { return s.host.Units.DaemonReload(ctx) }); err != nil || !existed {
 		return err
 	}
-	if now, is := s.installSection(); !is || now == before {
+	if now, exists := s.installSection(); !exists || now == before {
 		return nil
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
@@ -132,7 +134,7 @@ func (s *service) write(ctx context.Context) error {
 }
 
 // installSection returns the [Install] section of the unit file, and whether the file exists.
-func (s *service) installSection() (section string, is bool) {
+func (s *service) installSection() (section string, exists bool) {
 	text, err := s.host.ReadFile(contentPath(s.want.Name))
 	if err != nil {
 		return "", false

@@ -27,11 +27,12 @@ func newPerlRig(t *testing.T) *rig {
 	} {
 		hosttest.Write(t, r.host, name, content)
 	}
-	r.run("start app")
-	r.edit("app.service", func(d *host.Detail) { d.MainPID, d.Files = 7, []string{"/usr/lib/systemd/system/app.service"} })
+	r.convergeExpectingJobs("start app")
+	r.editUnit("app.service", func(d *host.Detail) { d.MainPID, d.Files = 7, []string{"/usr/lib/systemd/system/app.service"} })
 	return r
 }
 
+// upgradePackage simulates an upgrade by touching the package's files in dpkg's database.
 func (r *rig) upgradePackage(name string) {
 	for _, file := range []string{"info/" + name + ".list", "status"} {
 		if err := os.Chtimes(r.host.Root+"/var/lib/dpkg/"+file, time.Time{}, time.Now()); err != nil {
@@ -40,25 +41,27 @@ func (r *rig) upgradePackage(name string) {
 	}
 }
 
-func (r *rig) showsPending(want bool) {
+func (r *rig) expectPendingRestart(want bool) {
 	r.t.Helper()
 	if units, err := starts.UnitsWithReplacedCode(r.t.Context(), &r.host); err != nil || (len(units) > 0) != want {
-		r.t.Errorf("pending restarts: %v, %v", units, err)
+		r.t.Errorf("pending restarts: %v, %v, want any: %t", units, err, want)
 	}
 }
 
+// Upgrading the service's own package, or a dependency with Perl code, restarts it once the machine may interrupt services. Other
+// packages do not.
 func TestUpgradedPackageRestartsItsServiceOnceInATurn(t *testing.T) {
 	for name, want := range map[string]string{"app": "restart app", "libapp": "restart app", "tool": "", "other": ""} {
 		t.Run(name, func(t *testing.T) {
 			r := newPerlRig(t)
 			r.upgradePackage(name)
-			r.wait = true
-			r.run("")
-			r.showsPending(want != "")
-			r.wait = false
-			r.run(want)
-			r.run("")
-			r.showsPending(false)
+			r.restartsForbidden = true
+			r.convergeExpectingJobs("")
+			r.expectPendingRestart(want != "")
+			r.restartsForbidden = false
+			r.convergeExpectingJobs(want)
+			r.convergeExpectingJobs("")
+			r.expectPendingRestart(false)
 		})
 	}
 }
@@ -66,25 +69,28 @@ func TestUpgradedPackageRestartsItsServiceOnceInATurn(t *testing.T) {
 func TestRestartByThePackageIsEnough(t *testing.T) {
 	r := newPerlRig(t)
 	r.upgradePackage("libapp")
-	r.edit("app.service", func(d *host.Detail) { d.Since = time.Now() })
+	r.editUnit("app.service", func(d *host.Detail) { d.Since = time.Now() })
 	r.upgradePackage("other")
-	r.run("")
+	r.convergeExpectingJobs("")
 }
 
+// Without started-after.json, which older agents did not write, the need for a restart is reported but the agent does not restart.
 func TestUpgradeUnderAnEarlierAgentIsOnlyPending(t *testing.T) {
 	r := newPerlRig(t)
 	r.upgradePackage("libapp")
 	if err := r.host.Remove(conffile.StateDir + "/started-after.json"); err != nil {
 		t.Fatal(err)
 	}
-	r.run("")
-	r.showsPending(true)
+	r.convergeExpectingJobs("")
+	r.expectPendingRestart(true)
 }
 
+// A unit that belongs to no package has no known dependencies. An upgraded Perl module may affect it, so the need for a restart is
+// reported, but the agent does not restart.
 func TestModuleUnderAnUnpackagedUnitIsOnlyPending(t *testing.T) {
 	r := newPerlRig(t)
-	r.edit("app.service", func(d *host.Detail) { d.Files = []string{"/etc/systemd/system/app.service"} })
+	r.editUnit("app.service", func(d *host.Detail) { d.Files = []string{"/etc/systemd/system/app.service"} })
 	r.upgradePackage("other")
-	r.run("")
-	r.showsPending(true)
+	r.convergeExpectingJobs("")
+	r.expectPendingRestart(true)
 }

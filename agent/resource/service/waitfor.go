@@ -17,26 +17,26 @@ import (
 
 const dialTimeout = time.Second
 
-// dependency holds back the first start of a service until a port in a pool accepts connections. Later starts do not wait: after an
-// outage, services that need each other must all be able to come back.
+// dependency is the resource that delays the first start of a service until a port in a pool accepts connections. Later starts do not
+// wait, because after an outage, services that need each other must all be able to start.
 type dependency struct {
-	of    *service
-	state *desired.State
-	want  *agentv1.Dependency
-	index int
+	service *service
+	state   *desired.State
+	want    *agentv1.Dependency
+	index   int
 }
 
 // Name implements converge.Resource.
 func (d *dependency) Name() string {
-	return fmt.Sprintf("startup/%s/waitFor[%d]", d.of.want.Name, d.index)
+	return fmt.Sprintf("startup/%s/waitFor[%d]", d.service.want.Name, d.index)
 }
 
 // After implements converge.Ordered.
-func (d *dependency) After() []string { return d.of.prerequisites }
+func (d *dependency) After() []string { return d.service.prerequisites }
 
 // Check implements converge.Resource.
 func (d *dependency) Check(ctx context.Context) (converge.Diff, error) {
-	if first, err := d.of.New(ctx); err != nil || !first {
+	if first, err := d.service.New(ctx); err != nil || !first {
 		return converge.Diff{}, err
 	}
 	members, where := d.targets()
@@ -46,13 +46,14 @@ func (d *dependency) Check(ctx context.Context) (converge.Diff, error) {
 	return converge.Diff{Text: fmt.Sprintf("port %d of %s does not accept connections yet", d.want.Port, where)}, nil
 }
 
-// Apply implements converge.Resource.
+// Apply changes nothing. It returns converge.ErrPending, which blocks the service until a later Check finds the port open.
 func (d *dependency) Apply(context.Context) error {
 	_, where := d.targets()
 	return fmt.Errorf("%w for port %d of %s; see `provisionr verify %s`, and `provisionr reach %[4]s`", converge.ErrPending, d.want.Port, where, d.want.Pool)
 }
 
-// targets returns the machines to try and their description, which is empty if this machine is the one that starts first.
+// targets returns the machines to connect to, and their description. If the service waits for its own pool, the pool's first machine
+// has nothing to wait for, and gets an empty description.
 func (d *dependency) targets() ([]*agentv1.Member, string) {
 	members := d.state.Members[d.want.Pool]
 	if d.want.Pool != d.state.Machine.GetPool() {

@@ -11,10 +11,12 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// includedPath exists if the agent added the Include line to sshd_config. Agents before 0.4.0 did not record that, and theirs stays.
+// includedPath exists if the agent added the Include line to sshd_config. Agents before 0.4.0 did not record that, so their line is
+// never removed.
 const includedPath = conffile.StateDir + "/sshd-included"
 
-func noteInclude(h *host.Host) error {
+// recordInclude creates includedPath if the agent is about to add the Include line.
+func recordInclude(h *host.Host) error {
 	main, err := conffile.ReadOptional(h, mainPath, maxMain)
 	if err != nil || main == nil || included(string(main)) {
 		return err
@@ -22,8 +24,8 @@ func noteInclude(h *host.Host) error {
 	return conffile.Apply(h, &conffile.File{Path: includedPath})
 }
 
-// keepOwnCertificates saves the host certificates of another authority before the first of the cluster replace them.
-func keepOwnCertificates(h *host.Host, keys []hostKey) (err error) {
+// backUpCertificates backs up existing host certificates before the cluster's first certificates replace them.
+func backUpCertificates(h *host.Host, keys []hostKey) (err error) {
 	for _, k := range keys {
 		if !conffile.Exists(h, issuedPath) && conffile.Exists(h, k.certPath()) {
 			err = errors.Join(err, conffile.Keep(h, k.certPath()))
@@ -32,16 +34,17 @@ func keepOwnCertificates(h *host.Host, keys []hostKey) (err error) {
 	return err
 }
 
-// leave removes the agent's settings and the cluster's certificates. Sessions survive.
+// leave removes the agent's settings and the cluster's certificates when the machine leaves its cluster. Open SSH sessions survive.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
 	c := &config{host: h}
-	files, err := unmanaged(h)
+	files, err := filesWithoutAgentSettings(h)
 	if err != nil {
 		return "", err
 	}
 	err = conffile.NewSet(h, "sshd", files...).Apply(func() error {
 		d, err := daemonOf(ctx, h)
-		if err != nil || !d.running && d.socket == "" {
+		stopped := !d.running && d.socket == ""
+		if err != nil || stopped {
 			return err
 		}
 		if err := cmp.Or(makeRunDir(h), c.test(ctx)); err != nil {
@@ -57,10 +60,10 @@ func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) 
 	return "", errors.Join(conffile.RemoveAll(h, principalsDir), conffile.Remove(h, includedPath), conffile.Remove(h, issuedPath))
 }
 
-// unmanaged returns sshd's files without the agent's settings.
-func unmanaged(h *host.Host) ([]conffile.File, error) {
+// filesWithoutAgentSettings returns sshd's files without the agent's settings.
+func filesWithoutAgentSettings(h *host.Host) ([]conffile.File, error) {
 	files := append(socketFiles(nil), conffile.File{Path: dropInPath, Absent: true}, conffile.File{Path: authoritiesPath, Absent: true})
-	in, keys, err := (&certificates{host: h}).present()
+	in, keys, err := (&certificates{host: h}).load()
 	if err != nil {
 		return nil, err
 	}
@@ -70,6 +73,7 @@ func unmanaged(h *host.Host) ([]conffile.File, error) {
 			return nil, err
 		}
 		if string(now) == in.Certs[k.line]+"\n" {
+			// With Keep, removing the cluster's certificate restores the backup of the original, if there is one.
 			files = append(files, conffile.File{Path: k.certPath(), Absent: true, Keep: true})
 		}
 	}

@@ -19,8 +19,9 @@ const (
 	labelTimeout = 5 * time.Minute
 )
 
-// portLabel lets sshd bind its next port under SELinux (semanage-port(8)). It is a step of its own, because semanage writes the whole
-// policy again, which can take longer than a guarded change may.
+// portLabel is the resource that lets sshd bind its new port under SELinux (semanage-port(8)). It runs as a separate step before the
+// port changes. The agent rolls a port change back unless it is confirmed within a deadline, and semanage, which rebuilds the whole
+// policy, could exceed that deadline.
 type portLabel struct {
 	host   *host.Host
 	number uint16

@@ -19,13 +19,14 @@ import (
 // unitHead begins our swap units.
 const unitHead = systemdunit.Header + "[Unit]\nDescription=Swap file of provisionr\n"
 
-// unlisted removes our swap files that are no longer wanted and restores the fstab entries that we disabled.
+// unlisted is the resource that cleans up after a change of the swap settings. It removes the agent's swap files that are no longer
+// wanted, and restores the fstab entries that the agent commented out to disable swap.
 type unlisted struct {
 	host *host.Host
 	// wanted are units that stay.
 	wanted map[string]bool
-	// keepTable leaves fstab as it is.
-	keepTable bool
+	// keepFstab leaves fstab as it is.
+	keepFstab bool
 }
 
 // Name implements converge.Resource.
@@ -33,11 +34,11 @@ func (l *unlisted) Name() string { return "swap/left" }
 
 // Check implements converge.Resource.
 func (l *unlisted) Check(context.Context) (converge.Diff, error) {
-	text, err := l.text()
+	text, err := l.diff()
 	return converge.Diff{Text: text}, err
 }
 
-func (l *unlisted) text() (string, error) {
+func (l *unlisted) diff() (string, error) {
 	units, err := l.units()
 	if err != nil {
 		return "", err
@@ -46,7 +47,7 @@ func (l *unlisted) text() (string, error) {
 	if len(units) > 0 {
 		diffs = append(diffs, "swap files that are not wanted: "+strings.Join(units, ", "))
 	}
-	table, err := l.table()
+	table, err := l.restoredFstab()
 	if table != nil {
 		diffs = append(diffs, fstabPath+": swap entries are commented out, wanted restored")
 	}
@@ -54,12 +55,12 @@ func (l *unlisted) text() (string, error) {
 }
 
 func (l *unlisted) units() ([]string, error) {
-	return systemdunit.Left(l.host, unitHead, l.wanted, "swap")
+	return systemdunit.Leftovers(l.host, unitHead, l.wanted, "swap")
 }
 
-// table returns fstab with its disabled swap lines restored, or nil if there are none.
-func (l *unlisted) table() ([]byte, error) {
-	if l.keepTable {
+// restoredFstab returns fstab with its disabled swap lines restored, or nil if there are none.
+func (l *unlisted) restoredFstab() ([]byte, error) {
+	if l.keepFstab {
 		return nil, nil
 	}
 	now, err := conffile.ReadOptional(l.host, fstabPath, maxTable)
@@ -85,18 +86,18 @@ func (l *unlisted) Apply(ctx context.Context) error {
 	for _, unit := range units {
 		err = errors.Join(err, l.remove(ctx, unit))
 	}
-	table, e := l.table()
+	table, fstabErr := l.restoredFstab()
 	if table == nil {
-		return errors.Join(err, e)
+		return errors.Join(err, fstabErr)
 	}
-	e = conffile.Rewrite(l.host, fstabPath, table)
-	if e == nil {
-		e = l.host.Units.DaemonReload(ctx)
+	fstabErr = conffile.Rewrite(l.host, fstabPath, table)
+	if fstabErr == nil {
+		fstabErr = l.host.Units.DaemonReload(ctx)
 	}
-	if e == nil {
-		e = l.swapOn(ctx)
+	if fstabErr == nil {
+		fstabErr = l.swapOn(ctx)
 	}
-	return errors.Join(err, e)
+	return errors.Join(err, fstabErr)
 }
 
 // swapOn enables the swap areas in fstab.
@@ -130,7 +131,7 @@ func (l *unlisted) remove(ctx context.Context, unit string) error {
 		if err == nil {
 			err = systemdunit.Remove(ctx, l.host, unit)
 		}
-		if err == nil && theirs && !l.keepTable {
+		if err == nil && theirs && !l.keepFstab {
 			err = l.swapOn(ctx)
 		}
 		return err
@@ -141,7 +142,7 @@ func (l *unlisted) remove(ctx context.Context, unit string) error {
 	// Remove the file first, because the unit is what marks it as ours.
 	if found, err := inspectFile(l.host, path); err != nil {
 		return err
-	} else if found.swap {
+	} else if found.isSwap {
 		if err := conffile.Remove(l.host, path); err != nil {
 			return err
 		}

@@ -50,6 +50,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	r := &parameters{host: h}
 	var list []converge.Resource
 	for _, name := range slices.Sorted(maps.Keys(s.Pool.GetSysctl())) {
+		// A container shares its host's kernel, and may set only the parameters of its own network namespace.
 		if p := (parameter{name, s.Pool.Sysctl[name]}); s.Machine.GetSharedKernel() && !strings.HasPrefix(p.path()+"/", "net/") {
 			list = append(list, resource.NeedsOwnKernel("sysctl/"+name, "sysctl."+name))
 		} else {
@@ -79,7 +80,7 @@ func (p parameter) path() string {
 	}, p.name))
 }
 
-func (p parameter) pattern() bool { return strings.ContainsAny(p.path(), "*?[") }
+func (p parameter) isPattern() bool { return strings.ContainsAny(p.path(), "*?[") }
 
 func render(want []parameter) []byte {
 	var b bytes.Buffer
@@ -90,6 +91,7 @@ func render(want []parameter) []byte {
 	return b.Bytes()
 }
 
+// parameters is the resource that sets all of the pool's kernel parameters, in the running kernel and in confPath.
 type parameters struct {
 	host *host.Host
 	want []parameter
@@ -139,8 +141,8 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 
 // Apply implements converge.Resource. It records the original values first. A failing parameter does not block the others.
 func (r *parameters) Apply(context.Context) error {
-	noted := make(map[string]before)
-	err := conffile.LoadJSON(r.host, beforePath, maxMatches*maxValue, &noted)
+	saved := make(map[string]savedValue)
+	err := conffile.LoadJSON(r.host, originalsPath, maxMatches*maxValue, &saved)
 	if err != nil {
 		return err
 	}
@@ -156,25 +158,27 @@ func (r *parameters) Apply(context.Context) error {
 		case err != nil:
 			return err
 		case !sameValue(now, p.value):
-			was, ok := noted[file]
+			// Save the original value only before the first change, so that it can be restored when the parameter leaves the manifest.
+			was, ok := saved[file]
 			if !ok {
 				was.Was = now
 			}
-			noted[file], differ[file] = before{was.Was, p.value}, p
+			saved[file], differ[file] = savedValue{was.Was, p.value}, p
 		}
 		return nil
 	})
 	if err != nil {
 		return errors.Join(failed, err)
 	}
-	failed = errors.Join(failed, r.restore(noted, listed))
-	if err := conffile.SaveJSON(r.host, beforePath, noted); err != nil {
+	failed = errors.Join(failed, r.restore(saved, listed))
+	if err := conffile.SaveJSON(r.host, originalsPath, saved); err != nil {
 		return errors.Join(failed, err)
 	}
 	// The file is the record of pending work, so it changes only after the removed settings were restored.
 	if err := conffile.Apply(r.host, &r.file); err != nil {
 		return errors.Join(failed, err)
 	}
+	// Set the values in a second pass, after the originals are safely stored.
 	err = r.eachLiveValue(func(sys *os.Root, p parameter, file, now string, err error) error {
 		if d, ok := differ[file]; ok && d.name == p.name && err == nil {
 			failed = errors.Join(failed, set(sys, p, file))
@@ -220,7 +224,7 @@ func (r *parameters) eachLiveValue(f func(sys *os.Root, p parameter, file, now s
 		if err != nil {
 			return err
 		}
-		if p.pattern() {
+		if p.isPattern() {
 			// An exact name overrides patterns (sysctl.d(5)).
 			files = slices.DeleteFunc(files, func(file string) bool {
 				return slices.ContainsFunc(r.want, func(o parameter) bool { return o.path() == file })
@@ -242,7 +246,7 @@ func (r *parameters) eachLiveValue(f func(sys *os.Root, p parameter, file, now s
 // expand returns the files that a parameter stands for: itself, or what its pattern matches.
 func expand(sys *os.Root, p parameter) ([]string, error) {
 	name := p.path()
-	if !p.pattern() {
+	if !p.isPattern() {
 		return []string{name}, nil
 	}
 	files, err := fs.Glob(sys.FS(), name)

@@ -9,18 +9,18 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
 
-// notePath stores the machine's original time zone.
-const notePath = conffile.StateDir + "/timezone.json"
+// savedZonePath stores the machine's original time zone.
+const savedZonePath = conffile.StateDir + "/timezone.json"
 
-// unlisted restores the original time zone.
-type unlisted struct{ host *host.Host }
+// zoneRestorer is the resource that restores the original time zone once the manifest sets none.
+type zoneRestorer struct{ host *host.Host }
 
 // Name implements converge.Resource.
-func (l *unlisted) Name() string { return "timezone/" + linkPath }
+func (l *zoneRestorer) Name() string { return "timezone/" + linkPath }
 
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
-	was, err := conffile.Remembered(l.host, notePath)
+func (l *zoneRestorer) Check(context.Context) (converge.Diff, error) {
+	was, err := conffile.Remembered(l.host, savedZonePath)
 	if err != nil || len(was) == 0 {
 		return converge.Diff{}, err
 	}
@@ -28,8 +28,8 @@ func (l *unlisted) Check(context.Context) (converge.Diff, error) {
 }
 
 // Apply implements converge.Resource.
-func (l *unlisted) Apply(context.Context) error {
-	was, err := conffile.Remembered(l.host, notePath)
+func (l *zoneRestorer) Apply(context.Context) error {
+	was, err := conffile.Remembered(l.host, savedZonePath)
 	if err != nil {
 		return err
 	}
@@ -38,10 +38,11 @@ func (l *unlisted) Apply(context.Context) error {
 			return err
 		}
 	}
-	return conffile.Remove(l.host, notePath)
+	return conffile.Remove(l.host, savedZonePath)
 }
 
-// Adopt records that the original time zone is unknown, if an earlier agent changed it without saving it.
+// Adopt handles an upgrade from an agent that set the time zone without saving the original. If the zone of s is already in effect, it
+// saves an empty list of originals, so that the agent's own setting is not later mistaken for the original.
 func Adopt(s *desired.State, h *host.Host) error {
 	if s == nil || s.Pool.GetTimezone() == "" {
 		return nil
@@ -49,5 +50,5 @@ func Adopt(s *desired.State, h *host.Host) error {
 	if d, err := New(s, h)[0].Check(context.Background()); err != nil || !d.Empty() {
 		return err
 	}
-	return conffile.Remember(h, notePath)
+	return conffile.Remember(h, savedZonePath)
 }

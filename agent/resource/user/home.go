@@ -12,8 +12,8 @@ import (
 // homeMode is the mode of a new home directory.
 const homeMode = 0o750
 
-// usable reports whether a home directory is real, unlike the placeholders of many system accounts.
-func usable(home string) bool {
+// isRealHome reports whether a home directory is real, unlike the placeholders of many system accounts.
+func isRealHome(home string) bool {
 	return strings.HasPrefix(home, "/") && home != "/" && home != "/nonexistent" && !strings.HasPrefix(home, "/dev/")
 }
 
@@ -30,15 +30,16 @@ func (a *account) home() string {
 	return "/home/" + a.want.Name
 }
 
-// wantsHome reports whether the home directory must exist. System and pre-existing accounts need one only if they have keys or the
-// manifest names it.
+// wantsHome reports whether the home directory must exist. A regular account that the agent created (known.Made) always needs one.
+// System and pre-existing accounts need one only if they have SSH keys or the manifest names the directory.
 func (a *account) wantsHome(known origin) bool {
-	return known.Made && !a.want.System || a.want.Home != "" || len(a.want.SshKeys) > 0
+	regularAndManaged := known.Made && !a.want.System
+	return regularAndManaged || a.want.Home != "" || len(a.want.SshKeys) > 0
 }
 
 // makeHome creates a missing home directory. It never changes an existing one.
 func (a *account) makeHome(u accounts.User, known origin) error {
-	if !a.wantsHome(known) || !usable(u.Home) || conffile.Exists(a.host, u.Home) {
+	if !a.wantsHome(known) || !isRealHome(u.Home) || conffile.Exists(a.host, u.Home) {
 		return nil
 	}
 	return conffile.ApplyDir(a.host, &conffile.File{Path: u.Home, Mode: homeMode, Owner: &host.Owner{UID: u.UID, GID: u.GID}})
@@ -48,6 +49,7 @@ func (a *account) makeHome(u accounts.User, known origin) error {
 // back.
 func (a *account) formerUID(db *accounts.DB) int {
 	st, err := conffile.Stat(a.host, a.home())
+	// The UID is reused only if the account needs a home, that home is an existing directory, and no other account has its owner's UID.
 	if err != nil || !a.wantsHome(origin{Made: true}) || st.Mode&syscall.S_IFMT != syscall.S_IFDIR || db.Taken(int(st.Uid)) {
 		return 0
 	}

@@ -25,10 +25,11 @@ func observe(p *prove.Round) prove.Verdict {
 	accounts, err := database(p, "/etc/passwd")
 	groups, err2 := database(p, "/etc/group")
 	if err := cmp.Or(err, err2); err != nil {
-		return prove.Blind(expected, err)
+		return prove.CannotObserve(expected, err)
 	}
 	var wrong []string
 	for _, u := range p.State.Pool.GetUsers() {
+		// The fields of passwd(5) are: 2 UID, 3 GID, 5 home, 6 shell. Those of group(5) are: 2 GID, 3 members.
 		account, exists := accounts[u.Name]
 		switch {
 		case u.Absent && exists:
@@ -45,7 +46,10 @@ func observe(p *prove.Round) prove.Verdict {
 				wrong = append(wrong, "account "+u.Name+" "+problem)
 			}
 			for _, g := range u.Groups {
-				if line := groups[g]; len(line) < 4 || !slices.Contains(strings.Split(line[3], ","), u.Name) && line[2] != account[3] {
+				line := groups[g]
+				isMember := len(line) >= 4 && slices.Contains(strings.Split(line[3], ","), u.Name)
+				isPrimary := len(line) >= 4 && line[2] == account[3]
+				if !isMember && !isPrimary {
 					wrong = append(wrong, fmt.Sprintf("account %s is not in group %s", u.Name, g))
 				}
 			}
@@ -71,11 +75,12 @@ func observe(p *prove.Round) prove.Verdict {
 func wrongKeys(p *prove.Round, want *agentv1.User, account []string) string {
 	uid, _ := strconv.Atoi(account[2])
 	exclusive, err := onlyListedKeys(p.Host, want, uid, account[5])
+	// The agent does not manage this account's keys.
 	if err == nil && !exclusive && len(want.SshKeys) == 0 {
 		return ""
 	}
-	content, unread := p.Host.ReadFile(path.Join(account[5], ".ssh/authorized_keys"))
-	if err != nil || unread != nil && !errors.Is(unread, fs.ErrNotExist) {
+	content, readErr := p.Host.ReadFile(path.Join(account[5], ".ssh/authorized_keys"))
+	if err != nil || readErr != nil && !errors.Is(readErr, fs.ErrNotExist) {
 		return "has keys that cannot be inspected"
 	}
 	present, listed := keyLines(string(content)), keyLines(strings.Join(want.SshKeys, "\n"))

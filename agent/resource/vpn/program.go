@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// program is the servers' name for the user-space WireGuard binary.
+	// program is the name under which the Provisionr servers provide a user-space WireGuard binary. The agent downloads it and runs it
+	// as a systemd unit if the kernel has no WireGuard.
 	program  = "wireguard"
 	unit     = "provisionr-wireguard@" + Link + ".service"
 	unitPath = "/etc/systemd/system/provisionr-wireguard@.service"
@@ -75,9 +76,9 @@ func (t *tunnel) checkUnit(ctx context.Context) (string, error) {
 	return conffile.Check(t.host, unitFile(t.path))
 }
 
-// keepProgram updates the program's unit, and starts it if it does not run. A restart would interrupt the VPN, so another build takes
-// over only at the next start.
-func (t *tunnel) keepProgram(ctx context.Context) error {
+// ensureProgram updates the program's unit, and starts it if it is not running. A new build takes effect only at the next start,
+// because a restart would interrupt the VPN.
+func (t *tunnel) ensureProgram(ctx context.Context) error {
 	d, err := t.checkUnit(ctx)
 	if err != nil || d == "" {
 		return err

@@ -15,7 +15,7 @@ var proofs = []prove.Proof{{
 	Wanted: func(s *desired.State) bool { return s.Machine.GetVpn() != nil },
 }}
 
-// observe looks at the VPN's interface.
+// observe checks that the VPN's interface is up, and has the assigned address and the expected MTU.
 func observe(p *prove.Round) prove.Verdict {
 	want := p.State.Machine.GetVpn()
 	address, err := netip.ParseAddr(want.GetAddress())
@@ -27,7 +27,7 @@ func observe(p *prove.Round) prove.Verdict {
 	at := slices.IndexFunc(all, func(l prove.Link) bool { return l.Name == Link })
 	mtu := int(want.GetMtu())
 	if outer, ok := p.PrimaryLink(p.State); ok {
-		mtu = carrierOf(p.State).fit(mtu, outer.MTU)
+		mtu = underlayOf(p.State).fit(mtu, outer.MTU)
 	}
 	switch {
 	case err != nil || at < 0:

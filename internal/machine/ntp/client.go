@@ -29,7 +29,7 @@ var (
 	ErrNotSynchronised = errors.New("server is not synchronised")
 )
 
-// timeout of a query whose context has no deadline.
+// timeout limits a query whose context has no deadline.
 const timeout = 5 * time.Second
 
 // Query takes one sample from a server, given as HOST or HOST:PORT. It ignores unrelated packets and waits until ctx ends, or for 5 s if
@@ -56,14 +56,15 @@ func query(ctx context.Context, server string) (Answer, error) {
 		return Answer{}, err
 	}
 	defer func() { _ = conn.Close() }() // nothing is buffered
+	// When ctx ends, a deadline in the past interrupts the read.
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	// The server only echoes the transmit timestamp. A random one hides our clock and cannot be guessed (compare RFC 9109).
 	var nonce [8]byte
 	_, _ = rand.Read(nonce[:]) // It never fails.
-	question := packet{version: version, mode: modeClient, transmit: timestamp(binary.BigEndian.Uint64(nonce[:]))}
+	request := packet{version: version, mode: modeClient, transmit: timestamp(binary.BigEndian.Uint64(nonce[:]))}
 	sent := time.Now()
-	if _, err := conn.Write(question.bytes()); err != nil {
+	if _, err := conn.Write(request.bytes()); err != nil {
 		return Answer{}, err
 	}
 	buffer := make([]byte, 1024)
@@ -77,8 +78,8 @@ func query(ctx context.Context, server string) (Answer, error) {
 		}
 		elapsed := time.Since(sent)
 		p, err := parse(buffer[:n])
-		if err != nil || p.mode != modeServer || p.origin != question.transmit {
-			continue // not the answer to this question
+		if err != nil || p.mode != modeServer || p.origin != request.transmit {
+			continue // not the response to this request
 		}
 		return evaluate(p, sent, elapsed)
 	}
@@ -88,6 +89,7 @@ func query(ctx context.Context, server string) (Answer, error) {
 // wall clock does not affect it.
 func evaluate(p packet, sent time.Time, elapsed time.Duration) (Answer, error) {
 	switch code := string(binary.BigEndian.AppendUint32(nil, p.referenceID)); {
+	// With stratum 0, the reference ID is a kiss code. These codes mean rate exceeded, access denied and access restricted.
 	case p.stratum == 0 && (code == "RATE" || code == "DENY" || code == "RSTR"):
 		return Answer{}, fmt.Errorf("%w: kiss code %q", ErrRefused, code)
 	case p.leap == notSynchronised, p.stratum == 0, p.stratum > maxStratum:
@@ -98,9 +100,9 @@ func evaluate(p packet, sent time.Time, elapsed time.Duration) (Answer, error) {
 		return Answer{}, errors.New("server's clock went backwards")
 	}
 	before, after := fromTime(sent), fromTime(sent.Add(elapsed))
-	there, back := p.receive.sub(before), p.transmit.sub(after)
+	requestOffset, responseOffset := p.receive.sub(before), p.transmit.sub(after)
 	return Answer{
-		Offset:  there/2 + back/2,
+		Offset:  requestOffset/2 + responseOffset/2,
 		RTT:     max(0, elapsed-p.transmit.sub(p.receive)),
 		Stratum: int(p.stratum),
 	}, nil

@@ -19,6 +19,7 @@ func pool(name, fields string) spec.Source {
 	return spec.Source{Name: name + ".yaml", Data: []byte(text)}
 }
 
+// A pool with the fields own that extends a pool with the fields base must equal a pool that is written with the fields want.
 func TestInheritedEntries(t *testing.T) {
 	const a, b, c = `{name: a, run: x, test: x}`, `{name: b, run: x, test: x}`, `{name: c, run: x, test: x}`
 	for name, tc := range map[string]struct{ base, own, want string }{
@@ -56,6 +57,8 @@ func TestCycleIsNamedOnce(t *testing.T) {
 	}
 }
 
+// Every source is 1 MiB, so the pool with two sources is exactly at the limit for one pool. A third source exceeds that limit, and
+// three such pools exceed the limit for all pools.
 func TestLimitsOfSources(t *testing.T) {
 	read := func(_, source string) ([]compose.File, error) {
 		return []compose.File{{Name: source, Data: []byte(strings.Repeat("x", compose.MaxFileBytes))}}, nil
@@ -90,6 +93,8 @@ func TestValuesFileIsReportedLikeAManifest(t *testing.T) {
 		"":                          "warning: v.yaml: the file sets no variables",
 		"---\n# s: y\n":             "warning: v.yaml: the file sets no variables",
 		"{}":                        "warning: v.yaml: the file sets no variables",
+		"s: a\ns: b\n":              "warning: v.yaml:2:1: s: is given twice, so the value on line 1 is ignored (remove",
+		"s: {k: a, k: b}":           `v.yaml:1:11: spec.variables["s"]: is given twice`,
 		"\n- s\n":                   "v.yaml:2:1: the variables are not a YAML map (write",
 		"s: a\n---\ns: b\n":         "v.yaml:3:1: the file has more than one YAML document (remove",
 		"s: a\nt: @b\n":             "v.yaml:2:1: this is not YAML: found character that cannot start any token (quote",

@@ -15,7 +15,8 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 )
 
-// The limits of sources. Their content is part of the pool, which every server holds in 20 revisions, and of a request of 8 MiB.
+// Limits on sources, the local files and folders that spec.files[].source refers to. Their content is embedded in the pool, so it must
+// fit in a request of 8 MiB, and every server stores up to 20 revisions of it.
 const (
 	// MaxFileBytes repeats the limit of File.data, and MaxTextBytes that of File.content and File.template.
 	MaxFileBytes = 1 << 20
@@ -57,14 +58,15 @@ func (s *Set) readSources(spec *yaml.Node) *yaml.Node {
 	for i, entry := range entries {
 		entry = tree.Unaliased(entry)
 		source := tree.Child(entry, "source")
+		// Leave an entry unchanged if it has no source, also has inline content, or comes after the limit on files was exceeded.
 		if source.Value == "" || tree.Has(entry, "content", "template", "data") || len(files.Content) > MaxFiles {
 			files.Content = append(files.Content, entry) // Validation says what is wrong with it, if anything.
 			continue
 		}
 		expanded, err := s.expand(entry, explicit, limit)
 		if err != nil {
-			s.complain(source, fmt.Sprintf("spec.files[%d].source", i), errs.HintOf(err), "%v", err)
-			// The entry stays, so that what refers to its path has no problem of its own.
+			s.addProblem(source, fmt.Sprintf("spec.files[%d].source", i), errs.HintOf(err), "%v", err)
+			// Keep an empty entry, so that references to its path do not cause further errors.
 			expanded = []*yaml.Node{tree.With(tree.Without(entry, "source", "render"), "content", tree.Text("", source))}
 		}
 		files.Content = append(files.Content, expanded...)
@@ -72,8 +74,8 @@ func (s *Set) readSources(spec *yaml.Node) *yaml.Node {
 	return tree.With(spec, "files", &files)
 }
 
-// expand returns the entries for one source. A file of a folder gives way to an explicit entry with its path. limit is how far
-// s.sourceBytes may grow.
+// expand returns one entry for each file of a source. It skips a file in a folder if the manifest has an explicit entry for its path.
+// limit is the maximum for s.sourceBytes.
 func (s *Set) expand(entry *yaml.Node, explicit map[string]bool, limit int) (entries []*yaml.Node, err error) {
 	source, target := tree.Child(entry, "source"), tree.Child(entry, "path")
 	files, err := s.inputs.Read(tree.File(source), source.Value)
@@ -82,18 +84,18 @@ func (s *Set) expand(entry *yaml.Node, explicit map[string]bool, limit int) (ent
 	}
 	size := s.sourceBytes
 	for _, f := range files {
-		one := tree.Without(entry, "source")
+		fileEntry := tree.Without(entry, "source")
 		if f.Below != "" && target.Value != "" {
 			below := path.Join(target.Value, f.Below)
 			if explicit[below] {
 				continue
 			}
-			one = tree.With(one, "path", tree.Text(below, target))
+			fileEntry = tree.With(fileEntry, "path", tree.Text(below, target))
 		}
-		if one, err = withContent(one, f); err != nil {
+		if fileEntry, err = withContent(fileEntry, f); err != nil {
 			return nil, err
 		}
-		entries, size = append(entries, one), size+len(f.Data)
+		entries, size = append(entries, fileEntry), size+len(f.Data)
 	}
 	switch {
 	case size > MaxSetBytes:
@@ -106,7 +108,7 @@ func (s *Set) expand(entry *yaml.Node, explicit map[string]bool, limit int) (ent
 	return entries, nil
 }
 
-// withContent gives an entry a file as its template, content or data.
+// withContent returns entry with f embedded as its template, content or base64 data. If f is executable, it also adjusts the mode.
 func withContent(entry *yaml.Node, f File) (*yaml.Node, error) {
 	render := tree.Scalar(tree.Child(entry, "render")) == true
 	text := utf8.Valid(f.Data) && !bytes.ContainsRune(f.Data, 0)
@@ -117,27 +119,30 @@ func withContent(entry *yaml.Node, f File) (*yaml.Node, error) {
 			WithHint("give it an entry without render")
 	case render && text:
 		field = "template"
+		// An executable that will contain secrets is by default accessible only to its owner.
 		if len(tmpl.Secrets(value)) > 0 {
 			programMode = "0700"
 		}
+	// A binary file cannot be rendered. That is an error if it was named directly. In a folder, the next case embeds it as data.
 	case render && f.Below == "":
 		return nil, errs.New(errs.Invalid, "%s cannot be a template: it is not text in UTF-8", f.Name).WithHint("remove render")
 	case !text || len(f.Data) > MaxTextBytes:
 		field, value = "data", base64.StdEncoding.EncodeToString(f.Data)
 	}
 	if render && !tree.Has(entry, "validate") {
-		entry = tree.Without(entry, "render") // It has nothing left to do.
+		entry = tree.Without(entry, "render") // A template is always rendered, so render would only affect validate.
 	}
 	mode := tree.Child(entry, "mode")
 	switch bits, err := strconv.ParseUint(mode.Value, 8, 12); {
+	// Only an executable file needs its mode adjusted.
 	case !f.Executable:
-	case mode.Kind == 0:
+	case mode.Kind == 0: // The entry has no mode.
 		entry = tree.With(entry, "mode", tree.Text(programMode, entry))
 	case f.Below != "" && err == nil:
-		// Whoever may read the file may run it.
+		// Add an execute bit for each read bit, so 0640 becomes 0750.
 		entry = tree.With(entry, "mode", tree.Text(fmt.Sprintf("%04o", bits|bits&0o444>>2), mode))
 	}
-	// As a block that begins below line 0, the text has the lines of its own file.
+	// Represent the text as a literal block at line 0, so that errors in it have the line numbers of the source file.
 	content := tree.Stamp(tree.Text(value, &yaml.Node{}), f.Name)
 	content.Style = yaml.LiteralStyle
 	return tree.With(entry, field, content), nil

@@ -1,5 +1,5 @@
-// Package lint finds what is probably wrong in a valid pool. These are warnings, because such a pool may work: a mirror may never be
-// needed, and a machine may know a time zone that this program does not.
+// Package lint finds what is probably wrong in a valid pool or workflow. These are warnings, because the object may work: a mirror may
+// never be needed, and a machine may know a time zone that this program does not.
 package lint
 
 import (
@@ -19,13 +19,13 @@ import (
 // action matches the start of a template action. Other programs use the same syntax.
 var action = regexp.MustCompile(`\{\{-? *(\.(Machine|Pool|Vars)\b|range |if |with )`)
 
-// Pool returns the warnings that the spec alone gives rise to.
+// Pool returns the warnings that can be derived from a pool's spec alone.
 func Pool(spec *provisionrv1.PoolSpec) (warnings []string) {
 	if _, err := time.LoadLocation(spec.GetTimezone()); err != nil || spec.GetTimezone() == "Local" {
 		warnings = append(warnings, fmt.Sprintf(
 			"time zone %s is unknown, and fails on machines that lack it: write a name such as Europe/Berlin", spec.GetTimezone()))
 	}
-	// The URLs are not repeated, because they may have a password.
+	// Do not quote the URLs, because they may contain a password.
 	check := func(what string, addresses ...string) {
 		for _, address := range addresses {
 			if fault := urlFault(address); fault != "" {
@@ -72,11 +72,19 @@ var engines = []string{"docker.io", "docker-ce", "moby-engine", "containerd", "c
 
 // InContainer returns the warnings for a pool whose machines are containers themselves.
 func InContainer(spec *provisionrv1.PoolSpec) []string {
-	for _, p := range spec.GetPackages() {
-		if !p.GetAbsent() && slices.Contains(engines, p.GetName()) {
-			return []string{fmt.Sprintf("%s will be installed and proven, but cannot run containers: "+
-				"the machines of this provider are containers themselves, so use a qemu provider or a cloud", p.GetName())}
-		}
+	if engine := containerEngine(spec); engine != "" {
+		return []string{fmt.Sprintf("%s will be installed and proven, but cannot run containers: "+
+			"the machines of this provider are containers themselves, so use a qemu provider or a cloud", engine)}
 	}
 	return nil
+}
+
+// containerEngine returns the first of the pool's packages that runs containers, or "".
+func containerEngine(spec *provisionrv1.PoolSpec) string {
+	for _, p := range spec.GetPackages() {
+		if !p.GetAbsent() && slices.Contains(engines, p.GetName()) {
+			return p.GetName()
+		}
+	}
+	return ""
 }

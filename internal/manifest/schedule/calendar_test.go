@@ -6,6 +6,7 @@ import (
 	"time"
 )
 
+// calendars maps cron schedules to the expected systemd calendar events, or to "" if the schedule must be rejected.
 var calendars = map[string]string{
 	"@daily":             "*-*-* 00:00:00",
 	"@weekly":            "Sun *-*-* 00:00:00",
@@ -37,6 +38,8 @@ func TestCalendar(t *testing.T) {
 	}
 }
 
+// In 2026, Berlin's clocks skip 02:00 to 03:00 on Sunday, March 29, and repeat that hour on October 25. Extra systemd events are needed
+// for a fixed time in the skipped hour, and for a wildcard schedule in the repeated hour.
 func TestClockChanges(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
@@ -55,7 +58,7 @@ func TestClockChanges(t *testing.T) {
 	}
 }
 
-// FuzzCalendar checks that nothing of the input reaches a unit file.
+// FuzzCalendar checks that no input can inject text into a systemd unit file.
 func FuzzCalendar(f *testing.F) {
 	for text := range calendars {
 		f.Add(text)

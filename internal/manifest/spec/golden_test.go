@@ -16,12 +16,16 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// Every malformed manifest is refused with the words of its golden file, and says where.
+// Each manifest in testdata/bad must be rejected with exactly the messages and positions in its golden file.
 func TestMalformed(t *testing.T) {
 	files, err := filepath.Glob("testdata/bad/*.yaml")
 	if err != nil || len(files) < 45 {
-		t.Fatalf("%d malformed manifests, %v", len(files), err)
+		t.Fatalf("found %d malformed manifests (error %v), want at least 45", len(files), err)
 	}
+	// Golden files have a placeholder for the list of all proofs, so that adding a proof does not change them.
+	proofs := spec.Assumptions()
+	last := len(proofs) - 1
+	allProofs := strings.Join(proofs[:last], ", ") + " and " + proofs[last]
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".yaml"), func(t *testing.T) {
 			data, err := os.ReadFile(file)
@@ -30,15 +34,16 @@ func TestMalformed(t *testing.T) {
 			}
 			objects, err := spec.Parse(filepath.Base(file), data)
 			if err == nil || objects != nil {
-				t.Fatalf("accepted: %v", objects)
+				t.Fatalf("got objects %v, want only an error", objects)
 			}
 			var problems spec.Problems
 			if !errs.Is(err, errs.Invalid) || !errors.As(err, &problems) {
 				t.Fatalf("%T %v is not of kind invalid with problems", err, err)
 			}
+			got := strings.ReplaceAll(err.Error(), allProofs, "ALL_PROOFS") + "\n"
 			golden := strings.TrimSuffix(file, ".yaml") + ".golden"
 			if *update {
-				if err := os.WriteFile(golden, []byte(err.Error()+"\n"), 0o644); err != nil {
+				if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
 				}
 				return
@@ -47,7 +52,7 @@ func TestMalformed(t *testing.T) {
 			if readErr != nil {
 				t.Fatal(readErr)
 			}
-			if diff := cmp.Diff(string(want), err.Error()+"\n"); diff != "" {
+			if diff := cmp.Diff(string(want), got); diff != "" {
 				t.Error(diff)
 			}
 		})

@@ -8,7 +8,7 @@ const (
 	notified = "warning, notified"
 )
 
-// event describes a reason. Meaning and advice are Markdown, with links relative to docs.
+// event documents one event reason. Its meaning and advice are Markdown, with links relative to the generated page.
 type event struct{ reason, kind, meaning, advice string }
 
 type group struct {
@@ -16,7 +16,7 @@ type group struct {
 	events []event
 }
 
-// catalogue is in the order of the page.
+// catalogue lists every event that the servers record, in the order in which docs/reference/events.md shows them.
 var catalogue = []group{
 	{"Pools", []event{
 		{"PoolCreated", normal, "A pool was applied for the first time.", ""},
@@ -27,7 +27,7 @@ var catalogue = []group{
 		{"PoolResized", normal, "A pool took the next step towards its size; `rollout.membersAtOnce` limits the steps.", ""},
 		{"PoolAutoscaled", normal, "[Automatic scaling](../how-to/pools/scale.md#scale-automatically) chose another size.", ""},
 		{"DemandUnknown", warning, "The source of a pool's demand cannot be read, so the pool does not shrink.",
-			"Mend the URL or command in `scaling.demand`."},
+			"Fix the URL or command in `scaling.demand`."},
 		{"DemandKnown", normal, "The demand can be read again.", ""},
 		{"ScalingFailed", warning, "The size that automatic scaling chose was refused.", "Remove the cause that the message gives."},
 		{"NoRoom", warning, "A pool lacks machines, because its network has no free address or the cluster is full.",
@@ -56,7 +56,7 @@ var catalogue = []group{
 		{"RolloutApproved", normal, "An operator let the generation continue after its first wave.", ""},
 		{"RolloutAtOnce", warning, "An operator skipped waves and turns, so the whole pool may be out of service.", ""},
 		{"ChangeHeld", warning, "A change cannot get a turn, because failing machines use up `safety.maxUnavailable` or that is 0.",
-			"Mend the machine that the message names, or [raise the limit](../explanation/rollouts.md#what-counts-as-out-of-service)."},
+			"Fix the machine that the message names, or [raise the limit](../explanation/rollouts.md#what-counts-as-out-of-service)."},
 	}},
 	{"A machine's start and end", []event{
 		{"MachineCreated", normal, "A slot has a new machine, which is `pending`.", ""},
@@ -76,7 +76,7 @@ var catalogue = []group{
 		{"ReplacementAsked", normal, "A machine will be replaced when it gets its turn.", ""},
 		{"ReplacementCancelled", normal, "The request to replace a machine was withdrawn.", ""},
 		{"CopyFailing", warning, "The data of a slot that moves cannot be copied. The old machine serves, and the agents keep trying.",
-			"Mend the cause, or undo the move."},
+			"Fix the cause, or undo the move."},
 		{"CopySlow", warning, "A move may have to read all the data of a slot while its services are stopped. The message says why.",
 			"Remove the cause, or [allow for a longer stop](../how-to/pools/move.md#prepare-kept-disks)."},
 		{"SlotHandedOver", normal, "A replacement has taken over the name of the machine that it replaces.", ""},
@@ -84,7 +84,7 @@ var catalogue = []group{
 		{"MachineDraining", normal, "A machine has left the shared DNS names, and waits for its clients or its job.", ""},
 		{"LastBackupMade", normal, "A machine was backed up before its replacement, move or deletion.", ""},
 		{"LastBackupFailed", warning, "The backup before a replacement, move or deletion failed. The machine stays if its data would be lost.",
-			"Mend the cause, or [go on without the backup](../how-to/pools/back-up.md#the-last-backup-of-a-machine)."},
+			"Fix the cause, or [go on without the backup](../how-to/pools/back-up.md#the-last-backup-of-a-machine)."},
 		{"MachineLeft", normal, "`rollout.beforeLeaving` succeeded on a departing machine.", ""},
 		{"LeaveFailed", warning, "`rollout.beforeLeaving` failed, and the machine leaves anyway, or the cloud reclaimed it first.",
 			"Check that the service has coped, and mend the command."},
@@ -100,12 +100,12 @@ var catalogue = []group{
 		{"MachineDegraded", warning, "A machine that has been ready now fails a proof. It leaves service only if it does not serve.",
 			"`provisionr why NAME` shows the cause and what to try."},
 		{"ResourceFailed", warning, "The agent could not apply a resource, or had to undo a change. Repetitions raise the event's `count`.",
-			"Mend the manifest or the machine, as the message says."},
+			"Fix the manifest or the machine, as the message says."},
 		{"DriftRepaired", normal, "Something on a machine was changed, and the agent [changed it back](machines/assumptions.md#drift).", ""},
 		{"AuditDifference", warning, "A resource differs from the desired state, and stays so because of `mode: audit`.",
 			"Change the machine or the manifest."},
 		{"DataBackupFailed", warning, "A machine's [backup](../how-to/pools/back-up.md) has failed, or its repository does not open.",
-			"Mend the cause that it names, and run `provisionr backup run POOL`."},
+			"Fix the cause that it names, and run `provisionr backup run POOL`."},
 		{"DataBackupSuspect", warning, "A machine's latest [backup](../how-to/pools/back-up.md) has far less data than an earlier one.",
 			"Restore the earlier snapshot or, if the data was deleted on purpose, run `provisionr backup accept MACHINE`."},
 		{"DataBackupOverdue", warning, "A slot has no [backup](../how-to/pools/back-up.md) younger than `maxAge`.", "Run `provisionr backup run POOL`."},
@@ -183,7 +183,7 @@ var catalogue = []group{
 		{"BalancerFailed", warning, "A load balancer calls the machine unhealthy, does not exist, or does not answer.",
 			"`provisionr why SLOT`, and `provisionr provider check PROVIDER --pool POOL`."},
 		{"DiskNotGrown", warning, "The provider does not enlarge a kept disk. The machine stays in service, and the rollout halts.",
-			"Mend what the message names, or undo the change."},
+			"Fix what the message names, or undo the change."},
 		{"DiskDeleted", normal, "An operator deleted a [kept disk](../explanation/kept-disks.md) with its data.", ""},
 	}},
 	{"Networks and DNS", []event{
@@ -277,6 +277,6 @@ var catalogue = []group{
 			"[Add servers again](../how-to/servers/recover.md#the-majority-is-gone-for-good)."},
 		{"NoticeSent", normal, "A `--notify` target accepted a message.", ""},
 		{"NoticeFailed", warning, "A `--notify` target refused a message, or did not accept it in five attempts.", "The message has the error."},
-		{"NoticesFailing", notified, "A `--notify` target has not accepted its latest message.", "Mend it, and run `provisionr cluster test-notice`."},
+		{"NoticesFailing", notified, "A `--notify` target has not accepted its latest message.", "Fix it, and run `provisionr cluster test-notice`."},
 	}},
 }

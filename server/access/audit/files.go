@@ -34,6 +34,7 @@ func (t *Trail) ListFiles() (files []*memberv1.AuditFile, err error) {
 	return files, nil
 }
 
+// describe returns the day, size and ID of one file. The ID is a prefix of the hash of the file's first record.
 func (t *Trail) describe(name string) (*memberv1.AuditFile, error) {
 	f, err := os.Open(filepath.Join(t.dir, name))
 	if err != nil {
@@ -48,7 +49,8 @@ func (t *Trail) describe(name string) (*memberv1.AuditFile, error) {
 		return nil, err
 	}
 	if current {
-		// A power loss must not take back bytes that a backup has. If the disk is failing, the backup matters all the more.
+		// Sync, so that a power loss cannot remove bytes that a backup already has. An error is ignored, because a failing disk makes
+		// the backup more important.
 		_ = f.Sync()
 	}
 	lines := auditchain.Lines(f)

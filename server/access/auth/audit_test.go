@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// The target of an audit record describes what a request acted on. It must omit secret values, workflow parameters and standard input.
 func TestTargetNamesObjectsButNoSecrets(t *testing.T) {
 	pool := &provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}}}}
 	for want, req := range map[string]any{
@@ -26,12 +27,14 @@ func TestTargetNamesObjectsButNoSecrets(t *testing.T) {
 }
 
 // oneMachine knows the machine web-1 by any name.
-type oneMachine struct{ *records }
+type oneMachine struct{ *fakeRecords }
 
 func (oneMachine) MachineNamed(string) *provisionrv1.Machine {
 	return &provisionrv1.Machine{Spec: &provisionrv1.MachineSpec{Slot: "web-1"}}
 }
 
+// The request names a machine by its ID, m-7, which means nothing once the machine is gone. The audit record therefore adds the slot,
+// web-1. A call that the client cancelled gets the outcome "canceled".
 func TestRecordNamesTheSlotAndACancellation(t *testing.T) {
 	d, r, _ := newDoor(t)
 	var got *provisionrv1.AuditRecord
@@ -39,6 +42,6 @@ func TestRecordNamesTheSlotAndACancellation(t *testing.T) {
 	req := &provisionrv1.RebootMachineRequest{Name: "m-7"}
 	d.auditResult(t.Context(), provisionrv1.MachineService_RebootMachine_FullMethodName, req, nil, nil, context.Canceled)
 	if got.GetTarget() != "machine=web-1 name=m-7" || got.GetOutcome() != "canceled" {
-		t.Errorf("got %v", got)
+		t.Errorf("got %v, want the slot in the target and the outcome canceled", got)
 	}
 }

@@ -8,11 +8,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// failuresIn returns the machines, or the formats of notices, that a response reports as failed although its call succeeds.
+// failuresIn returns the items that a response reports as failed although the call itself returned no error, so that the audit trail
+// does not record the call as "ok". The items are the machines on which a command or an agent upgrade failed, or the message formats of
+// the targets that did not receive a test notification.
 func failuresIn(req, resp any) (failed []string) {
 	switch r := resp.(type) {
 	case *provisionrv1.ExecResponse:
-		if r.GetError() != "" || r.GetExit() != 0 && !foundNothing(req, r) {
+		badExit := r.GetExit() != 0 && !isEmptyJournalSearch(req, r)
+		if r.GetError() != "" || badExit {
 			return []string{r.GetMachine()}
 		}
 	case *provisionrv1.UpgradeAgentsResponse:
@@ -29,10 +32,10 @@ func failuresIn(req, resp any) (failed []string) {
 	return failed
 }
 
-// foundNothing reports whether a search of logs has ended without a match, which is no failure.
-func foundNothing(req any, end *provisionrv1.ExecResponse) bool {
+// isEmptyJournalSearch reports whether the command was a journalctl --grep that exited with 1 because nothing matched, which is not a failure.
+func isEmptyJournalSearch(req any, end *provisionrv1.ExecResponse) bool {
 	exec, _ := req.(*provisionrv1.ExecRequest)
-	_, reads := journal.Reads(exec.GetCommand())
+	_, reads := journal.ParseReadCommand(exec.GetCommand())
 	searches := slices.ContainsFunc(exec.GetCommand(), func(arg string) bool { return strings.HasPrefix(arg, "--grep=") })
 	return reads && searches && end.GetExit() == 1
 }

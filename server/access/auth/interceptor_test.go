@@ -16,9 +16,9 @@ import (
 )
 
 // signedIn returns the context of a viewer's call with the token t, which lasts an hour.
-func signedIn(t *testing.T, d *Door, r *records) context.Context {
-	r.user("ann", viewer)
-	s, err := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+func signedIn(t *testing.T, d *Door, r *fakeRecords) context.Context {
+	r.addUser("ann", viewer)
+	s, err := d.AuthenticateToken(r.addToken("t", "ann", 0, time.Hour), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,11 +36,12 @@ func TestIdleStreamEndsAtExpiry(t *testing.T) {
 			return nil
 		})
 		if !errs.Is(err, errs.Unauthenticated) || time.Since(now) != time.Hour {
-			t.Errorf("after %s: %v", time.Since(now), err)
+			t.Errorf("after %s: %v, want Unauthenticated after an hour", time.Since(now), err)
 		}
 	})
 }
 
+// The token is deleted while a long poll waits in its handler. The caller must not receive the response.
 func TestLongPollReturnsNothingAfterRevocation(t *testing.T) {
 	d, r, _ := newDoor(t)
 	info := &grpc.UnaryServerInfo{FullMethod: provisionrv1.PoolService_ListPools_FullMethodName}
@@ -49,16 +50,17 @@ func TestLongPollReturnsNothingAfterRevocation(t *testing.T) {
 		return &provisionrv1.ListPoolsResponse{}, nil
 	})
 	if resp != nil || !errs.Is(err, errs.Unauthenticated) {
-		t.Errorf("%v, %v", resp, err)
+		t.Errorf("%v, %v, want no response and Unauthenticated", resp, err)
 	}
 }
 
+// Ann may run commands only through her operator grant on pool web. A running command must end if that grant is lowered to viewer.
 func TestCommandEndsWhenItsGrantIsLowered(t *testing.T) {
 	d, r, _ := newDoor(t)
-	r.user("ann", viewer)
+	r.addUser("ann", viewer)
 	grant := &provisionrv1.Grant{Pool: "web", Role: operator}
 	r.users["ann"].Spec.Grants = []*provisionrv1.Grant{grant}
-	s, err := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+	s, err := d.AuthenticateToken(r.addToken("t", "ann", 0, time.Hour), "")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,6 +72,7 @@ func TestCommandEndsWhenItsGrantIsLowered(t *testing.T) {
 	}
 }
 
+// The caller has no cluster-wide role and operates only pool web, so a command that also selects pool db is denied.
 func TestEverySelectorNeedsAGrant(t *testing.T) {
 	d, _, _ := newDoor(t)
 	s := &Session{rights: state.NewRights(0, &provisionrv1.Grant{Pool: "web", Role: operator})}
@@ -88,24 +91,24 @@ func TestMay(t *testing.T) {
 		method, pool string
 		want         bool
 	}{
-		{provisionrv1.PoolService_ScalePool_FullMethodName, "web", true},
-		{provisionrv1.PoolService_ScalePool_FullMethodName, "db", false},
-		{provisionrv1.PoolService_ListPools_FullMethodName, "", true},
-		{provisionrv1.RolloutService_PauseRollout_FullMethodName, "", false},
-		{provisionrv1.WorkflowService_RunWorkflow_FullMethodName, "web", false},
+		{provisionrv1.PoolService_ScalePool_FullMethodName, "web", true},        // The caller operates web.
+		{provisionrv1.PoolService_ScalePool_FullMethodName, "db", false},        // The caller may only view db.
+		{provisionrv1.PoolService_ListPools_FullMethodName, "", true},           // The list is filtered, so any grant is enough.
+		{provisionrv1.RolloutService_PauseRollout_FullMethodName, "", false},    // Without a pool, a cluster-wide role is needed.
+		{provisionrv1.WorkflowService_RunWorkflow_FullMethodName, "web", false}, // The caller owns no pool.
 	} {
 		if d.May(s, test.method, test.pool) != test.want || d.May(nil, test.method, test.pool) {
-			t.Errorf("%+v", test)
+			t.Errorf("May(%s, %q): want %t with the grants, and false without a session", test.method, test.pool, test.want)
 		}
 	}
 }
 
 func (fakeStream) RecvMsg(any) error { return nil }
 
-func TestTrailTellsWhatBecameOfACommand(t *testing.T) {
+func TestAuditTrailRecordsTheOutcomeOfACommand(t *testing.T) {
 	d, r, _ := newDoor(t)
-	r.user("ann", provisionrv1.Role_ROLE_ADMIN)
-	session, _ := d.AuthenticateToken(r.token("t", "ann", 0, time.Hour), "")
+	r.addUser("ann", provisionrv1.Role_ROLE_ADMIN)
+	session, _ := d.AuthenticateToken(r.addToken("t", "ann", 0, time.Hour), "")
 	var got string
 	d.config.Audit = func(r *provisionrv1.AuditRecord) { got = r.Outcome + " " + r.Target }
 	exit := func(code int32) *provisionrv1.ExecResponse {
@@ -119,7 +122,7 @@ func TestTrailTellsWhatBecameOfACommand(t *testing.T) {
 		{"true", exit(0), "ok command="},
 		{"false", exit(1), "failed failed=web-1 command="},
 		{"true", &provisionrv1.ExecResponse{Machine: "web-2", Event: &provisionrv1.ExecResponse_Error{Error: "gone"}}, "failed failed=web-2"},
-		{"journalctl --grep=rare", exit(1), "ok command="},
+		{"journalctl --grep=rare", exit(1), "ok command="}, // A search without matches is not a failure.
 	} {
 		info := &grpc.StreamServerInfo{FullMethod: provisionrv1.MachineService_Exec_FullMethodName}
 		err := d.Stream(nil, fakeStream{ctx: NewContext(t.Context(), session)}, info, func(_ any, ss grpc.ServerStream) error {

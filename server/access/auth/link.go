@@ -9,7 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// CheckLink returns the record of a sign-in link's code, if the link and the credential behind it are still valid. It spends nothing.
+// CheckLink validates the code of a one-time sign-in link, with which `provisionr open` signs a browser in to the web console. The code
+// is stored as a token, and CheckLink returns that token if both the link and the credential that created it are still valid. It does
+// not consume the link; package signin does. remote is the client's address, for rate limiting.
 func (d *Door) CheckLink(code, remote string) (*provisionrv1.Token, error) {
 	name, sum, _ := parseToken(code)
 	s, err := d.authenticate(remote, func() (*Session, error) {
@@ -25,7 +27,9 @@ func (d *Door) CheckLink(code, remote string) (*provisionrv1.Token, error) {
 	return s.Token, nil
 }
 
-// CertificateOf identifies the certificate that a caller presented, so that a session can end with it.
+// CertificateOf returns the serial number, key fingerprint and CA of the client certificate that a caller presented. They are stored
+// with each browser session that the caller opens, so that originEnded can reject the session once the certificate is revoked or its CA
+// is retired.
 func (d *Door) CertificateOf(s *Session) (*provisionrv1.CertificateOrigin, error) {
 	for _, root := range d.config.Roots() {
 		if s.certificate != nil && s.certificate.CheckSignatureFrom(root) == nil {
@@ -37,7 +41,8 @@ func (d *Door) CertificateOf(s *Session) (*provisionrv1.CertificateOrigin, error
 	return nil, errs.New(errs.Unauthenticated, "cannot accept %s: its authority is retired", s.Credential)
 }
 
-// originEnded says why a session has lost what it began with, or returns "". The state machine deletes the sessions of a deleted token.
+// originEnded returns why the certificate or parent session from which a session was created is no longer valid, or "". Deleted tokens
+// need no check here, because the state machine deletes their sessions.
 func (d *Door) originEnded(records Records, token *provisionrv1.Token) string {
 	cert := token.GetSession().GetCertificate()
 	issuer := func(root *x509.Certificate) bool { return pki.SPKIPin(root) == cert.GetAuthority() }

@@ -55,13 +55,17 @@ func (d *Door) May(s *Session, method, pool string) bool {
 	switch scopeOf(method) {
 	case ownerOfPool:
 		return s.Rights().Owns(pool)
+	// These methods do not depend on the pool, so the check above is all that can be done without a request.
 	case secretName, ownWorkflows:
 		return true
 	}
-	return s.RoleOn(pool) >= d.roles[method] || scopeOf(method) == noPool || scopeOf(method) == filtered && pool == ""
+	isScopeExempt := scopeOf(method) == noPool
+	listsAllPools := scopeOf(method) == filtered && pool == ""
+	return s.RoleOn(pool) >= d.roles[method] || isScopeExempt || listsAllPools
 }
 
-// authorise decides whether the caller may make a request. For a nil request it decides whether any could be allowed.
+// authorise returns an error unless the caller may make a request, either through its role on the whole cluster or through grants,
+// which are roles on single pools. For a nil request, it checks whether any request to the method could be allowed.
 func (d *Door) authorise(s *Session, method string, req any) error {
 	if s == nil {
 		return errs.New(errs.Unauthenticated, "cannot call %s: nobody was authenticated", method)
@@ -71,30 +75,33 @@ func (d *Door) authorise(s *Session, method string, req any) error {
 	switch {
 	case !known:
 		return errs.New(errs.Denied, "cannot call %s: the API has no such method", method)
+	// The caller's role on the whole cluster is sufficient, or the method concerns no pool. All later cases deal with grants.
 	case s.RoleOn("") >= required, scopeOf(method) == noPool:
 		return nil
 	case len(s.Grants()) == 0:
 		return errs.New(errs.Denied, "cannot call %s: it needs the role %s, and %s %q has the role %s",
 			method, roleName(required), s.Caller.GetKind(), s.Caller.GetName(), roleName(s.RoleOn(""))).
 			WithHint("ask an admin to raise the user's or the token's role")
+	// The method is open only to owners, and the caller owns no pool.
 	case (onlyForOwners(method) || scopeOf(method) == ownWorkflows) && !slices.ContainsFunc(s.Grants(), (*provisionrv1.Grant).GetOwner):
-		return s.lacks(method, required, "the whole cluster, or a grant with owner: true")
+		return s.errNeedsRole(method, required, "the whole cluster, or a grant with owner: true")
 	case scopeOf(method) == ownerOfPool:
-		return s.needsOwner(method, req)
+		return s.requireOwner(method, req)
 	case scopeOf(method) == secretName:
-		return s.needsSecret(method, req)
+		return s.requireSecret(method, req)
 	case scopeOf(method) == ownWorkflows, s.plansOwnSecrets(req):
 		return nil
 	case scopeOf(method) == wholeCluster:
-		return s.lacks(method, required, "the whole cluster")
+		return s.errNeedsRole(method, required, "the whole cluster")
+	// The request names a pool on which the caller's role is too low.
 	case req != nil && slices.ContainsFunc(d.poolsOf(method, req), func(pool string) bool { return s.RoleOn(pool) < required }):
 		// The message is the same whether or not the target exists.
-		return s.lacks(method, required, "everything that the request names")
+		return s.errNeedsRole(method, required, "everything that the request names")
 	}
 	return nil
 }
 
-func (s *Session) lacks(method string, required provisionrv1.Role, where string) error {
+func (s *Session) errNeedsRole(method string, required provisionrv1.Role, where string) error {
 	return errs.New(errs.Denied, "cannot call %s: user %q needs the role %s on %s", method, s.Caller.GetName(), roleName(required), where).
 		WithHint("`provisionr whoami` lists the pools that you may use; an admin can grant more")
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Session is an authenticated caller, with the rights that it had when it was authenticated.
+// Session is an authenticated caller, with the rights that it had when it was authenticated. The rights consist of a role on the whole
+// cluster and of grants, which give a higher role on single pools.
 type Session struct {
 	// Caller has the role on the whole cluster. Code that ignores grants therefore allows too little, never too much.
 	Caller *provisionrv1.Caller
@@ -33,7 +34,7 @@ type Session struct {
 	check func() (*Session, error)
 }
 
-// Who names the person or else the user, whichever of their credentials they showed. It is "" for a nil session.
+// Who returns the name of the person who signed in, or else of the user, regardless of the credential. It returns "" for a nil session.
 func (s *Session) Who() string {
 	if s == nil {
 		return ""
@@ -81,7 +82,7 @@ func FromContext(ctx context.Context) *Session {
 	return s
 }
 
-// CallerOf returns who makes the call; nil where nobody was authenticated.
+// CallerOf returns the authenticated caller of a call, or nil.
 func CallerOf(ctx context.Context) *provisionrv1.Caller {
 	if s := FromContext(ctx); s != nil {
 		return s.Caller

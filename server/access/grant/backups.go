@@ -11,39 +11,50 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// checkBackups guards the settings by which machines get the password of another pool's repository.
+// checkBackups refuses changes that would let a caller with only per-pool rights read another pool's backups. Two settings give this
+// pool's machines the password of another pool's repository:
+//
+//   - backups.drill.of restores another pool's backup as a test. Changing it needs the operator role on the whole cluster.
+//
+//   - backups.startFrom fills new machines from another pool's backup. It needs the operator role on that pool.
+//
+// Both are also checked when the pool switches to the cluster's shared default repository, even if their values stay the same.
 func (c change) checkBackups() error {
 	was, is := c.before.GetSpec().GetBackups(), c.after.GetSpec().GetBackups()
 	joinsDefault := spec.TakesDefaultRepository(c.after.GetSpec()) && !spec.TakesDefaultRepository(c.before.GetSpec())
 	if of := is.GetDrill().GetOf(); of != was.GetDrill().GetOf() || of != "" && joinsDefault {
-		return c.needsCluster("changing spec.backups.drill.of")
+		return c.errNeedsClusterRole("changing spec.backups.drill.of")
 	}
 	from := is.GetStartFrom()
-	foreign := from != "" && from != "self" && !c.operates(from)
-	if foreign && (from != was.GetStartFrom() || joinsDefault) {
-		return c.needsPool("spec.backups.startFrom", from)
+	fromForeignPool := from != "" && from != "self" && !c.operates(from)
+	if fromForeignPool && (from != was.GetStartFrom() || joinsDefault) {
+		return c.errNeedsPoolRole("spec.backups.startFrom", from)
 	}
 	return c.checkStorage(joinsDefault)
 }
 
-// checkStorage keeps the default repository's credentials, which can delete the snapshots of all pools, from a pool that lacks them.
-func (c change) checkStorage(joins bool) error {
+// checkStorage refuses to give a pool the storage credentials of the cluster's default repository if it does not have them yet, because
+// those credentials can delete the snapshots of all pools. joinsDefault is set if the change makes the pool start using that
+// repository.
+func (c change) checkStorage(joinsDefault bool) error {
+	// Use the default repository that is recorded for this pool or, for a pool that is just joining it, the cluster's current one.
 	storage := repository.Pool(c.snapshot, c.name).GetDefaultRepository()
-	if storage == nil && joins {
+	if storage == nil && joinsDefault {
 		storage = c.snapshot.Cluster().GetDefaultRepository()
 	}
-	inherited := func(p *provisionrv1.Pool) []string {
+	inheritedVariables := func(p *provisionrv1.Pool) []string {
 		if !spec.TakesDefaultRepository(p.GetSpec()) {
 			return nil
 		}
 		return slices.Sorted(maps.Keys(repository.Inherited(storage, p).Environment))
 	}
 	const action = "getting the credentials of the default repository, which all pools share,"
-	if joins && len(tmpl.Secrets(storage.GetUrl())) > 0 {
-		return c.needsCluster(action).WithHint("set backups.repository and backups.secret, or ask such an operator to turn the backups on")
+	// Credentials can be in the repository's URL, checked here, or in its environment variables, checked below.
+	if joinsDefault && len(tmpl.Secrets(storage.GetUrl())) > 0 {
+		return c.errNeedsClusterRole(action).WithHint("set backups.repository and backups.secret, or ask such an operator to turn the backups on")
 	}
-	if gained := without(inherited(c.after), inherited(c.before)); len(gained) > 0 {
-		return c.needsCluster(action).
+	if gained := subtract(inheritedVariables(c.after), inheritedVariables(c.before)); len(gained) > 0 {
+		return c.errNeedsClusterRole(action).
 			WithHint("set your own %s in backups.environment, or ask such an operator to make this change", strings.Join(gained, " and "))
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 // maxUsername bounds the readable part of a person's name in bytes, which leaves room for the subject.
 const maxUsername = 100
 
-// claims are what the issuer says about a person.
+// claims are the OpenID Connect claims about a person, from the ID token or the UserInfo endpoint.
 type claims map[string]any
 
 func (c claims) text(name string) string {
@@ -21,14 +21,15 @@ func (c claims) text(name string) string {
 	return s
 }
 
-// fromEntra recognises a token of Microsoft Entra ID by its tenant and token IDs. It only chooses hints and spares a request.
+// fromEntra recognises a token of Microsoft Entra ID by its tenant and token IDs. It is used only to choose hints and to skip a useless
+// request.
 func (c claims) fromEntra() bool { return c["tid"] != nil && c["uti"] != nil }
 
-// emailMark returns the issuer's word on whether the email address is verified, or nil. Entra ID sends no email_verified, but on
+// emailVerifiedClaim returns the claim that says whether the email address is verified, or nil. Entra ID sends no email_verified, but on
 // request xms_edov, "email domain owner verified". Without it, Microsoft warns that the address can be anything, and that
 // preferred_username and upn must not authorise either ("Migrate away from using email claims"). A guest from another tenant brings such
 // an address into a single-tenant application too.
-func (c claims) emailMark() any {
+func (c claims) emailVerifiedClaim() any {
 	if mark := c["email_verified"]; mark != nil {
 		return mark
 	}
@@ -37,15 +38,16 @@ func (c claims) emailMark() any {
 
 // verifiedEmail returns the address if it is marked as verified. Amazon Cognito and Entra ID may send the mark as a string.
 func (c claims) verifiedEmail() string {
-	if mark := c.emailMark(); mark == true || mark == "true" || mark == "1" {
+	if mark := c.emailVerifiedClaim(); mark == true || mark == "true" || mark == "1" {
 		return c.text("email")
 	}
 	return ""
 }
 
-// complete adds what the UserInfo endpoint says and the ID token does not. An address and its mark always come from one source.
+// complete fills in the claims that the ID token lacks from info, the UserInfo response. The email address and its verified flag are
+// always taken together, so that one source's flag cannot vouch for the other's address.
 func (c claims) complete(info claims, groupsClaim string) {
-	if c.emailUnsettled() && info.text("email") != "" {
+	if c.lacksEmailClaims() && info.text("email") != "" {
 		c["email"], c["email_verified"], c["xms_edov"] = info["email"], info["email_verified"], nil
 	}
 	for _, name := range []string{groupsClaim, "preferred_username"} {
@@ -55,7 +57,9 @@ func (c claims) complete(info claims, groupsClaim string) {
 	}
 }
 
-func (c claims) emailUnsettled() bool { return c.text("email") == "" || c.emailMark() == nil }
+func (c claims) lacksEmailClaims() bool {
+	return c.text("email") == "" || c.emailVerifiedClaim() == nil
+}
 
 // overage reports whether the token only points to the groups, as Entra ID does above 200 ("ID token claims reference").
 func (c claims) overage(groupsClaim string) bool {
@@ -63,8 +67,8 @@ func (c claims) overage(groupsClaim string) bool {
 	return c[groupsClaim] == nil && (elsewhere[groupsClaim] != nil || groupsClaim == "groups" && c["hasgroups"] == true)
 }
 
-// name is the verified email address. Without one it is the subject, after a readable name if there is one: people may choose that
-// name themselves, so it never stands alone.
+// name returns the person's display name: the verified email address, or else "USERNAME (SUBJECT)", or else the subject. A username is
+// never shown without the subject, because people may choose their own.
 func (c claims) name() string {
 	if email := c.verifiedEmail(); email != "" {
 		return email
@@ -93,8 +97,8 @@ func (c claims) groups(groupsClaim string) (names []string) {
 type person struct {
 	claims
 	groupsClaim string
-	// userInfo is why the UserInfo endpoint could not complete the claims, if it was asked and failed.
-	userInfo error
+	// userInfoErr is why the UserInfo endpoint could not complete the claims, if it was asked and failed.
+	userInfoErr error
 }
 
 // String names the person in sessions, the audit trail and errors.
@@ -107,8 +111,8 @@ func (p person) String() string {
 	}, p.name()), maxText)
 }
 
-// own returns the claims that name the person, in the form that state.Admits takes.
-func (p person) own() []string {
+// personalClaims returns the claims that name the person, in the form that state.Admits takes.
+func (p person) personalClaims() []string {
 	own := []string{"subject:" + p.text("sub")}
 	if email := p.verifiedEmail(); email != "" {
 		own = append(own, "email:"+email)
@@ -116,25 +120,27 @@ func (p person) own() []string {
 	return own
 }
 
-// shared returns the person's groups, in the form that state.Admits takes.
-func (p person) shared() (shared []string) {
+// groupClaims returns the person's groups, in the form that state.Admits takes.
+func (p person) groupClaims() (shared []string) {
 	for _, name := range p.groups(p.groupsClaim) {
 		shared = append(shared, "group:"+name)
 	}
 	return shared
 }
 
-// unmatched is the refusal of a person whom no user lists. It tells what the issuer sent, never what the users list.
-func (p person) unmatched() error {
+// errNoMatchingUser returns the error for a person whom no user lists. It reveals the claims that the issuer sent, but never the users'
+// settings.
+func (p person) errNoMatchingUser() error {
 	causes := []string{"no user matches"}
-	remedies := []string{fmt.Sprintf("ask an admin to add one of %q to spec.oidc of a User", p.own())}
+	remedies := []string{fmt.Sprintf("ask an admin to add one of %q to spec.oidc of a User", p.personalClaims())}
 	explain := func(cause, remedy string) { causes, remedies = append(causes, cause), append(remedies, remedy) }
 
 	switch email := text.Clip(p.text("email"), maxText); {
+	// The address is verified, so there is nothing to explain about it.
 	case p.verifiedEmail() != "":
 	case email == "":
 		causes = append(causes, "the issuer sent no email address")
-	case p.emailMark() == nil && p.fromEntra():
+	case p.emailVerifiedClaim() == nil && p.fromEntra():
 		explain(fmt.Sprintf("the address %q does not count, because the ID token lacks the claim xms_edov", email),
 			"or to add the optional claim xms_edov to the application's ID token in Entra ID")
 	default:
@@ -154,9 +160,9 @@ func (p person) unmatched() error {
 	return errs.New(errs.Denied, "cannot sign in as %q: %s", p, strings.Join(causes, "; ")).WithHint("%s", strings.Join(remedies, ", "))
 }
 
-// incomplete is the refusal of a person whose user cannot be told without the UserInfo endpoint.
-func (p person) incomplete() error {
+// errIncompleteClaims returns the error for a person whose user cannot be determined because the UserInfo request failed.
+func (p person) errIncompleteClaims() error {
 	return errs.New(errs.Unavailable, "cannot sign in as %q: the ID token does not settle your user, and the UserInfo endpoint failed: %q",
-		p, text.Clip(p.userInfo.Error(), maxText)).
+		p, text.Clip(p.userInfoErr.Error(), maxText)).
 		WithHint("try again, or ask an admin to have the issuer put email, email_verified and %s in the ID token", p.groupsClaim)
 }

@@ -34,7 +34,8 @@ type Config struct {
 	OIDC OIDC
 }
 
-// Service creates sessions. It is safe for concurrent use.
+// Service signs users in to the web console and the CLI. It exchanges an API token, a one-time link or an OpenID Connect login for a
+// session, which is a short-lived token in the replicated state. It is safe for concurrent use.
 type Service struct {
 	provisionrv1.UnimplementedSignInServiceServer
 	config Config
@@ -44,11 +45,11 @@ type Service struct {
 // New returns a Service.
 func New(c Config) *Service { return &Service{config: c, issuer: newIssuer(c.OIDC)} }
 
-// WithToken returns a session with the rights of a token. A session's own secret is returned as it is, so that it cannot
-// extend itself.
+// WithToken exchanges an API token's secret for a session with the same rights. If the secret already belongs to a session, that
+// session is returned unchanged, so that a session cannot renew itself.
 func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provisionrv1.NewSession, error) {
 	// Catch up first, in case the token was just created or replaced. A wrong token is reported even without a quorum.
-	behind := s.config.Log.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+	syncErr := s.config.Log.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	caller, err := s.config.Door.AuthenticateToken(secret, remote)
 	if err != nil {
 		s.config.Door.AuditSignIn(nil, remote, err)
@@ -58,8 +59,8 @@ func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provis
 	if parent.GetSession() != nil {
 		return &provisionrv1.NewSession{Secret: secret, Expires: parent.GetExpires(), User: parent.GetUser()}, nil
 	}
-	if behind != nil {
-		return nil, behind
+	if syncErr != nil {
+		return nil, syncErr
 	}
 	token, err := s.sessionLike(caller)
 	if err != nil {
@@ -68,7 +69,8 @@ func (s *Service) WithToken(ctx context.Context, secret, remote string) (*provis
 	return s.create(ctx, remote, "", token)
 }
 
-// sessionLike describes a session that has the rights of a user's credential, and ends with it.
+// sessionLike returns a new, unstored session token with the rights and expiry of the caller's credential. It records that credential
+// (a certificate, an API token or another session), so that revoking the credential also ends the session.
 func (s *Service) sessionLike(caller *auth.Session) (_ *provisionrv1.Token, err error) {
 	user, own := caller.Caller.GetName(), caller.Token
 	token := &provisionrv1.Token{
@@ -89,12 +91,13 @@ func (s *Service) sessionLike(caller *auth.Session) (_ *provisionrv1.Token, err 
 	return token, err
 }
 
-// create bounds the lifetime of a session, and commits and audits it. It spends a link, unless that is "".
+// create limits the lifetime of a session, and commits and audits it. If link is not empty, the same command deletes that one-time
+// link.
 func (s *Service) create(ctx context.Context, remote, link string, token *provisionrv1.Token) (*provisionrv1.NewSession, error) {
 	if err := s.config.Door.RequireSignInRecord(token, remote); err != nil {
 		return nil, err
 	}
-	token.Expires = within(Lifetime, token.Expires)
+	token.Expires = cappedExpiry(Lifetime, token.Expires)
 	secret, err := s.commit(ctx, "session", token, link)
 	s.config.Door.AuditSignIn(token, remote, err)
 	if err != nil {

@@ -17,7 +17,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// oneFile is a server whose locks name a single file.
+// oneFile is a fake LockFiles with a single file. Lock files are the package files to which pools are pinned. They are backed up as
+// encrypted parts beside the archives, and shared between archives.
 type oneFile struct {
 	path   string
 	locked *provisionrv1.LockedFile
@@ -64,11 +65,17 @@ func storedPartNames(t *testing.T, s *Scheduler) []string {
 func TestLockFilesAreStoredOnceAndPruned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		for _, step := range []struct {
 			content, want string
 			parts         int
-		}{{"old", "old", 1}, {"old", "old old", 1}, {"new", "old new", 2}, {"new", "new new", 1}} {
+		}{
+			// The scheduler retains two backups. want is the file's content in each of them, and parts the number of stored parts.
+			{content: "old", want: "old", parts: 1},
+			{content: "old", want: "old old", parts: 1}, // Both backups share the part.
+			{content: "new", want: "old new", parts: 2},
+			{content: "new", want: "new new", parts: 1}, // No backup needs the old part any more.
+		} {
 			must(s.backUpIfDue(t.Context(), sourceWith(t, step.content)))
 			if got, parts := restorable(dir, key), storedPartNames(t, s); got != step.want || len(parts) != step.parts {
 				t.Errorf("the backups give %q from %q, want %v", got, parts, step)
@@ -81,20 +88,20 @@ func TestLockFilesAreStoredOnceAndPruned(t *testing.T) {
 func TestNewRecipientGetsTheLockFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		before, oldKey := hourly(dir)
-		after, newKey := hourly(dir)
+		before, oldKey := newHourlyScheduler(dir)
+		after, newKey := newHourlyScheduler(dir)
 		must(before.backUpIfDue(t.Context(), sourceWith(t, "content")))
 		time.Sleep(time.Hour)
 		must(after.backUpIfDue(t.Context(), sourceWith(t, "content")))
 		if a, b := restorable(dir, oldKey), restorable(dir, newKey); a != "content" || b != "content" {
-			t.Errorf("the old key gives %q, and the new one %q", a, b)
+			t.Errorf("the old key gives %q, and the new one %q, want the content from both", a, b)
 		}
 	})
 }
 
 func TestDamagedPartOfALargeFileIsReplaced(t *testing.T) {
 	dir, content := t.TempDir(), strings.Repeat("x", partSize)+"end"
-	s, key := hourly(dir)
+	s, key := newHourlyScheduler(dir)
 	locked := sourceWith(t, content)
 	must(s.backUpIfDue(t.Context(), locked))
 	if err := os.Truncate(filepath.Join(dir, storedPartNames(t, s)[1]), 10); err != nil || restorable(dir, key) != "missing" {
@@ -107,11 +114,11 @@ func TestDamagedPartOfALargeFileIsReplaced(t *testing.T) {
 }
 
 func TestLockFilesAreStoredOnceInS3(t *testing.T) {
-	s, _ := hourly(localS3(t))
+	s, _ := newHourlyScheduler(localS3(t))
 	for range 2 {
 		must(s.backUpIfDue(t.Context(), sourceWith(t, "content")))
 	}
 	if parts := storedPartNames(t, s); len(parts) != 1 {
-		t.Errorf("the bucket has %q", parts)
+		t.Errorf("the bucket has %q, want one part", parts)
 	}
 }

@@ -19,8 +19,10 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
 
-// Audit trails are stored as encrypted pieces of their daily files, named trails/CLUSTER_WRITER_SERVER_DAY_ID_RECIPIENTS_START_END_CHECKSUM.
-// They belong to no single archive, so the trail of a lost server outlives the backups that were made in its time.
+// Each server writes an audit trail: an append-only log with one file per day. A backup uploads the bytes that are not saved yet as
+// encrypted pieces, named trails/CLUSTER_WRITER_SERVER_DAY_ID_RECIPIENTS_START_END_CHECKSUM. WRITER is the server that makes the
+// backup, SERVER owns the trail, and START and END are byte offsets. Pieces belong to no single archive, so the trail of a lost server
+// remains after the archives from that time are deleted.
 const (
 	trailsDir = "trails/"
 	// trailCatalogFile is the file in an archive that holds its trailCatalog as JSON.
@@ -37,7 +39,8 @@ type Trails interface {
 	Read(ctx context.Context, server, day string, offset int64) ([]byte, error)
 }
 
-// trailCatalog has the files of each server at the time of a backup. They are nil, and not empty, if the server did not list them.
+// trailCatalog maps each server to its audit files at the time of a backup. A nil slice means that listing them failed, and an empty
+// slice that the server has none.
 type trailCatalog map[string][]*memberv1.AuditFile
 
 // trailFile identifies one day of one trail.
@@ -45,7 +48,7 @@ type trailFile struct{ server, day, id string }
 
 // piece is a stored range of a trail's file.
 type piece struct {
-	stored
+	storedObject
 	// recipients is a checksum of the keys that it is encrypted for.
 	recipients string
 	start, end int64
@@ -56,7 +59,7 @@ func parsePieces(names []string) map[trailFile][]piece {
 	files := map[trailFile][]piece{}
 	for _, name := range names {
 		var cluster, writer string
-		f, p, words := trailFile{}, piece{stored: stored{name: name}}, strings.ReplaceAll(path.Base(name), "_", " ")
+		f, p, words := trailFile{}, piece{storedObject: storedObject{name: name}}, strings.ReplaceAll(path.Base(name), "_", " ")
 		_, err := fmt.Sscan(words, &cluster, &writer, &f.server, &f.day, &f.id, &p.recipients, &p.start, &p.end, &p.checksum)
 		if err == nil && len(p.checksum) == 2*checksumBytes && p.start >= 0 {
 			files[f] = append(files[f], p)
@@ -68,7 +71,8 @@ func parsePieces(names []string) map[trailFile][]piece {
 	return files
 }
 
-// listTrails asks every server for its files. One that is down or runs an earlier release is no error: a later backup catches up.
+// listTrails asks every server for its audit files. It is not an error if a server is down or runs an earlier release, because a later
+// backup catches up.
 func (s *Scheduler) listTrails(ctx context.Context, source Source) (catalog trailCatalog, failed error) {
 	if source.Trails == nil {
 		return nil, nil
@@ -105,6 +109,7 @@ func (s *Scheduler) saveTrails(ctx context.Context, source Source, catalog trail
 		if len(files) == 0 {
 			continue
 		}
+		// Spot-check the stored pieces of one random day.
 		checked := trailFileOf(server, files[rand.IntN(len(files))])
 		saved[checked], err = s.withoutDamaged(ctx, saved[checked])
 		for _, file := range files {
@@ -129,7 +134,7 @@ func trailFileOf(server string, file *memberv1.AuditFile) trailFile {
 // withoutDamaged reads pieces back, and deletes the damaged ones so that they are stored again.
 func (s *Scheduler) withoutDamaged(ctx context.Context, pieces []piece) (intact []piece, err error) {
 	for _, p := range pieces {
-		if err = s.verify(ctx, p.stored); errors.Is(err, errChecksum) {
+		if err = s.verify(ctx, p.storedObject); errors.Is(err, errChecksum) {
 			s.log.Warn("replacing a damaged file of the backups", "err", err)
 			err = s.store.remove(ctx, p.name)
 		} else {
@@ -142,7 +147,7 @@ func (s *Scheduler) withoutDamaged(ctx context.Context, pieces []piece) (intact 
 	return intact, nil
 }
 
-// saveTrailFile stores a file from the first byte that the present recipients cannot read in its saved pieces.
+// saveTrailFile uploads the rest of a day's file, starting at the first byte that is not yet saved for the current recipients' keys.
 func (s *Scheduler) saveTrailFile(ctx context.Context, source Source, server string, file *memberv1.AuditFile, saved []piece) error {
 	recipients := checksumOf(fmt.Append(nil, slices.Sorted(slices.Values(s.config.Recipients))))
 	var start int64
@@ -175,8 +180,12 @@ func (s *Scheduler) saveTrailFile(ctx context.Context, source Source, server str
 	return nil
 }
 
-// pruneTrail deletes the days of a server's trail that had expired before the oldest backup. Like the server, it counts days with
-// records instead of comparing dates, so that neither a wrong clock nor an emptied disk erases the copy.
+// pruneTrail deletes the saved days of a server's trail that had already expired when the oldest retained backup was made. present
+// lists the files that the server still has. Retention counts days that have records instead of comparing dates, so that neither a
+// wrong clock nor an emptied disk erases the copy.
+//
+// For example, if TrailDays is 30, the server has 31 files and daysOfBackups is 8, then the 8 saved days before the server's first file
+// are retained. If the server has only one file, 38 are.
 func (s *Scheduler) pruneTrail(ctx context.Context, source Source, server string, present []*memberv1.AuditFile, saved map[trailFile][]piece) error {
 	if source.Recovering != nil && source.Recovering() {
 		return nil

@@ -18,8 +18,10 @@ import (
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 )
 
-// oneTrail is the trail of the server s2.
+// oneTrail is a fake Trails with the audit trail of a single server, s2. A trail has one file per day, and each record contains the
+// hash of the previous record, forming a chain.
 type oneTrail struct {
+	// days maps a date to the content of its file, head is the hash of the last record, and err is the error that List returns.
 	days map[string]string
 	head string
 	err  error
@@ -52,7 +54,8 @@ func (o *oneTrail) recordAndBackUp(t *testing.T, s *Scheduler, after time.Durati
 	must(s.backUpIfDue(t.Context(), audited))
 }
 
-// expectTrails checks the number of records in each chain of the newest backup, and the number of gaps.
+// expectTrails unpacks the audit trails of the newest backup and compares a summary with want. For example, "s2=3 gaps=1" means that
+// the chain named s2 has three records, and that there is one warning about missing records.
 func expectTrails(t *testing.T, dir, key, want string) {
 	t.Helper()
 	newest := must(os.ReadFile(slices.Max(must(filepath.Glob(filepath.Join(dir, "*.age"))))))
@@ -70,22 +73,25 @@ func expectTrails(t *testing.T, dir, key, want string) {
 func TestTrailsOutliveTheirServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, successor := t.TempDir(), new(oneTrail)
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		new(oneTrail).recordAndBackUp(t, s, 0)
 		successor.recordAndBackUp(t, s, time.Hour)
 		for range 3 {
 			successor.recordAndBackUp(t, s, 24*time.Hour)
 		}
+		// The first server named s2 wrote one record. Its successor of the same name started a second chain, s2.2. A day later, the
+		// first day's records have expired, so only the successor's chain remains and is named s2.
 		expectTrails(t, dir, key, "s2=1 s2.2=4 gaps=0")
 		successor.recordAndBackUp(t, s, 24*time.Hour)
 		expectTrails(t, dir, key, "s2=4 gaps=0")
 	})
 }
 
+// A backup that cannot reach a server reports a gap. The next backup fills it, without reading any byte twice.
 func TestTrailCatchesUpAndIsSentOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, trail := t.TempDir(), new(oneTrail)
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		trail.recordAndBackUp(t, s, 0)
 		trail.err = errs.New(errs.Unavailable, "it is down")
 		trail.recordAndBackUp(t, s, time.Hour)
@@ -102,7 +108,7 @@ func TestTrailCatchesUpAndIsSentOnce(t *testing.T) {
 func TestTrailIsStoredAgainAfterDamageOrForANewKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir, trail := t.TempDir(), new(oneTrail)
-		s, key := hourly(dir)
+		s, key := newHourlyScheduler(dir)
 		trail.recordAndBackUp(t, s, 0)
 		if err := os.Truncate(must(filepath.Glob(filepath.Join(dir, trailsDir, "*")))[0], 10); err != nil {
 			t.Fatal(err)
@@ -110,7 +116,7 @@ func TestTrailIsStoredAgainAfterDamageOrForANewKey(t *testing.T) {
 		expectTrails(t, dir, key, "gaps=1")
 		trail.recordAndBackUp(t, s, time.Hour)
 		expectTrails(t, dir, key, "s2=2 gaps=0")
-		s, key = hourly(dir)
+		s, key = newHourlyScheduler(dir)
 		trail.recordAndBackUp(t, s, time.Hour)
 		expectTrails(t, dir, key, "s2=3 gaps=0")
 	})

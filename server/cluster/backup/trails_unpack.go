@@ -30,15 +30,17 @@ type UnpackedTrail struct {
 	Err error
 }
 
-// savedTrails reads the pieces beside a backup. It holds one day of one server in memory at a time.
+// savedTrails reads the audit trails that are stored beside a backup. Each server has one file per day, which is stored as encrypted
+// byte ranges (pieces). Only one day of one server is in memory at a time.
 type savedTrails struct {
 	dir    string
 	parts  storedParts
 	pieces map[trailFile][]piece
 }
 
-// unpackTrails verifies all audit records of a cluster that are beside an archive in the directory from, also those that are newer than
-// the archive. Unless out is empty, it writes them below that directory. Each gap is a sentence about records that are missing.
+// unpackTrails verifies all of a cluster's audit records in the backup directory from, including records that are newer than the
+// archive. Unless out is empty, it also writes them below the directory out. gaps are messages for the operator that describe missing
+// records.
 func unpackTrails(archive Archive, cluster, from, out string) (trails []UnpackedTrail, gaps []string) {
 	var catalog trailCatalog
 	names, err := directory(from).list(context.Background(), trailsDir+cluster+"_")
@@ -88,7 +90,8 @@ func (s savedTrails) content(file trailFile) (data []byte) {
 	return data
 }
 
-// chains returns the files of each chain in order, and how many bytes of each file can be read.
+// chains groups the daily files into hash chains, oldest file first. A file whose first record has no previous hash starts a new chain.
+// sizes has the number of readable bytes of each file.
 func (s savedTrails) chains() (chains map[string][]trailFile, sizes map[trailFile]int64) {
 	type record struct {
 		Time     time.Time

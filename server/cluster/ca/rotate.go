@@ -40,8 +40,8 @@ func (a *CA) Rotate(until time.Time) ([]*raftlogv1.Command, error) {
 	return append([]*raftlogv1.Command{putAuthority(row)}, scheduleRetirement(records, "", until)...), nil
 }
 
-// successorDate returns the date of a new authority. Authorities are ordered by their dates, in whole seconds. If the new one passed for
-// the oldest, servers would use it before any client trusts it.
+// successorDate returns the issue date for a new authority, which is at least a second after that of newest. Authorities are ordered by
+// these dates in whole seconds, and if the new one appeared to be the oldest, servers would use it before any client trusts it.
 func (a *CA) successorDate(newest *x509.Certificate) time.Time {
 	now, earliest := a.config.Now(), pki.Issued(newest).Add(time.Second)
 	if now.Before(earliest) {
@@ -53,7 +53,8 @@ func (a *CA) successorDate(newest *x509.Certificate) time.Time {
 // scheduleRetirement returns the commands that set when the active authorities of a purpose stop being trusted, at the latest.
 func scheduleRetirement(records Records, purpose string, until time.Time) (commands []*raftlogv1.Command) {
 	for row := range records.Authorities() {
-		if row.GetPurpose() == purpose && row.GetState() == Active && (row.GetUntil() == nil || row.GetUntil().AsTime().After(until)) {
+		endsLater := row.GetUntil() == nil || row.GetUntil().AsTime().After(until)
+		if row.GetPurpose() == purpose && row.GetState() == Active && endsLater {
 			row = proto.CloneOf(row)
 			row.Until = timestamppb.New(until)
 			commands = append(commands, putAuthority(row))
@@ -82,7 +83,8 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 		switch {
 		case row.GetState() == Retired, row.GetPurpose() == state.PurposeServices:
 		case row.GetUntil() == nil:
-			// A rotation was interrupted, or is under way. Its own date is earlier, and wins.
+			// An old authority without an end date means that a rotation was interrupted, so retire it at its expiry. If the rotation
+			// is only still in progress, its earlier date will replace this one.
 			if cert, err := a.parse(row); err == nil && row.GetPurpose() == "" && row != current {
 				row = proto.CloneOf(row)
 				row.Until = timestamppb.New(cert.NotAfter)
@@ -91,7 +93,7 @@ func (a *CA) Due() (commands []*raftlogv1.Command, retires bool, next time.Time,
 		case end.After(now):
 			next = times.Earliest(next, end)
 		default:
-			commands = append(commands, move(row, Retired))
+			commands = append(commands, setAuthorityState(row, Retired))
 		}
 	}
 	return commands, len(commands) > 0, next, nil
@@ -107,6 +109,7 @@ func (a *CA) Authorities() []*provisionrv1.AuthorityStatus {
 			continue
 		}
 		status := &provisionrv1.AuthorityStatus{Id: row.GetId(), Purpose: row.GetPurpose(), Until: row.GetUntil(), Signs: row.GetState() == Active}
+		// The empty purpose means TLS. Several TLS authorities can be active, but only the newest is shown as signing.
 		if row.GetPurpose() == "" {
 			status.Purpose, status.Signs = "tls", row.GetId() == signs.GetId()
 			if cert, err := a.parse(row); err == nil {
@@ -115,7 +118,7 @@ func (a *CA) Authorities() []*provisionrv1.AuthorityStatus {
 		}
 		all = append(all, status)
 	}
-	// Clients trust every Certificate for Provisionr's own servers, so these must never be given there.
+	// The services' authorities use a separate field, because clients trust everything in Certificate to identify Provisionr's servers.
 	for i, one := range state.ServiceAuthorities(records.Authorities()) {
 		all = append(all, &provisionrv1.AuthorityStatus{
 			Id: one.GetId(), Purpose: one.GetPurpose(), Until: one.GetUntil(), Signs: i == 0,
@@ -133,7 +136,8 @@ func putSealedKey(row *raftlogv1.SealedKey) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: row}}}
 }
 
-// Admit wraps the data key for a new member.
+// Admit returns the command that gives a new member the data key, which encrypts (seals) all secrets and private keys of the cluster.
+// The data key is stored wrapped, that is, encrypted with the member's public sealingKey.
 func (a *CA) Admit(member string, sealingKey []byte) (*raftlogv1.Command, error) {
 	records := a.config.State()
 	ring, _, err := a.open(records)
@@ -151,13 +155,15 @@ func (a *CA) Admit(member string, sealingKey []byte) (*raftlogv1.Command, error)
 	return putSealedKey(row), nil
 }
 
-// Evict returns the commands that give the remaining members a new data key and reseal everything with it. An empty name evicts all key
-// holders that are not members. The commands must be committed in order. If one is refused, call Evict again.
+// Evict returns the commands that replace the data key with one that member does not get. With an empty name, only servers that are not
+// members lose access. The commands must be committed in order. If one is refused, call Evict again.
 //
-// If a rotation is unfinished and the member does not hold its key, Evict only completes it. Otherwise repeated attempts would fill
-// the ring. Holders that are not members then stay listed, and the next call evicts them.
+// The commands first add a new key to the key ring, then re-encrypt everything with it, and finally drop the old keys.
 //
-// The member may have copied what it could read before. An operator who distrusts it must also rotate the authority.
+// If an earlier replacement is unfinished and member does not have its key, Evict only completes that replacement, because adding a key
+// at every attempt would fill the ring. Non-members that have the key then stay listed, and the next call evicts them.
+//
+// The member may have copied the private keys while it had access. An operator who distrusts it must also rotate the authority.
 func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	old, tokenKey, err := a.open(records)
@@ -165,6 +171,7 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 		return nil, err
 	}
 	ring, holders := old, records.SealedKey().GetWrapped()
+	// Settled means that the ring has a single key, so no replacement is under way. holders are the servers that have the ring.
 	if old.Settled() || holders[member] != nil {
 		if ring, err = old.Rotated(); err != nil {
 			return nil, err
@@ -176,11 +183,11 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 		delete(holders, member)
 	}
 	version := records.SealedKey().GetVersion()
-	both, err := wrapFor(records, holders, ring, tokenKey, version+1)
+	withBothKeys, err := wrapFor(records, holders, ring, tokenKey, version+1)
 	if err != nil {
 		return nil, err
 	}
-	secrets, err := reseal(records, old, ring)
+	secrets, err := resealSecrets(records, old, ring)
 	if err != nil {
 		return nil, err
 	}
@@ -188,17 +195,17 @@ func (a *CA) Evict(member string) ([]*raftlogv1.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	commands := sealedKeys(both, secrets, zoneKeys)
+	commands := sealedKeyCommands(withBothKeys, secrets, zoneKeys)
 	version += uint64(len(commands))
 	authorities, err := resealAuthorities(records, old, ring)
 	if err != nil {
 		return nil, err
 	}
-	newest, err := wrapFor(records, holders, ring.Newest(), tokenKey, version+1)
+	withNewKeyOnly, err := wrapFor(records, holders, ring.Newest(), tokenKey, version+1)
 	if err != nil {
 		return nil, err
 	}
-	return append(append(commands, authorities...), putSealedKey(newest)), nil
+	return append(append(commands, authorities...), putSealedKey(withNewKeyOnly)), nil
 }
 
 func resealAuthorities(records Records, old, ring *seal.Ring) (commands []*raftlogv1.Command, _ error) {
@@ -212,16 +219,17 @@ func resealAuthorities(records Records, old, ring *seal.Ring) (commands []*raftl
 		if err != nil {
 			return nil, err
 		}
-		again := proto.CloneOf(row)
-		if again.SealedKey, err = ring.Seal(purpose, der); err != nil {
+		resealed := proto.CloneOf(row)
+		if resealed.SealedKey, err = ring.Seal(purpose, der); err != nil {
 			return nil, err
 		}
-		commands = append(commands, putAuthority(again))
+		commands = append(commands, putAuthority(resealed))
 	}
 	return commands, nil
 }
 
-// wrapFor wraps the ring for those holders that are members. The others keep what they have.
+// wrapFor returns a SealedKey row in which the key ring is encrypted for each holder that is a member. Other holders keep their old
+// entries.
 func wrapFor(records Records, holders map[string][]byte, ring *seal.Ring, tokenKey []byte, version uint64) (*raftlogv1.SealedKey, error) {
 	sealed, err := ring.Seal(purposeTokens, tokenKey)
 	if err != nil {
@@ -230,7 +238,7 @@ func wrapFor(records Records, holders map[string][]byte, ring *seal.Ring, tokenK
 	row := &raftlogv1.SealedKey{Version: version, Wrapped: maps.Clone(holders), SealedTokenKey: sealed, Newest: ring.Version(), Oldest: ring.Oldest()}
 	for m := range records.Members() {
 		name := m.GetMetadata().GetName()
-		if _, holds := holders[name]; !holds {
+		if _, isHolder := holders[name]; !isHolder {
 			continue
 		}
 		if row.Wrapped[name], err = ring.Wrap(m.GetSealingKey(), records.Cluster().GetId()); err != nil {

@@ -64,16 +64,18 @@ func (a *CA) EnsureSSHAuthority() (*raftlogv1.Command, error) {
 // RotateSSH returns the commands that prepare a new SSH authority. Machines trust it immediately, but it starts signing, and the
 // current one is retired, only at until. By then every machine trusts it, except those that were offline the whole time.
 //
-// It replaces an earlier rotation only if that was interrupted or would end later. That one's key may be compromised too.
+// If an earlier rotation is pending, RotateSSH fails unless that rotation was interrupted or would end after until. In those cases it
+// retires the earlier rotation's key, which may be compromised too.
 func (a *CA) RotateSSH(until time.Time) ([]*raftlogv1.Command, error) {
 	records := a.config.State()
 	retire := scheduleRetirement(records, purposeSSH, until)
 	var superseded []*raftlogv1.Command
 	for row := range records.Authorities() {
 		if row.GetPurpose() == purposeSSH && row.GetState() == Prepared {
-			superseded = append(superseded, move(row, Retired))
+			superseded = append(superseded, setAuthorityState(row, Retired))
 		}
 	}
+	// A rotation is pending, and this one would not retire the current key any sooner.
 	if len(superseded) > 0 && len(retire) == 0 {
 		return nil, errs.New(errs.Conflict, "another key for ssh is prepared already").WithHint("`provisionr cluster info` shows when it starts signing")
 	}

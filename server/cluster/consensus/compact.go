@@ -7,14 +7,16 @@ import (
 )
 
 const (
-	// journalAfter is the log index at which a member takes its first snapshot, in order to start using the journal.
+	// journalAfter is the log index at which a member takes its first snapshot. The log store enables its write-ahead journal only once
+	// there is a snapshot of feature level journalLevel or higher.
 	journalAfter = 1024
 	// snapshotChecks is how often per Config.SnapshotInterval a member checks whether it needs an early snapshot.
 	snapshotChecks = 60
 )
 
-// snapshotEarly takes the snapshots that Raft, which only counts entries, would take too late: the one that lets the log use its
-// journal, and one for every Config.SnapshotBytes or Config.SnapshotRows. It runs until the node closes.
+// snapshotEarly takes snapshots that Raft would take too late, because Raft only counts entries. It takes one after every
+// Config.SnapshotBytes or Config.SnapshotRows, and an initial one that enables the log's write-ahead journal (see
+// logStore.snapshotLevel). It runs until the node closes.
 func (n *Node) snapshotEarly() {
 	previous := n.config.Store.Read().Version().GetIndex()
 	for err := error(nil); ; {
@@ -29,8 +31,10 @@ func (n *Node) snapshotEarly() {
 		switch index := s.Version().GetIndex(); {
 		case n.appliedBytes.Load() >= n.config.SnapshotBytes:
 			n.appliedBytes.Store(0)
-			// The entries since the previous time stay for followers that lag.
-			err, previous = n.snapshot(min(index-previous, n.config.SnapshotThreshold)), index
+			// Retain the entries since the previous snapshot that was triggered by size, so that lagging followers can catch up from
+			// the log.
+			err = n.snapshot(min(index-previous, n.config.SnapshotThreshold))
+			previous = index
 		case s.RowsWritten() >= n.rowsSaved.Load()+n.config.SnapshotRows,
 			!n.storage.logs.usesJournal() && s.FeatureLevel() >= journalLevel && index >= journalAfter:
 			err = n.snapshot(n.config.SnapshotThreshold)

@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// probeStagger is the silence after which the first follower probes the leader. Each further follower waits that much longer, so
-// that they do not split the vote.
+// probeStagger returns how long the leader must be silent before the first follower tries to connect to it. The second follower waits
+// twice as long, and so on, so that they do not start elections together and split the vote.
 func (n *Node) probeStagger() time.Duration {
 	return max(150*time.Millisecond, 2*n.config.CommitInterval)
 }
@@ -25,8 +25,8 @@ func (n *Node) detectLeaderCrash() {
 	var leader raft.Server
 	var contact time.Time
 	for {
-		if term, _ := n.leading.now(); term != nil {
-			<-term.Done() // A leader has nobody to watch, and the ticks would wake it more often than anything else.
+		if term, _ := n.leading.current(); term != nil {
+			<-term.Done() // Sleep while this member leads: there is no leader to probe, and the ticks would be its most frequent wakeup.
 		}
 		select {
 		case <-n.ctx.Done():
@@ -41,8 +41,10 @@ func (n *Node) detectLeaderCrash() {
 			continue
 		}
 		switch err := n.probe(leader); {
+		// The leader's process is alive. Stop probing until the next contact.
 		case err == nil:
 			leader = raft.Server{}
+		// The process is gone, and this member has neither begun an election nor heard from a leader during the probe.
 		case errors.Is(err, syscall.ECONNREFUSED) && r.State() == raft.Follower && r.LastContact().Equal(contact):
 			n.config.Logger.Warn("the leader refuses connections; starting an election", "leader", leader.ID)
 			n.transport.campaign(n.ctx)

@@ -22,20 +22,21 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// script plays the leaders of one real follower.
-type script struct {
+// fakeLeader sends hand-made Raft requests to one real follower, on behalf of any number of successive leaders.
+type fakeLeader struct {
 	*testing.T
 	dir     string
 	node    *Node
 	network *raft.NetworkTransport
 }
 
-// history is a leader's log: the term of each entry, from index 1 on. The last is the leader's term.
+// history is a leader's log, written as the term of each entry from index 1 on. For example, history{1, 1, 2} has two entries of term 1
+// and a third of term 2. The last element is also the leader's current term.
 type history []uint64
 
 func (h history) term() uint64 { return h[len(h)-1] }
 
-// entries returns those after an index, up to another. Each records an event whose message is its term.
+// entries returns the entries with indexes in (after, last]. Each records an event whose message is its term.
 func (h history) entries(after, last uint64) (entries []*raft.Log) {
 	for i := after; i < last; i++ {
 		event := &raftlogv1.RecordEvent{Event: &provisionrv1.Event{Reason: "Term", Message: string(rune('0' + h[i]))}}
@@ -47,16 +48,16 @@ func (h history) entries(after, last uint64) (entries []*raft.Log) {
 	return entries
 }
 
-func follow(t *testing.T, test func(*script)) {
+func withFollower(t *testing.T, test func(*fakeLeader)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{T: t, dir: t.TempDir()}
+		s := &fakeLeader{T: t, dir: t.TempDir()}
 		s.start()
 		defer s.stop()
 		test(s)
 	})
 }
 
-func (s *script) start() {
+func (s *fakeLeader) start() {
 	store, log, queue := state.New(), slog.New(slog.DiscardHandler), transport.NewQueue(address("follower"))
 	node, err := Open(Config{
 		Name: "follower", Address: "follower", DataDir: s.dir, Listener: queue, Conns: struct{ Conns }{},
@@ -75,10 +76,11 @@ type dialer struct {
 
 func (d dialer) Dial(a raft.ServerAddress, t time.Duration) (net.Conn, error) { return d.to.Dial(a, t) }
 
-func (s *script) stop() { must(s, errors.Join(s.network.Close(), s.node.Close())) }
+func (s *fakeLeader) stop() { must(s, errors.Join(s.network.Close(), s.node.Close())) }
 
-// send sends the entries after an index, up to another. Only a stopped follower returns an error.
-func (s *script) send(h history, after, last, commit uint64) error {
+// send sends an AppendEntries request from the leader whose log is h. For example, send(h, 3, 5, 4) sends the entries after 3 up to 5,
+// with the commit index 4. Only a stopped follower returns an error.
+func (s *fakeLeader) send(h history, after, last, commit uint64) error {
 	req := &raft.AppendEntriesRequest{
 		RPCHeader: ownHeader, Term: h.term(), PrevLogEntry: after, Entries: h.entries(after, last), LeaderCommitIndex: commit,
 	}
@@ -88,7 +90,7 @@ func (s *script) send(h history, after, last, commit uint64) error {
 	return s.network.AppendEntries("follower", "follower", req, &raft.AppendEntriesResponse{})
 }
 
-func (s *script) snapshotOf(h history, index uint64) (*raft.InstallSnapshotRequest, *bytes.Buffer) {
+func (s *fakeLeader) snapshotOf(h history, index uint64) (*raft.InstallSnapshotRequest, *bytes.Buffer) {
 	store, data := state.New(), &bytes.Buffer{}
 	machine := fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))
 	for _, e := range h.entries(0, index) {
@@ -101,7 +103,8 @@ func (s *script) snapshotOf(h history, index uint64) (*raft.InstallSnapshotReque
 	}, data
 }
 
-func (s *script) install(h history, index uint64) {
+// install sends a snapshot of h up to index, and expects the follower to accept it.
+func (s *fakeLeader) install(h history, index uint64) {
 	req, data := s.snapshotOf(h, index)
 	var resp raft.InstallSnapshotResponse
 	if must(s, s.network.InstallSnapshot("follower", "follower", req, &resp, data)); !resp.Success {
@@ -109,7 +112,7 @@ func (s *script) install(h history, index uint64) {
 	}
 }
 
-func (s *script) wantApplied(want history) {
+func (s *fakeLeader) wantApplied(want history) {
 	s.Helper()
 	synctest.Wait()
 	var got history
@@ -122,7 +125,7 @@ func (s *script) wantApplied(want history) {
 }
 
 func TestEntriesAfterASnapshotCanBeSentTwice(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 1, 1, 1, 1, 1}
 		s.install(h, 3)
 		s.send(h, 3, 5, 3) // The response is lost.
@@ -133,7 +136,7 @@ func TestEntriesAfterASnapshotCanBeSentTwice(t *testing.T) {
 
 // Safeguard: A leader's snapshot that is older than a server's state does not take it back.
 func TestOldSnapshotDoesNotTakeTheStateBack(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 1, 1, 1, 1}
 		s.install(h, 4)
 		s.send(h, 4, 5, 5)
@@ -146,7 +149,9 @@ func TestOldSnapshotDoesNotTakeTheStateBack(t *testing.T) {
 func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 	for length := range uint64(4) {
 		for _, restart := range []bool{false, true} {
-			follow(t, func(s *script) {
+			withFollower(t, func(s *fakeLeader) {
+				// The leader of term 1 sends two to five entries, but commits only the first. The leader of term 2, whose log is h, has
+				// different entries from index 2 on, and sends a snapshot up to index 3.
 				h := history{1, 2, 2, 2, 2, 2}
 				s.send(history{1, 1, 1, 1, 1}, 0, 2+length, 1)
 				if s.install(h, 3); restart {
@@ -167,10 +172,11 @@ func TestSnapshotReplacesAConflictingLog(t *testing.T) {
 
 // Safeguard: A restart finishes an interrupted installation of a snapshot, and drops the entries that were never committed.
 func TestInterruptedInstallationIsFinished(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		s.send(history{1, 1, 1}, 0, 3, 1)
 		req, data := s.snapshotOf(history{1, 2, 2}, 3)
-		must(s, s.node.transport.ask(s.Context(), req, data).Error)
+		// Passing the snapshot directly to Raft skips the node's clean-up of the log, as a crash would.
+		must(s, s.node.transport.roundTrip(s.Context(), req, data).Error)
 		s.stop()
 		s.start()
 		if s.node.storage.cache.GetLog(2, &raft.Log{}) == nil {
@@ -179,8 +185,10 @@ func TestInterruptedInstallationIsFinished(t *testing.T) {
 	})
 }
 
+// The follower has four uncommitted entries of term 1. A new leader, whose entries 3 and 4 differ, sends only entry 2 but the commit
+// index 4. The follower must not apply its own stale entries 3 and 4.
 func TestOnlyMatchingEntriesAreCommitted(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		s.send(history{1, 1, 1, 1}, 0, 4, 0)
 		h := history{1, 1, 2, 2}
 		s.send(h, 1, 2, 4)
@@ -189,7 +197,7 @@ func TestOnlyMatchingEntriesAreCommitted(t *testing.T) {
 }
 
 func TestSnapshotIsNotInstalledWhileAnotherIsTaken(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 1, 1}
 		own, err := raftFSM{s.node}.Snapshot()
 		must(s, err)
@@ -201,21 +209,23 @@ func TestSnapshotIsNotInstalledWhileAnotherIsTaken(t *testing.T) {
 }
 
 func TestLeaderThatDiesWithinASnapshotBlocksNoOther(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		req, _ := s.snapshotOf(history{1, 1}, 2)
 		go s.network.InstallSnapshot("follower", "follower", req, &raft.InstallSnapshotResponse{}, &bytes.Buffer{})
 		synctest.Wait()
 		h, began := history{1, 1, 2}, time.Now()
 		if s.send(h, 0, 3, 3); time.Since(began) > rpcTimeout {
-			s.Errorf("the next leader waited for %s", time.Since(began))
+			s.Errorf("the next leader waited for %s, want at most rpcTimeout", time.Since(began))
 		}
 		s.wantApplied(h)
 	})
 }
 
+// A leader of term 1 restored a backup as entry 4, and reached only this follower. The next leader has a different entry 4. The
+// follower cannot undo the snapshot, so it must stop, wherever the new leader's entries begin.
 func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
 	for after := range uint64(5) {
-		follow(t, func(s *script) {
+		withFollower(t, func(s *fakeLeader) {
 			s.install(history{1, 1, 1, 1}, 4)
 			if err := s.send(history{1, 1, 1, 2, 2}, after, 5, 5); err == nil || s.node.config.FSM.Stopped() == nil {
 				s.Errorf("the follower goes on with a state that the others never had: entries after %d got %v", after, err)
@@ -224,8 +234,10 @@ func TestFollowerOfAnAbandonedRestoreStops(t *testing.T) {
 	}
 }
 
+// A delayed request from the leader of term 3 contradicts the follower's snapshot. The follower must ignore it instead of stopping,
+// because it is already in term 4.
 func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		h := history{1, 2, 4} // The leader of term 4 commits an entry of term 2, which that of term 3 lacked.
 		s.install(h, 2)
 		s.send(history{1, 3}, 1, 2, 1)
@@ -236,7 +248,7 @@ func TestLateRequestOfADeposedLeaderStopsNobody(t *testing.T) {
 
 // Safeguard: Recovery continues after the newest snapshot, and so loses nothing that it holds.
 func TestRecoveryContinuesAfterTheNewestSnapshot(t *testing.T) {
-	follow(t, func(s *script) {
+	withFollower(t, func(s *fakeLeader) {
 		// The state of a restored backup is older than the snapshot that brings it.
 		req, data := s.snapshotOf(history{1, 1}, 2)
 		req.LastLogIndex = 100
@@ -246,7 +258,7 @@ func TestRecoveryContinuesAfterTheNewestSnapshot(t *testing.T) {
 		must(s, err)
 		must(s, errors.Join(d.replace(d.store.Read(), &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "follower"}, RaftAddress: "follower"}), d.Close()))
 		if s.start(); s.node.storage.base != (position{101, 2}) {
-			s.Errorf("the recovered log continues from %+v", s.node.storage.base)
+			s.Errorf("the recovered log continues from %+v, want index 101 and term 2", s.node.storage.base)
 		}
 	})
 }

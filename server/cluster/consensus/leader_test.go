@@ -9,16 +9,18 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
+// A write under the context of a leadership term must not be forwarded to the next leader. A write that is detached from that context
+// may be.
 func TestDeposedLeaderForwardsNoDecision(t *testing.T) {
 	c := newCluster(t, 2)
 	deposed := c.followers()[0]
 	caller := &provisionrv1.Caller{Name: deposed.name, Kind: "server"}
-	// It knows the new leader, and has yet to learn that its term is over.
+	// Simulate a deposed leader: a member that knows the new leader, but whose own term context has not ended yet.
 	term, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
 	err := consensus.DuringTerm(t.Context(), term, func(ctx context.Context) error {
 		if _, err := deposed.node.Do(ctx, caller, "", scale("p0", 2)); err == nil {
-			t.Error("the decision was committed")
+			t.Error("the write with the term's context was committed, want an error")
 		}
 		_, err := deposed.node.Do(context.WithoutCancel(ctx), caller, "", scale("p0", 3))
 		return err

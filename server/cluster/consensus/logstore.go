@@ -11,24 +11,28 @@ import (
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
 // journalLevel is the feature level of the first release that reads the journal.
 const journalLevel = 5
 
-// logStore is the Raft log: a bolt file, and a journal for the newest entries. These move to bolt when the journal is full, before
-// anything is deleted, and when the store is closed or opened. See docs/adr/0001-raft-log-store.md.
+// logStore is the Raft log. It consists of a bolt file and a write-ahead journal, which makes appending the newest entries cheaper.
+// Entries move from the journal to bolt when the journal is full, before anything is deleted, and when the store is closed or opened.
+// See docs/adr/0001-raft-log-store.md.
 type logStore struct {
 	bolt        *raftboltdb.BoltStore
 	journalPath string
 	encoding    codec.MsgpackHandle
-	// snapshotLevel is the feature level of the newest snapshot. The journal is used only from journalLevel on: such a snapshot
-	// keeps an older release, which would overlook the journal's entries, from starting.
+	// snapshotLevel is the feature level (format version) of the newest snapshot. The journal is used only once it reaches
+	// journalLevel. An older release would ignore the journal and lose its entries, but it refuses to start from a snapshot of that
+	// level.
 	snapshotLevel atomic.Uint32
 	// recent are the consecutive entries that only the journal has.
 	recent atomic.Pointer[[]*raft.Log]
 
-	// overlap is the leader's sync that runs beside replication.
+	// overlap lets the leader sync the journal concurrently with replication.
 	overlap overlap
 
 	// mu serialises writes.
@@ -47,7 +51,7 @@ func openLogStore(dir string) (*logStore, error) {
 	l := &logStore{bolt: bolt, journalPath: filepath.Join(dir, journalFile)}
 	l.overlap.fatal = func(error) {}
 	l.recent.Store(new([]*raft.Log))
-	if err := guarded("recover the Raft log", l.journalPath, l.recover); err != nil {
+	if err := catchDamage("recover the Raft log", l.journalPath, l.recover); err != nil {
 		return nil, errors.Join(err, bolt.Close())
 	}
 	return l, nil
@@ -80,12 +84,13 @@ func (l *logStore) recover() error {
 }
 
 func (l *logStore) removeJournal() error {
-	return errors.Join(os.Remove(l.journalPath), syncDir(filepath.Dir(l.journalPath)))
+	return errors.Join(os.Remove(l.journalPath), fsync.Dir(filepath.Dir(l.journalPath)))
 }
 
 func (l *logStore) usesJournal() bool { return l.snapshotLevel.Load() >= journalLevel }
 
-// StoreLogs appends consecutive entries durably, except as described at [overlap].
+// StoreLogs appends consecutive entries and syncs them to disk. On a leader, the sync may still be running when it returns; see
+// [overlap].
 func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -120,7 +125,8 @@ func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 	return nil
 }
 
-// storeInBolt empties the journal first: it may hold a failed append, which recovery would write over these entries.
+// storeInBolt appends entries directly to bolt. It first empties the journal, which may contain a failed append that recovery would
+// write over these entries.
 func (l *logStore) storeInBolt(entries []*raft.Log) error {
 	if err := l.checkpoint(); err != nil {
 		return err
@@ -160,7 +166,7 @@ func (l *logStore) checkpoint() error {
 	return l.journal.reset()
 }
 
-// DeleteRange implements raft.LogStore.
+// DeleteRange deletes the entries from first to last, inclusive. It first moves the journal's entries to bolt.
 func (l *logStore) DeleteRange(first, last uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -170,7 +176,7 @@ func (l *logStore) DeleteRange(first, last uint64) error {
 	return l.changeBolt(func() error { return l.bolt.DeleteRange(first, last) })
 }
 
-// GetLog implements raft.LogStore.
+// GetLog reads an entry, from memory if it is still in the journal and otherwise from bolt.
 func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 	if recent := *l.recent.Load(); len(recent) > 0 && recent[0].Index <= index && index <= recent[len(recent)-1].Index {
 		*entry = *recent[index-recent[0].Index]
@@ -179,7 +185,7 @@ func (l *logStore) GetLog(index uint64, entry *raft.Log) error {
 	return l.bolt.GetLog(index, entry)
 }
 
-// FirstIndex implements raft.LogStore.
+// FirstIndex returns the index of the oldest entry in bolt or the journal, or 0 if the log is empty.
 func (l *logStore) FirstIndex() (uint64, error) {
 	recent := *l.recent.Load()
 	index, err := l.bolt.FirstIndex()
@@ -189,7 +195,7 @@ func (l *logStore) FirstIndex() (uint64, error) {
 	return index, err
 }
 
-// LastIndex implements raft.LogStore.
+// LastIndex returns the index of the newest entry in bolt or the journal, or 0 if the log is empty.
 func (l *logStore) LastIndex() (uint64, error) {
 	if recent := *l.recent.Load(); len(recent) > 0 {
 		return recent[len(recent)-1].Index, nil

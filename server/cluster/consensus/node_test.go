@@ -17,6 +17,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
+// Every member accepts writes and sees its own write at once. Here and below, the test data is the size of a pool: do commits a command
+// under an optional request ID, and size reads the member's local state.
 func TestWritesThroughEveryMember(t *testing.T) {
 	c := newCluster(t, 3)
 	for i, s := range c.servers {
@@ -43,7 +45,7 @@ func TestWritesThroughEveryMember(t *testing.T) {
 	}
 	for _, m := range members {
 		if m.GetHealth() != "alive" || !m.GetVoter() {
-			t.Errorf("member %v", m)
+			t.Errorf("member = %v, want a live voter", m)
 		}
 	}
 }
@@ -70,7 +72,7 @@ func TestLeaderLossAndCatchUp(t *testing.T) {
 	survivors := c.followers()
 	ended := make(chan error, 1)
 	started := make(chan struct{})
-	// It runs again where the leader loses and regains its office.
+	// LeaderLoop calls its function again if the member loses and regains leadership.
 	once := sync.OnceFunc(func() { close(started) })
 	go func() {
 		ended <- old.node.LeaderLoop(t.Context(), func(ctx context.Context) error {
@@ -120,9 +122,12 @@ func TestIsolatedLeaderServesNothingNew(t *testing.T) {
 		t.Error("the minority accepted a write")
 	}
 	c.net.isolate(old.name, false)
+	// The failed write has an unknown outcome, so either size is acceptable.
 	c.eventually("the old leader follows", func() bool { return old.size("p0") == 3 || old.size("p0") == 9 })
 }
 
+// A restore through a follower resets every member's state to the snapshot. It raises the incarnation, the number that distinguishes
+// the states before and after a restore, and DNS zone serials still increase.
 func TestSaveAndRestore(t *testing.T) {
 	c := &cluster{t: t, ca: newAuthority(t), net: newNetwork()}
 	c.tune = func(config *consensus.Config) {
@@ -156,9 +161,9 @@ func TestSaveAndRestore(t *testing.T) {
 		}
 	}
 	if v := c.servers[2].do("", scale("p0", 4)); v.GetIncarnation() != 2 {
-		t.Errorf("a write after the restore has version %v", v)
+		t.Errorf("a write after the restore has version %v, want incarnation 2", v)
 	}
-	// A member that was away for all of it restarts from its disk.
+	// A member that restarts after the restore has the new state.
 	last := c.followers()[1]
 	last.stop()
 	last.start()
@@ -179,16 +184,16 @@ func TestMembersComeAndGo(t *testing.T) {
 	leader.do("", scale("p0", 3))
 	members, err := leader.node.Members(t.Context())
 	if err != nil || len(members) != 2 {
-		t.Errorf("%d members after a removal: %v", len(members), err)
+		t.Errorf("%d members after a removal (%v), want 2", len(members), err)
 	}
 	if err := leader.node.AddMember(t.Context(), "never", "127.0.0.1:1"); err != nil {
 		t.Fatal(err)
 	}
-	// It has no vote, so that two of two still decide.
+	// The member that never started has no vote, so the two voters can still commit.
 	leader.do("", scale("p0", 4))
 }
 
-func TestTooMuchIsRefused(t *testing.T) {
+func TestInvalidProposalsAreRefused(t *testing.T) {
 	c := newCluster(t, 1)
 	node := c.servers[0].node
 	big := &raftlogv1.Request{Command: &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{
@@ -213,11 +218,11 @@ func TestTooMuchIsRefused(t *testing.T) {
 	default:
 	}
 	if err := node.Bootstrap(); !errs.Is(err, errs.Conflict) {
-		t.Errorf("a second bootstrap: %v", err)
+		t.Errorf("a second bootstrap: %v, want Conflict", err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := node.Propose(ctx, &raftlogv1.Request{Command: scale("p0", 1)}); !errors.Is(err, context.Canceled) && !errs.Is(err, errs.Canceled) {
-		t.Errorf("a cancelled write: %v", err)
+		t.Errorf("a cancelled write: %v, want Canceled", err)
 	}
 }

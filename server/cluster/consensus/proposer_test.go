@@ -9,6 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Writes that queue up behind a blocked log entry are batched into one further entry. Each writer names a different missing pool, so
+// its error shows that it got its own result.
 func TestWaitingWritesShareAnEntry(t *testing.T) {
 	const writers = 40
 	c := newCluster(t, 1)
@@ -18,7 +20,7 @@ func TestWaitingWritesShareAnEntry(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := s.node.Appended()
-	stall := s.store.Begin() // The state machine waits for it, and so does the entry in flight.
+	stall := s.store.Begin() // This open transaction blocks the state machine, and with it the first entry.
 	defer stall.Abort()
 	var all sync.WaitGroup
 	all.Go(func() { s.do("", scale("p0", 2)) })

@@ -26,7 +26,7 @@ func (n *Node) Sync(ctx context.Context, c provisionrv1.Consistency) error {
 			return resp.GetIndex(), err
 		})
 	if errs.Is(err, errs.Timeout) {
-		// Timeout means an unknown outcome, which a read does not have.
+		// Report Unavailable instead, because callers take Timeout to mean that a change may or may not have happened.
 		return errs.New(errs.Unavailable, "cannot read: the leader does not answer in time: %w", err).
 			WithHint("a majority of the servers must be up and reach each other; reads with consistency stale always work")
 	}
@@ -66,7 +66,7 @@ func (n *Node) ReadIndexLocal(ctx context.Context, verify bool) (uint64, error) 
 // earlier leaders acknowledged (Raft dissertation, section 6.4).
 func (n *Node) awaitTerm(ctx context.Context) (context.Context, error) {
 	for {
-		term, changed := n.leading.now()
+		term, changed := n.leading.current()
 		if term != nil {
 			return term, nil
 		}

@@ -12,12 +12,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/fsync"
 )
 
-// write stores content under its digest, unless accept returns an error.
+// write copies content to a temporary file, and then renames the file to its SHA-256 digest. If accept returns an error for the digest
+// and size, the file is discarded instead.
 func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) error) (digest []byte, size int64, err error) {
 	if err = os.Mkdir(d.dir, 0o700); err == nil {
-		err = syncDir(filepath.Dir(d.dir))
+		err = fsync.Dir(filepath.Dir(d.dir))
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, 0, d.writeError(err)
@@ -26,7 +28,7 @@ func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) e
 	if err != nil {
 		return nil, 0, d.writeError(err)
 	}
-	p, sum := &partial{disk: d, file: file}, sha256.New()
+	p, sum := &partialFile{disk: d, file: file}, sha256.New()
 	defer p.discard()
 	if size, err = io.Copy(io.MultiWriter(p, sum), content); err != nil {
 		return nil, 0, err
@@ -38,15 +40,15 @@ func (d *Disk) write(content io.Reader, accept func(digest []byte, size int64) e
 	return digest, size, d.writeError(p.keepAs(hex.EncodeToString(digest)))
 }
 
-// partial is a file that is being written. It checks the bounds at every write, because other files and the Raft log grow meanwhile.
-type partial struct {
+// partialFile is a file that is being written. It checks the bounds at every write, because other files and the Raft log grow meanwhile.
+type partialFile struct {
 	disk *Disk
 	file *os.File
-	// reserved is the file's share of the disk's total.
+	// reserved is the number of bytes that this file has added to Disk.total so far.
 	reserved int64
 }
 
-func (p *partial) Write(data []byte) (int, error) {
+func (p *partialFile) Write(data []byte) (int, error) {
 	if err := p.reserve(int64(len(data))); err != nil {
 		return 0, err
 	}
@@ -54,7 +56,7 @@ func (p *partial) Write(data []byte) (int, error) {
 	return n, p.disk.writeError(err)
 }
 
-func (p *partial) reserve(size int64) error {
+func (p *partialFile) reserve(size int64) error {
 	d := p.disk
 	var space unix.Statfs_t
 	if err := unix.Statfs(d.dir, &space); err != nil {
@@ -77,7 +79,7 @@ func (p *partial) reserve(size int64) error {
 }
 
 // keepAs makes the file durable under a name.
-func (p *partial) keepAs(name string) error {
+func (p *partialFile) keepAs(name string) error {
 	d := p.disk
 	info, err := p.file.Stat()
 	if err := errors.Join(err, p.file.Sync()); err != nil {
@@ -90,24 +92,16 @@ func (p *partial) keepAs(name string) error {
 		d.markChecked(name, info)
 	}
 	d.mu.Unlock()
-	return errors.Join(err, syncDir(d.dir))
+	return errors.Join(err, fsync.Dir(d.dir))
 }
 
 // discard closes the file, and deletes it unless it was kept.
-func (p *partial) discard() {
+func (p *partialFile) discard() {
 	p.file.Close()
 	p.disk.mu.Lock()
 	defer p.disk.mu.Unlock()
 	p.disk.total -= p.reserved
 	p.disk.remove(filepath.Base(p.file.Name()))
-}
-
-func syncDir(path string) error {
-	dir, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
 }
 
 func (d *Disk) writeError(err error) error {

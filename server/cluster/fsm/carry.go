@@ -7,13 +7,18 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// carryProofs records a resize as proven on the machines that it does not affect, without writing their rows. It skips whatever has
-// changed since the leader decided, and the leader then records those machines one by one.
+// carryProofs records that a pool's new generation, which differs only in size, is verified ("proven") on all machines that it does not
+// affect. For example, if generation 8 grows a pool from 1,000 to 1,001 machines, the ready machines that had proven generation 7 count
+// as having proven 8, without being checked again.
+//
+// To avoid rewriting every machine's record, it stores one [state.Carry] that they share. If the pool or a machine has changed since
+// the leader sent the command, it is skipped, and the leader later records those machines individually.
 func (a *applier) carryProofs(c *raftlogv1.RecordProven) *errs.Error {
 	if len(c.GetMachines()) > 0 || len(c.GetExcept()) > state.MaxProvenTogether {
 		return errs.New(errs.Invalid, "a record of proofs for a resize names only the machines that it skips, at most %d", state.MaxProvenTogether)
 	}
 	pool, generation := a.Pool(c.GetPool()), c.GetGeneration()
+	// Skip a generation that is outdated, is not yet released to the whole pool, or was forced onto all machines at once.
 	if pool.GetMetadata().GetGeneration() != generation || state.Wanted(pool, nil) != generation || pool.GetRollout().GetAtOnce() == generation {
 		return nil
 	}
@@ -30,8 +35,11 @@ func (a *applier) carryProofs(c *raftlogv1.RecordProven) *errs.Error {
 	carry := &state.Carry{Generation: generation, At: a.now, Version: a.version, Reason: clip(c.GetReason(), maxMessage)}
 	a.CarryProofs(c.GetPool(), carry, func(m *provisionrv1.Machine) bool {
 		s := m.GetStatus()
-		atRest := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetTurn() == nil && s.GetReboot() == nil && s.GetHold() == nil
-		return atRest && sameConfiguration[s.GetProvenGeneration()] && !skipped[m.GetMetadata().GetName()]
+		isReady := s.GetPhase() == provisionrv1.Phase_PHASE_READY
+		// A turn is a machine's permission to interrupt its services, and a hold is an operator's request to leave the machine alone.
+		undisturbed := s.GetTurn() == nil && s.GetReboot() == nil && s.GetHold() == nil
+		unaffected := sameConfiguration[s.GetProvenGeneration()] && !skipped[m.GetMetadata().GetName()]
+		return isReady && undisturbed && unaffected
 	})
 	return nil
 }

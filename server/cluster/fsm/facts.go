@@ -10,8 +10,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 )
 
-// setFacts sets the agent-reported facts on m; the caller stores m. Two machines that report the same WireGuard key are clones, and the
-// second one's claim is ignored.
+// setFacts stores in m the facts that its agent has reported, such as its WireGuard key and its latest backup. The caller stores m. If
+// another machine or VPN peer already has that key, as happens with a cloned machine, the facts are rejected with a warning.
 func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	facts = rules.CleanFacts(facts)
 	if key := facts.GetVpnPublicKey(); key != "" {
@@ -22,24 +22,31 @@ func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	}
 	if !proto.Equal(m.GetStatus().GetFacts(), facts) {
 		m.Status.Facts = facts
-		a.noteBackup(a.Slot(m.GetSpec().GetSlot()), facts.GetBackup())
+		a.recordBackup(a.Slot(m.GetSpec().GetSlot()), facts.GetBackup())
 	}
 	a.joinVpn(a.Pool(m.GetSpec().GetPool()), m)
 }
 
-// noteBackup keeps a slot's last backup beyond the machine that made it. Either may be nil.
-func (a *applier) noteBackup(slot *provisionrv1.Slot, report *provisionrv1.BackupReport) {
-	was := slot.GetBackup()
-	newer := report.GetTime().AsTime().After(was.GetTime().AsTime()) && (report.GetSnapshot() != was.GetSnapshot() || was.GetTime() == nil)
-	if slot == nil || report == nil || was != nil && !newer && report.Repository == was.Repository {
+// recordBackup copies a machine's latest backup report into its slot, so that the report outlives the machine. Either argument may be
+// nil.
+func (a *applier) recordBackup(slot *provisionrv1.Slot, report *provisionrv1.BackupReport) {
+	previous := slot.GetBackup()
+	// A report of the recorded snapshot is not newer, unless the recorded time has been cleared.
+	newer := report.GetTime().AsTime().After(previous.GetTime().AsTime()) &&
+		(report.GetSnapshot() != previous.GetSnapshot() || previous.GetTime() == nil)
+	if slot == nil || report == nil {
+		return
+	}
+	if previous != nil && !newer && report.Repository == previous.Repository {
 		return
 	}
 	slot = proto.CloneOf(slot)
 	slot.Backup = &provisionrv1.BackupReport{
-		Snapshot: cmp.Or(report.Snapshot, was.GetSnapshot()), Time: report.Time, Repository: report.Repository, Since: cmp.Or(was.GetSince(), a.now),
+		Snapshot: cmp.Or(report.Snapshot, previous.GetSnapshot()), Time: report.Time, Repository: report.Repository,
+		Since: cmp.Or(previous.GetSince(), a.now),
 	}
 	if report.GetTime().AsTime().After(a.now.AsTime()) {
-		slot.Backup.Time = a.now // A wrong clock must not keep the proof true.
+		slot.Backup.Time = a.now // A clock that is ahead must not make a backup look recent for longer.
 	}
 	slot.Metadata.Version = a.version
 	a.Put(slot)

@@ -12,9 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/feature"
 )
 
-// holdMachine begins, changes or ends a person's hold. Ending one that does not exist changes nothing.
+// holdMachine begins, changes or ends an operator's hold, during which Provisionr does not repair or change the machine. A command
+// without an end time ends the hold, and does nothing if there is none.
 func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -36,18 +37,22 @@ func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
 	return nil
 }
 
+// refuseHold returns an error if the machine cannot be held as c requests. A held machine counts as unavailable, so a new hold must fit
+// the pool's limit of unavailable machines, unless it is forced.
 func (a *applier) refuseHold(m *provisionrv1.Machine, c *raftlogv1.HoldMachine) *errs.Error {
 	slot, pool := m.GetSpec().GetSlot(), a.Pool(m.GetSpec().GetPool())
+	poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil
 	switch run := findings.HoldingRun(a.RunHold(m)); {
 	case !c.GetUntil().IsValid() || !c.GetUntil().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Invalid, "the hold of machine %s needs an end in the future", slot)
-	case findings.Leaves(m) || m.GetMetadata().GetDeleted() != nil || pool == nil || pool.GetMetadata().GetDeleted() != nil:
+	case findings.Leaves(m) || m.GetMetadata().GetDeleted() != nil || poolDeleted:
 		return errs.New(errs.Conflict, "cannot hold %s: it is being removed", slot)
 	case !state.Served(m):
 		return errs.New(errs.Conflict, "cannot hold %s: it has never been ready", slot).WithHint("`provisionr why %s` shows what it lacks", slot)
 	case !a.CanHold(m):
 		return errs.New(errs.Conflict, "cannot hold %s: its agent is too old, and would go on repairing it", slot).
 			WithHint("run `%s`", feature.UpgradeCommand(m.GetSpec().GetPool()))
+	// A forced hold, or a change to an existing hold, skips the checks for workflow runs and availability.
 	case c.GetForce(), m.GetStatus().GetHold() != nil:
 		return nil
 	case run != "":
@@ -61,6 +66,7 @@ func (a *applier) refuseHold(m *provisionrv1.Machine, c *raftlogv1.HoldMachine) 
 	return nil
 }
 
+// releaseMachine ends a machine's hold. expired is set if the hold is ended because its time is up, not by an operator.
 func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Error {
 	slot, hold := m.GetSpec().GetSlot(), m.GetStatus().GetHold()
 	switch {
@@ -79,19 +85,20 @@ func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Er
 	return nil
 }
 
-// endHold takes a person's hold, if there is one, off a machine that the caller stores.
+// endHold removes the operator's hold from m, if it has one. The caller stores m.
 func (a *applier) endHold(m *provisionrv1.Machine) {
 	if m.Status.Hold != nil {
 		m.Status.Hold = nil
-		a.grantGrace(m.GetSpec().GetPool())
+		a.postponeExpiry(m.GetSpec().GetPool())
 	}
 }
 
-// refuseIfHeld refuses to disturb a machine that a person holds, unless it or its pool was deleted, or its provider reclaims it. The
-// leader may have decided before the hold began.
+// refuseIfHeld returns an error if an operator holds the machine, unless the machine or its pool was deleted, or its provider is
+// reclaiming it. The state machine must check this because the leader may have planned its action before the hold began.
 func (a *applier) refuseIfHeld(m *provisionrv1.Machine) *errs.Error {
 	hold, pool := m.GetStatus().GetHold(), a.Pool(m.GetSpec().GetPool())
-	if hold == nil || m.GetMetadata().GetDeleted() != nil || pool == nil || pool.GetMetadata().GetDeleted() != nil {
+	poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil
+	if hold == nil || m.GetMetadata().GetDeleted() != nil || poolDeleted {
 		return nil
 	}
 	if provider.Reclaims(m.GetStatus().GetNotice()) {

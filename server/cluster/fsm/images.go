@@ -12,11 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxImages bounds the selectors whose image a pool remembers for each of its providers, for rollouts and their undoing. The oldest is
-// dropped.
+// maxImages limits the pinned images that a pool remembers per provider. Older ones are needed during a rollout and for an undo. At the
+// limit, the oldest is dropped.
 const maxImages = 8
 
-// pinImage stores the image of one selector. It changes no generation, so no machine is replaced.
+// pinImage records the image that a pool's new machines get for one selector (a provider, operating system, architecture and image
+// filter). It does not create a generation, so no machine is replaced.
 func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	name, image := c.GetPool(), c.GetImage()
 	if a.Pool(name) == nil {
@@ -34,6 +35,7 @@ func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	switch {
 	case proto.Equal(present, image):
 		return nil
+	// Replaces is the image that the sender saw pinned, so another request has come first.
 	case present != nil && !same && present.GetId() != c.GetReplaces():
 		return errs.New(errs.Conflict, "pool %s has just pinned image %s", name, present.GetId()).WithHint("repeat the request if you still want it")
 	}
@@ -43,6 +45,7 @@ func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	switch {
 	case image.GetNewerId() != "" && image.GetNewerId() != present.GetNewerId():
 		a.event("NewerImage", state.NewerImage(name, image), false, name, nil)
+	// No image was replaced by a different one, so there is no event.
 	case same, c.GetReplaces() == "", c.GetReplaces() == image.GetId():
 	case c.GetGone() != "":
 		a.event("ImageGone", change+", which can no longer be used: "+c.GetGone(), true, name, nil)

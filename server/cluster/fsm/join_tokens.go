@@ -14,9 +14,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
-// maxJoinTokens bounds the tokens for servers. A machine has at most one.
+// maxJoinTokens limits the unexpired tokens with which new servers can join. Machines' tokens share the table but need no limit,
+// because each machine has at most one.
 const maxJoinTokens = 1000
 
+// putJoinToken stores a new single-use token with which a server can join the cluster, and deletes expired ones. A token's holders are
+// the users who were given it.
 func (a *applier) putJoinToken(wanted *raftlogv1.JoinToken) *errs.Error {
 	if err := rules.Name("join token", wanted.GetId()); err != nil {
 		return err
@@ -41,13 +44,13 @@ func (a *applier) putJoinToken(wanted *raftlogv1.JoinToken) *errs.Error {
 		}
 	}
 	if valid >= maxJoinTokens {
-		return full("join tokens", maxJoinTokens).WithHint("wait until some expire")
+		return errTableFull("join tokens", maxJoinTokens).WithHint("wait until some expire")
 	}
 	a.Put(proto.CloneOf(wanted))
 	return nil
 }
 
-// useJoinToken admits a member once; the same member may repeat it.
+// useJoinToken spends a server's single-use join token. The same server may repeat the call.
 func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	t := a.JoinToken(c.GetId())
 	if t == nil || subtle.ConstantTimeCompare(t.GetSecretSha256(), c.GetSecretSha256()) != 1 {
@@ -62,6 +65,7 @@ func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	switch t.GetUsedBy() {
 	case c.GetMember():
 		return nil
+	// The token is unused.
 	case "":
 	default:
 		return errs.New(errs.Denied, "the join token was used by server %s", t.GetUsedBy()).WithHint("make a new one: provisionr cluster join-token")
@@ -76,9 +80,10 @@ func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	return nil
 }
 
-// issueAdoptionToken adds the caller to the holders of a machine's token, which it creates unless there is a valid one.
+// issueAdoptionToken records that the caller was given the token with which an existing machine is adopted into a slot. It creates the
+// token unless a valid one exists.
 func (a *applier) issueAdoptionToken(c *raftlogv1.IssueAdoptionToken) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -101,7 +106,8 @@ func (a *applier) issueAdoptionToken(c *raftlogv1.IssueAdoptionToken) *errs.Erro
 
 func (a *applier) deleteJoinToken(id string) *errs.Error {
 	t := a.JoinToken(state.SafeKey(id))
-	if t == nil || state.IsMachineToken(t) && a.AdoptionToken(id) == nil {
+	// Of machines' tokens, only those for adopting an existing machine can be deleted.
+	if t == nil || (state.IsMachineToken(t) && a.AdoptionToken(id) == nil) {
 		return rules.NotFound("join token", id).WithHint("`provisionr cluster join-token list` shows the IDs")
 	}
 	a.EndJoinToken(t)
@@ -109,8 +115,8 @@ func (a *applier) deleteJoinToken(id string) *errs.Error {
 	return nil
 }
 
-// endJoinTokens ends the tokens of a user who is no longer an admin. That includes used ones: a server's token can repeat its join, and
-// a machine's can get the machine quarantined.
+// endJoinTokens revokes the join tokens that were given to a user, unless the user is still an admin. It also revokes used tokens,
+// because a server's token can repeat its join, and reusing a machine's token gets the machine quarantined.
 func (a *applier) endJoinTokens(user string) {
 	if a.MayHoldJoinTokens(user) {
 		return

@@ -12,18 +12,19 @@ import (
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
-// withAttributedUser returns a cluster in which tester created user old before the upgrade, and user new after it.
-func withAttributedUser(t *testing.T) *world {
-	w, first := newWorld(t), initCommand()
+// withAttributedUser returns a cluster in which "tester" created the user "old" before, and the user "new" after, the upgrade to the
+// feature level that records attributions (who created what).
+func withAttributedUser(t *testing.T) *fixture {
+	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLeaving - 1
-	w.must(first)
-	w.must(put(user("old", provisionrv1.Role_ROLE_VIEWER)))
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLeaving}}})
-	w.must(put(user("new", provisionrv1.Role_ROLE_VIEWER)))
+	w.mustApply(first)
+	w.mustApply(put(user("old", provisionrv1.Role_ROLE_VIEWER)))
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLeaving}}})
+	w.mustApply(put(user("new", provisionrv1.Role_ROLE_VIEWER)))
 	return w
 }
 
-func (w *world) expectAttributions(want ...string) {
+func (w *fixture) expectAttributions(want ...string) {
 	var got []string
 	for row := range w.store.Read().Attributions("tester") {
 		got = append(got, row.Name)
@@ -34,13 +35,14 @@ func (w *world) expectAttributions(want ...string) {
 }
 
 func TestAttributionsBeginAtTheirLevelAndAreSaved(t *testing.T) {
-	restored := newWorld(t)
+	restored := newFixture(t)
 	if err := restored.fsm.Restore(bytes.NewReader(withAttributedUser(t).snapshot())); err != nil {
 		t.Fatal(err)
 	}
 	restored.expectAttributions("new")
 }
 
+// Once the table has pruneAttributionsEvery rows, the next attribution prunes the rows whose objects do not exist, here the tokens.
 func TestAttributionsOfEndedThingsAreDropped(t *testing.T) {
 	w := withAttributedUser(t)
 	tx := w.store.Begin()
@@ -50,6 +52,6 @@ func TestAttributionsOfEndedThingsAreDropped(t *testing.T) {
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
-	w.must(put(user("newer", provisionrv1.Role_ROLE_VIEWER)))
+	w.mustApply(put(user("newer", provisionrv1.Role_ROLE_VIEWER)))
 	w.expectAttributions("new", "newer")
 }

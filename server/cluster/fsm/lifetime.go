@@ -16,8 +16,10 @@ import (
 // restoredLifetime is the minimum time that a pool has left after a restore: its ttl may have been extended after the snapshot.
 const restoredLifetime = time.Hour
 
-// fleetStatus returns the lifetime and scaling state of a pool that is applied over the current one. A ttl counts from when it
-// changed or the protection was lifted, so that neither deletes an old pool at once.
+// fleetStatus returns the expiry time and autoscaling state for a pool whose spec becomes wanted. present is the stored pool, or nil.
+//
+// The time to live (ttl) counts from when it was set or changed, or when the pool's deletion protection was lifted. Adding a ttl of one
+// day to a month-old pool therefore deletes the pool tomorrow, not at once.
 func (a *applier) fleetStatus(present *provisionrv1.Pool, wanted *provisionrv1.PoolSpec) *provisionrv1.FleetStatus {
 	ttl, before := state.TTL(wanted), present.GetFleet()
 	if ttl == nil && wanted.GetScaling() == nil {
@@ -42,7 +44,9 @@ func (a *applier) expirePool(name string) *errs.Error {
 		return errs.New(errs.Conflict, "pool %s has not expired", clip(name, maxName))
 	}
 	if !pool.Fleet.Expired {
-		pool.Fleet.Expired, pool.Fleet.Scaling, pool.Metadata.Version = true, nil, a.version
+		pool.Fleet.Expired = true
+		pool.Fleet.Scaling = nil
+		pool.Metadata.Version = a.version
 		a.Put(pool)
 		a.event("PoolExpired", fmt.Sprintf("the ttl of pool %s has ended", name), true, name, nil)
 	}
@@ -64,8 +68,9 @@ func (a *applier) extendRestoredPools() {
 	}
 }
 
-// grantGrace leaves a pool at least its warning period when a pause or a hold ends, so that ending one never deletes it at once.
-func (a *applier) grantGrace(name string) {
+// postponeExpiry gives a pool with a TTL at least its warning period before it expires. It is called when a pause or a machine's hold
+// ends, so that the pool is never deleted immediately as a result.
+func (a *applier) postponeExpiry(name string) {
 	pool := a.Pool(name)
 	if a.FeatureLevel() < state.LevelLosses || !findings.Expiring(pool) || a.Paused(pool) {
 		return

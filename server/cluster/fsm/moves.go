@@ -13,7 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// announceMove records that a pool's new spec takes its machines elsewhere.
+// announceMove records an event if a pool's new spec moves its machines to another provider or network.
 func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 	name, to := pool.GetMetadata().GetName(), a.NamedPlaces(pool)
 	left := slices.DeleteFunc(a.NamedPlaces(present), func(at state.Place) bool { return slices.Contains(to, at) })
@@ -22,17 +22,22 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 	}
 }
 
-// checkHandOver refuses a hand-over that would leave data behind, or that needs a turn for which the budget has no room.
+// checkHandOver returns an error if replacement may not yet take over a slot (a stable identity such as db-1) from holder, the slot's
+// current machine. Any data that must move needs a verified copy. If inTurn is set, the pool's limit of unavailable machines must also
+// allow the interruption.
 func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTurn bool) *errs.Error {
 	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
+	// The final pass of the copy runs after holder has stopped its services.
 	copied := state.FinalPass(holder) != 0 && state.CopyProgress(holder, replacement).GetDone()
 	if !copied && replace.Copies(&a.Snapshot, holder.GetSpec(), replacement.GetSpec()) {
 		return errs.New(errs.Conflict, "machine %s cannot take over %s: it has no verified copy of its data", replacement.GetMetadata().GetName(), slot)
 	}
+	// Ambiguous means that the pool's spec does not say where the data should go.
 	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && a.FeatureLevel() >= state.LevelMounts {
 		return errs.New(errs.Conflict, "machine %s cannot take over: %s", replacement.GetMetadata().GetName(), block.Why)
 	}
-	if !inTurn || !poolview.Works(holder) || poolview.Spares(&a.Snapshot, pool) {
+	// Replacing a machine that does not work interrupts nothing. BudgetSurelyAllows is a fast path for the check below.
+	if !inTurn || !poolview.Works(holder) || poolview.BudgetSurelyAllows(&a.Snapshot, pool) {
 		return nil
 	}
 	view := a.view(pool)
@@ -42,13 +47,15 @@ func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTur
 	return nil
 }
 
-// keepDataPlace runs before a slot loses its holder, and returns the slot. It notes where the data is, and deletes a replacement that has only
-// a part of it.
-func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Machine) *provisionrv1.Slot {
+// rememberDataLocation is called before a slot loses its machine, and returns the updated slot. It records where the slot's kept disks
+// (the disks that outlive a machine) are, so that the next machine can attach them. If the slot's heir (its pending replacement) was to
+// receive a copy of the disks, the heir is deleted, because its copy is incomplete.
+func (a *applier) rememberDataLocation(slot *provisionrv1.Slot, holder *provisionrv1.Machine) *provisionrv1.Slot {
 	if a.FeatureLevel() < state.LevelMoves || len(state.KeptDisks(holder.GetSpec().GetHardware())) == 0 {
 		return slot
 	}
 	slot = proto.CloneOf(slot)
+	// Served means that the machine has been ready at some time, so its disks may contain data.
 	if state.Served(holder) {
 		a.recordDisks(holder)
 	}
@@ -62,9 +69,9 @@ func (a *applier) keepDataPlace(slot *provisionrv1.Slot, holder *provisionrv1.Ma
 	return slot
 }
 
-// forgetDataPlace gives up the data of a machine's slot, if it is at that machine's provider. The next machine gets the disks of
-// [replace.MovedFrom], or else starts empty wherever its pool is.
-func (a *applier) forgetDataPlace(m *provisionrv1.Machine) {
+// forgetDataLocation gives up the data of a machine's slot, if the data is at that machine's provider. The slot's next machine gets the
+// disks that the slot had before its last move, if [replace.MovedFrom] finds any, and otherwise starts with empty disks.
+func (a *applier) forgetDataLocation(m *provisionrv1.Machine) {
 	before := replace.MovedFrom(&a.Snapshot, m)
 	a.releaseDisks(m.GetSpec().GetSlot(), m.GetSpec().GetProvider())
 	a.recordDisks(before)
@@ -75,21 +82,23 @@ func (a *applier) forgetDataPlace(m *provisionrv1.Machine) {
 	}
 }
 
-// releaseToReplacement gives a generation that a machine has received to its replacement in another place, which may be what it corrects.
+// releaseToReplacement passes a generation that a machine has received on to its pending replacement at another provider or network,
+// because the generation may fix a problem of that replacement.
 func (a *applier) releaseToReplacement(holder *provisionrv1.Machine) {
-	replacement, err := a.machine(a.Slot(holder.GetSpec().GetSlot()).GetHeir())
+	replacement, err := a.editMachine(a.Slot(holder.GetSpec().GetSlot()).GetHeir())
 	if err == nil && a.FeatureLevel() >= state.LevelMoves && state.PlaceOf(replacement) != state.PlaceOf(holder) {
 		replacement.Status.Release = holder.GetStatus().GetRelease()
 		a.Put(replacement)
 	}
 }
 
-// refuseIfNeeded refuses to delete the provider or network of a place that a pool [state.Snapshot.Needs].
-func (a *applier) refuseIfNeeded(kind, name string, has func(state.Place) bool) *errs.Error {
-	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.NamedPlaces(p), has) }); pool != "" {
+// refuseIfNeeded refuses to delete a provider or network that a pool depends on: see [state.Snapshot.Needs]. matches selects the places
+// (pairs of provider and network) that would be lost.
+func (a *applier) refuseIfNeeded(kind, name string, matches func(state.Place) bool) *errs.Error {
+	if pool := a.findPool(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.NamedPlaces(p), matches) }); pool != "" {
 		return inUse(kind, name, "pool "+pool)
 	}
-	if pool := a.poolOf(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.Needs(p), has) }); pool != "" {
+	if pool := a.findPool(func(p *provisionrv1.Pool) bool { return slices.ContainsFunc(a.Needs(p), matches) }); pool != "" {
 		return inUse(kind, name, "pool "+pool).WithHint("its machines or an undo need it until the move is done: `provisionr rollout status %s`", pool)
 	}
 	return nil

@@ -16,11 +16,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// maxConsole bounds the console output in evidence, in bytes. Its end is kept.
+// maxConsole limits the console output that is stored as evidence of a failed boot, in bytes. The end of the output is kept.
 const maxConsole = 16384
 
+// setPhase moves a machine to a phase of its lifecycle, and stores the other status fields in the command. It fails unless the machine
+// is in one of the phases that the leader expected, and the transition is legal.
 func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
-	m, err := a.machineStatus(c.GetId())
+	m, err := a.editMachineStatus(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -32,12 +34,15 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if !rules.MayMove(before, c.GetTo(), m.GetStatus().GetAttempt()) {
 		return errs.New(errs.Conflict, "machine %s cannot go from %s to %s", c.GetId(), state.PhaseName(before), state.PhaseName(c.GetTo()))
 	}
+	// The phases that rank above UNREACHABLE are FAILED, DRAINING, TERMINATING and GONE. Permission is needed only once, when the
+	// machine's removal begins.
 	if leaves := rules.Rank(c.GetTo()) > rules.Rank(provisionrv1.Phase_PHASE_UNREACHABLE); leaves && !findings.Leaves(m) {
 		if err := a.permitLeaving(m); err != nil {
 			return err
 		}
 		a.endHold(m)
 	}
+	// InTurn means that the change must fit the pool's limit of unavailable machines.
 	if c.GetInTurn() {
 		if err := a.checkBudget(m); err != nil {
 			return err
@@ -47,9 +52,12 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if before != c.GetTo() {
 		s.Since, s.Restart = a.now, nil
 	}
-	resetTimeToStart(s, c)
-	s.Phase, s.Reason, s.Deadline = c.GetTo(), clip(c.GetReason(), maxMessage), c.GetDeadline()
+	resetStartTimeout(s, c)
+	s.Phase = c.GetTo()
+	s.Reason = clip(c.GetReason(), maxMessage)
+	s.Deadline = c.GetDeadline()
 	a.setFailures(m, c)
+	// A machine on standby keeps its services stopped.
 	if c.GetStandBy() && s.Standby == nil {
 		s.Standby = a.now
 	}
@@ -88,7 +96,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		a.Put(m)
 	}
 	if ready := provisionrv1.Phase_PHASE_READY; before != c.GetTo() {
-		a.names = a.names || before == ready || c.GetTo() == ready
+		a.dnsChanged = a.dnsChanged || before == ready || c.GetTo() == ready
 		a.phaseEvent(m)
 		if c.GetTo() == provisionrv1.Phase_PHASE_TERMINATING {
 			a.recordDeletion(m.GetSpec().GetPool(), m.GetSpec().GetSlot(), s.GetDeletedBy(), s.GetReason())
@@ -97,11 +105,13 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	return nil
 }
 
-// recordProven records a proven generation on those of the named machines that are ready and in the pool. They keep their diagnosis.
+// recordProven records that the named machines were verified to match a generation (a version of their pool's spec). It skips machines
+// that are not ready or not in the pool. Their failures and warnings are unchanged.
 func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 	if c.GetGeneration() == 0 || len(c.GetMachines()) > state.MaxProvenTogether {
 		return errs.New(errs.Invalid, "a record of proofs needs a generation and at most %d machines", state.MaxProvenTogether)
 	}
+	// After a resize, the command covers the whole pool instead of naming machines.
 	if c.GetResizedFrom() != 0 {
 		return a.carryProofs(c)
 	}
@@ -122,7 +132,8 @@ func (a *applier) recordProven(c *raftlogv1.RecordProven) *errs.Error {
 	return nil
 }
 
-// markServed records that the machine's slot has served. From now on it counts as unavailable without a ready machine.
+// markServed records that the machine's slot (its stable identity, such as web-1) has been in service, provided that m is the slot's
+// current machine. From then on, the slot counts as unavailable whenever it has no ready machine.
 func (a *applier) markServed(m *provisionrv1.Machine) {
 	slot := a.Slot(m.GetSpec().GetSlot())
 	if slot.GetHolder() != m.GetMetadata().GetName() {
@@ -131,25 +142,31 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 	if a.DiskHome(m.GetSpec().GetSlot()) != nil && a.FeatureLevel() >= state.LevelMounts {
 		a.recordDisks(m)
 	}
+	// DisksWith says which machine last had the slot's persistent disks. It is needed only until the next machine is ready.
 	if slot.GetServed() && slot.GetDisksWith() == nil {
 		return
 	}
 	slot = proto.CloneOf(slot)
-	slot.Served, slot.DisksWith, slot.Metadata.Version = true, nil, a.version
+	slot.Served = true
+	slot.DisksWith = nil
+	slot.Metadata.Version = a.version
 	a.Put(slot)
 }
 
 // putGone stores a machine that is gone, and frees its resources.
 func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
-	s.Deadline, s.Failure, s.Warnings, s.Restart, s.StillServes = nil, nil, nil, nil, false
-	s.Vpn, s.VpnAddress, s.Reboot, s.Turn, s.Replace = "", "", nil, nil, ""
+	s.Deadline, s.Failure, s.Warnings = nil, nil, nil
+	s.Restart, s.Reboot, s.Turn = nil, nil, nil
+	s.StillServes = false
+	s.Vpn, s.VpnAddress = "", ""
+	s.Replace = ""
 	a.endHold(m)
 	if m.GetMetadata().GetDeleted() == nil {
 		m.Metadata.Deleted = a.now
 	}
 	a.Put(m)
-	a.release(m)
+	a.releaseResources(m)
 }
 
 // loseMachines marks a provider's machines as gone without its confirmation. Machines that were never launched keep waiting.
@@ -162,18 +179,20 @@ func (a *applier) loseMachines(provider string) *errs.Error {
 		if present.GetSpec().GetProvider() != provider {
 			continue
 		}
-		a.forgetDataPlace(present)
+		a.forgetDataLocation(present)
 		if present.GetStatus().GetAttempt() == 0 || present.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 			continue
 		}
-		m, err := a.machine(present.GetMetadata().GetName())
+		m, err := a.editMachine(present.GetMetadata().GetName())
 		if err != nil {
 			return err
 		}
 		s := m.Status
-		s.Phase, s.Reason, s.Since, s.Lost = provisionrv1.Phase_PHASE_GONE, "declared lost with provider "+provider, a.now, true
+		s.Phase, s.Since = provisionrv1.Phase_PHASE_GONE, a.now
+		s.Reason = "declared lost with provider " + provider
+		s.Lost = true
 		a.putGone(m)
-		a.names = true
+		a.dnsChanged = true
 		a.phaseEvent(m)
 		lost++
 	}
@@ -196,7 +215,8 @@ func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 		message += ": " + reason
 	}
 	if warning && a.InMaintenance(m) {
-		// No trigger must mend it. The leader reports it if it stays down afterwards.
+		// Use a different event, so that no workflow is triggered to repair the machine. The leader reports the failure if the machine
+		// is still down after the maintenance.
 		a.failureEvent("DownForMaintenance", message, false, m, m.GetStatus().GetFailure())
 		return
 	}

@@ -29,41 +29,42 @@ func TestProtectionRefusesLosses(t *testing.T) {
 		"a lower maximum": scaledPool(0, 1),
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := initialised(t)
-			w.must(withProtection(put(pool("ci", 2))))
-			w.serving("m1", "ci", 1)
-			if err := w.refuse(errs.Conflict, loss); !strings.Contains(err.Hint, "`provisionr unprotect ci`") {
-				t.Errorf("%v has the hint %q", err, err.Hint)
+			w := newCluster(t)
+			w.mustApply(withProtection(put(pool("ci", 2))))
+			w.addReadyMachine("m1", "ci", 1)
+			if err := w.mustRefuse(errs.Conflict, loss); !strings.Contains(err.Hint, "`provisionr unprotect ci`") {
+				t.Errorf("%v has the hint %q, want the unprotect command", err, err.Hint)
 			}
-			w.must(put(pool("ci", 2)))
-			w.must(loss)
+			// Applying the pool without safety.protect lifts the protection, and the same command then succeeds.
+			w.mustApply(put(pool("ci", 2)))
+			w.mustApply(loss)
 		})
 	}
 }
 
 func TestOneChangeCannotShrinkAndProtect(t *testing.T) {
-	w := initialised(t)
-	w.must(put(pool("ci", 2)))
-	w.refuse(errs.Conflict, withProtection(put(pool("ci", 1))))
+	w := newCluster(t)
+	w.mustApply(put(pool("ci", 2)))
+	w.mustRefuse(errs.Conflict, withProtection(put(pool("ci", 1))))
 }
 
 func TestProtectedPoolOnlyScalesUp(t *testing.T) {
-	w := initialised(t)
-	w.must(withProtection(scaledPool(1, 9)))
-	w.must(w.decision(3))
-	w.refuse(errs.Conflict, w.decision(2))
+	w := newCluster(t)
+	w.mustApply(withProtection(scaledPool(1, 9)))
+	w.mustApply(w.autoscaleTo(3))
+	w.mustRefuse(errs.Conflict, w.autoscaleTo(2))
 }
 
-func TestProtectionPassesBrakesAndKeepsThem(t *testing.T) {
-	w := initialised(t)
-	w.must(put(pool("ci", 1)))
-	w.serving("m1", "ci", 1)
-	brakes := &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Paused: new("night")}
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: brakes}})
-	w.must(withProtection(put(pool("ci", 1))))
-	w.refuse(errs.Conflict, remove("machines", "m1"))
-	w.must(put(pool("ci", 1)))
-	w.must(remove("machines", "m1"))
+func TestProtectionChangesDuringAHaltAndPauseWithoutEndingThem(t *testing.T) {
+	w := newCluster(t)
+	w.mustApply(put(pool("ci", 1)))
+	w.addReadyMachine("m1", "ci", 1)
+	haltAndPause := &raftlogv1.SteerRollout{Pool: "ci", Halted: new("broken"), Paused: new("night")}
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: haltAndPause}})
+	w.mustApply(withProtection(put(pool("ci", 1))))
+	w.mustRefuse(errs.Conflict, remove("machines", "m1"))
+	w.mustApply(put(pool("ci", 1)))
+	w.mustApply(remove("machines", "m1"))
 	if r := w.store.Read().Pool("ci").GetRollout(); r.GetHalted() == "" || r.GetPaused() == "" {
 		t.Errorf("the rollout is %v, want it halted and paused", r)
 	}
@@ -71,19 +72,19 @@ func TestProtectionPassesBrakesAndKeepsThem(t *testing.T) {
 
 // Safeguard: A protected pool does not expire, and its ttl counts from the start when the protection is lifted.
 func TestProtectionSuspendsTheTTL(t *testing.T) {
-	w := initialised(t)
-	mortal := func() *raftlogv1.Command {
+	w := newCluster(t)
+	poolWithTTL := func() *raftlogv1.Command {
 		o := pool("ci", 1)
 		o.GetPool().Spec.Ttl = durationpb.New(time.Hour)
 		return put(o)
 	}
-	w.must(mortal())
+	w.mustApply(poolWithTTL())
 	first := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime()
-	w.must(withProtection(mortal()))
+	w.mustApply(withProtection(poolWithTTL()))
 	if end := w.store.Read().Pool("ci").GetFleet().GetExpires(); end != nil {
 		t.Errorf("the protected pool expires at %v", end.AsTime())
 	}
-	w.must(mortal())
+	w.mustApply(poolWithTTL())
 	if end := w.store.Read().Pool("ci").GetFleet().GetExpires().AsTime(); !end.After(first) {
 		t.Errorf("the pool expires at %v, want later than %v", end, first)
 	}

@@ -12,31 +12,34 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// recordProven returns the command that records that machines were verified to match a generation (a version of the pool's spec).
 func recordProven(pool string, generation uint64, machines ...string) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordProven{RecordProven: &raftlogv1.RecordProven{
 		Pool: pool, Generation: generation, Machines: machines, Reason: "proven",
 	}}}
 }
 
+// The batch command RecordProven must give the same state as a SetPhase for m-1 alone. It keeps m-1's warning, and skips machines that
+// are unknown, degraded or in another pool.
 func TestRecordProvenDoesWhatSetPhaseDoes(t *testing.T) {
-	warned := func() *raftlogv1.Command {
-		c := move("m-1", ready, ready)
+	readyWithWarning := func() *raftlogv1.Command {
+		c := toPhase("m-1", ready, ready)
 		c.GetSetPhase().Warnings = []*provisionrv1.Failure{{Kind: provisionrv1.FailureKind_FAILURE_KIND_DISK, Subject: "disk/root"}}
 		return c
 	}
-	single, together := initialised(t), initialised(t)
-	for _, w := range []*world{single, together} {
-		w.must(put(pool("zk", 2), pool("other", 1)))
-		w.serving("m-1", "zk", 1)
-		w.serving("m-2", "zk", 2)
-		w.serving("m-3", "other", 1)
-		w.must(warned())
-		w.must(move("m-2", degraded, ready))
+	single, together := newCluster(t), newCluster(t)
+	for _, w := range []*fixture{single, together} {
+		w.mustApply(put(pool("zk", 2), pool("other", 1)))
+		w.addReadyMachine("m-1", "zk", 1)
+		w.addReadyMachine("m-2", "zk", 2)
+		w.addReadyMachine("m-3", "other", 1)
+		w.mustApply(readyWithWarning())
+		w.mustApply(toPhase("m-2", degraded, ready))
 	}
-	c := warned()
+	c := readyWithWarning()
 	c.GetSetPhase().ProvenGeneration, c.GetSetPhase().Reason = 1, "proven"
-	single.must(c)
-	together.must(recordProven("zk", 1, "m-unknown", "m-2", "m-3", "m-1"))
+	single.mustApply(c)
+	together.mustApply(recordProven("zk", 1, "m-unknown", "m-2", "m-3", "m-1"))
 
 	if !together.store.Read().Slot("zk-1").GetServed() {
 		t.Error("the slot has not served")
@@ -48,7 +51,7 @@ func TestRecordProvenDoesWhatSetPhaseDoes(t *testing.T) {
 }
 
 func TestRecordProvenIsBounded(t *testing.T) {
-	w := serve(t)
-	w.refuse(errs.Invalid, recordProven("zk", 1, make([]string, state.MaxProvenTogether+1)...))
-	w.refuse(errs.Invalid, recordProven("zk", 0, "m-1"))
+	w := newServingPool(t)
+	w.mustRefuse(errs.Invalid, recordProven("zk", 1, make([]string, state.MaxProvenTogether+1)...))
+	w.mustRefuse(errs.Invalid, recordProven("zk", 0, "m-1")) // Generations start at 1.
 }

@@ -17,11 +17,19 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// rememberRestore starts a new comparison of the state with providers and agents.
+// rememberRestore creates the record of a restore from a snapshot. The snapshot may be older than the real machines, so two kinds of
+// evidence are collected afterwards:
+//
+//   - Each provider lists its instances. Instances that the restored state lacks are recorded as "unknown", and are not deleted
+//     automatically.
+//
+//   - Each agent's configuration is compared with the restored one. A machine with a newer configuration is "ahead", and keeps it
+//     unless an operator overrules the comparison.
 func (a *applier) rememberRestore() {
 	last := &provisionrv1.LastRestore{Id: max(a.now.AsTime().UnixNano(), a.RestoreID()+1), Previous: a.RestoreID()}
 	for m := range a.Machines() {
-		// The index of any other record may be one of another log.
+		// Find the log index of the snapshot's last change to a machine. Skip machines that have not been compared since an earlier
+		// restore, because their indexes may refer to an older log, and records that this restore has written.
 		if v := m.GetMetadata().GetVersion(); a.Compared(m) && v.GetIncarnation() < a.version.GetIncarnation() {
 			last.Index = max(last.Index, v.GetIndex())
 		}
@@ -35,8 +43,8 @@ func (a *applier) putLastRestore(last *provisionrv1.LastRestore) {
 	a.PutCluster(cluster)
 }
 
-// replaceUnknown removes the unknown instances for which drop is true, and adds others. Beyond [state.MaxMachines], instances are kept
-// without being named.
+// replaceUnknown removes the unknown instances for which drop is true, and adds others. Beyond [state.MaxMachines], instances are not
+// listed, but are still protected from deletion.
 func (a *applier) replaceUnknown(drop func(*provisionrv1.UnknownInstance) bool, add ...*provisionrv1.UnknownInstance) {
 	last := state.ShallowCopy(a.LastRestore())
 	all := append(slices.DeleteFunc(slices.Clone(last.Unknown), drop), add...)
@@ -49,7 +57,7 @@ func (a *applier) putUnknown(u *provisionrv1.UnknownInstance) {
 	a.replaceUnknown(func(other *provisionrv1.UnknownInstance) bool { return other.GetId() == u.GetId() }, u)
 }
 
-// deleteUnknown records that a person has given up an unknown instance.
+// deleteUnknown records an operator's request to delete an unknown instance.
 func (a *applier) deleteUnknown(u *provisionrv1.UnknownInstance) {
 	u = proto.CloneOf(u)
 	u.Deleted = true
@@ -82,15 +90,18 @@ func (a *applier) recordListing(c *raftlogv1.RecordListing) *errs.Error {
 	for _, listed := range c.GetUnknown() {
 		id := clip(listed.GetId(), maxName)
 		u := proto.CloneOf(cmp.Or(a.UnknownInstance(id), &provisionrv1.UnknownInstance{Id: id, Provider: name}))
+		// Unaccounted means that the instance may have lost its machine record in the restore.
 		if a.Unaccounted(id) && u.GetProvider() == name {
 			u.Address = cmp.Or(clip(listed.GetAddress(), maxName), u.GetAddress())
-			// A baking machine holds nobody's data. It is listed only so that no other machine gets its address before it is gone.
+			// A temporary machine that baked an image has no user data, so delete it. It is listed only to reserve its address until it
+			// is gone.
 			u.Deleted = u.GetDeleted() || strings.HasPrefix(id, state.BakePrefix)
 			unknown = append(unknown, u)
 		}
 	}
 	a.replaceUnknown(func(u *provisionrv1.UnknownInstance) bool { return u.GetProvider() == name }, unknown...)
 	for _, id := range c.GetGone() {
+		// Compared is true once the machine's agent has connected since the restore. Such a machine is not retired.
 		if a.Recovering() && !a.Compared(a.Machine(id)) {
 			a.retire(id, "its provider no longer has it")
 		}
@@ -98,15 +109,16 @@ func (a *applier) recordListing(c *raftlogv1.RecordListing) *errs.Error {
 	return nil
 }
 
-// retire ends the restored record of a machine, if there is one. It permits no deletion, so an instance that turns up is kept.
+// retire marks a restored machine as gone, if its record exists. It does not permit a deletion, so the instance is preserved if it
+// appears later.
 func (a *applier) retire(id, why string) {
-	m, err := a.machine(id)
+	m, err := a.editMachine(id)
 	if err != nil || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 		return
 	}
 	m.Status.Phase, m.Status.Reason, m.Status.Since = provisionrv1.Phase_PHASE_GONE, why, a.now
 	a.putGone(m)
-	a.names = true
+	a.dnsChanged = true
 	a.phaseEvent(m)
 }
 
@@ -116,11 +128,12 @@ func (a *applier) recordComparison(c *raftlogv1.RecordComparison) *errs.Error {
 	if err := a.checkRestore(c.GetComparison().GetRestore()); err != nil {
 		return err
 	}
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil || !a.KeepsConfiguration(m) {
 		return err
 	}
 	pool, status := a.Pool(m.GetSpec().GetPool()), m.Status
+	// A generation is given if the machine was compared with the pool's newest one, which is then released to it.
 	if generation := c.GetGeneration(); generation != 0 {
 		if generation != pool.GetMetadata().GetGeneration() {
 			return errs.New(errs.Conflict, "pool %s has changed since the comparison", m.GetSpec().GetPool())
@@ -133,15 +146,16 @@ func (a *applier) recordComparison(c *raftlogv1.RecordComparison) *errs.Error {
 		status.Agent.PoolGeneration = c.GetGeneration()
 	}
 	a.Put(m)
+	// The machine has been ready, and matches its target generation, so that generation's services were initialized.
 	if !a.Ahead(m) && state.Served(m) && (c.GetGeneration() != 0 || status.GetProvenGeneration() == state.Wanted(pool, m)) {
-		a.recallInitializations(m)
+		a.restoreInitializations(m)
 	}
 	return nil
 }
 
-// recallInitializations records that the services of a serving machine have their data. Its agent has reported that only once, perhaps
-// after the snapshot, and without the record a replacement would start with an empty database.
-func (a *applier) recallInitializations(m *provisionrv1.Machine) {
+// restoreInitializations records the once-per-pool initializations of a serving machine's services as completed. The agent reported
+// each only once, perhaps after the snapshot, and without the record a replacement would start with an empty database.
+func (a *applier) restoreInitializations(m *provisionrv1.Machine) {
 	for _, service := range a.PoolOf(m).GetSpec().GetServices() {
 		runs := service.GetState() != "stopped" && !service.GetMasked()
 		if once := service.GetInitialize(); once != nil && once.GetOncePer() != "machine" && runs {
@@ -153,13 +167,14 @@ func (a *applier) recallInitializations(m *provisionrv1.Machine) {
 	}
 }
 
-// overruleComparisons lets the machines that are known to have a newer configuration get that of the servers. Those whose agents have
-// not connected yet stay protected.
+// overruleComparisons lets the restored configuration overwrite that of the machines that are known to have a newer one. Machines whose
+// agents have not connected yet stay protected.
 func (a *applier) overruleComparisons() {
 	for m := range a.Machines() {
 		if a.Ahead(m) {
 			m = proto.CloneOf(m)
 			m.Status.Comparison.Overruled, m.Metadata.Version = true, a.version
+			// The machine gets the pool's newest generation directly, so that it is not first reverted to an older one.
 			if restored.SkipsToNewest(&a.Snapshot, m, m.Status.Comparison.GetDiffers()) {
 				pool := a.Pool(m.GetSpec().GetPool())
 				m.Status.Release = pool.GetMetadata().GetGeneration()

@@ -22,14 +22,16 @@ func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 		a.revokeSSH(wanted)
 		return nil
 	}
-	if !cut || kind != "serial" && kind != "key" || len(id) > 128 || state.SafeKey(id) != id {
+	knownKind := cut && (kind == "serial" || kind == "key")
+	if !knownKind || len(id) > 128 || state.SafeKey(id) != id {
 		return errs.New(errs.Invalid, "a revocation is of a serial number or of a key, not of %q", clip(id, maxName))
 	}
 	if a.Revocation(id) != nil {
 		return nil
 	}
 	if a.pruneRevocations(kind) >= maxObjects {
-		return full("revocations", maxObjects).WithHint("rotate the authority, which ends all certificates of the one before: provisionr cluster rotate-authority")
+		return errTableFull("revocations", maxObjects).
+			WithHint("rotate the authority, which ends all certificates of the one before: provisionr cluster rotate-authority")
 	}
 	r := proto.CloneOf(wanted)
 	r.Subject = clip(r.GetSubject(), 2*maxName)
@@ -58,8 +60,8 @@ func (a *applier) pruneRevocations(kind string) (left int) {
 	return left
 }
 
-// revokeServer revokes a removed server's certificates and join token. That server has the authority's key and can issue itself new
-// certificates as long as the authority is trusted.
+// revokeServer revokes a removed server's key and deletes the join token that it used. This does not lock out a malicious server, which
+// knows the certificate authority's key and can issue itself new certificates until the authority is rotated.
 func (a *applier) revokeServer(m *provisionrv1.Member) *errs.Error {
 	if a.FeatureLevel() < state.LevelRevocations {
 		return nil

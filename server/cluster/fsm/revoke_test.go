@@ -18,8 +18,8 @@ func TestFullTableOfRevocations(t *testing.T) {
 	revoke := func(id string) *raftlogv1.Command {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: &raftlogv1.Revocation{Id: id}}}}
 	}
-	filled := func(at time.Time) *world {
-		w := initialised(t)
+	newFullCluster := func(at time.Time) *fixture {
+		w := newCluster(t)
 		tx := w.store.Begin()
 		for i := range maxObjects {
 			tx.Put(&raftlogv1.Revocation{Id: state.RevokedSerial(fmt.Sprint(i)), Time: timestamppb.New(at)})
@@ -30,8 +30,11 @@ func TestFullTableOfRevocations(t *testing.T) {
 		w.store.Publish()
 		return w
 	}
-	recent := filled(start.Add(-pki.MaxUserTTL))
-	recent.refuse(errs.Exhausted, revoke(state.RevokedSerial("ff")))
-	recent.must(revoke(state.RevokedKey("ff")))
-	filled(start.Add(-3 * pki.MaxUserTTL)).must(revoke(state.RevokedSerial("ff")))
+	// The table is full of revoked serial numbers that are too recent to drop. Keys have a separate limit, so a key can still be
+	// revoked.
+	recent := newFullCluster(start.Add(-pki.MaxUserTTL))
+	recent.mustRefuse(errs.Exhausted, revoke(state.RevokedSerial("ff")))
+	recent.mustApply(revoke(state.RevokedKey("ff")))
+	// These revocations are so old that their certificates have expired, so they are dropped to make room.
+	newFullCluster(start.Add(-3 * pki.MaxUserTTL)).mustApply(revoke(state.RevokedSerial("ff")))
 }

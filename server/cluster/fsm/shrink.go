@@ -22,7 +22,7 @@ const maxNamed = 10
 
 // removeMachine shrinks a pool by one specific machine.
 func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
-	m, err := a.machine(c.GetId())
+	m, err := a.editMachine(c.GetId())
 	if err != nil {
 		return err
 	}
@@ -32,9 +32,10 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 	switch {
 	case present == nil || present.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "pool %s is being deleted, with %s", name, slot)
+	// The pool has already shrunk, but this machine's deletion was not permitted. The command approves it without shrinking again.
 	case loss.AwaitsRemoval(&a.Snapshot, m, a.now.AsTime()):
 		a.approveRemoval(present, number)
-		return a.permitLeaving(m) // It tells of a hold or a protection that would still keep the machine.
+		return a.permitLeaving(m) // Fails if a hold or safety.protect still blocks the removal.
 	case !state.Stays(present, number):
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	case a.Slot(slot).GetHolder() != c.GetId():
@@ -65,7 +66,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	text := fmt.Sprintf("pool %s was scaled from %d to %d", name, present.GetSpec().GetSize(), size)
 	var leaving []string
 	for number := range state.FinalNumbers(present) {
-		// Members of older versions write the event without names.
+		// Below LevelProven, omit the names, because older servers write the event without them.
 		if a.FeatureLevel() >= state.LevelProven && !state.Stays(a.Pool(name), number) {
 			leaving = append(leaving, state.SlotNamed(name, number))
 		}
@@ -80,33 +81,40 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	return nil
 }
 
-// chooseLeavers selects the machines to remove in a resize: the one the user named, then those out of service, then the highest numbers.
-// Busy machines go last, except for held ones.
+// chooseLeavers selects the slots (numbered machine identities, such as web-3) to remove when a pool is resized. It returns them in the
+// encoding of Rollout.Away and Rollout.Top; see [state.Leave].
+//
+// The order of removal is: the slot number leaver, which the user named; machines that are out of service; serving machines; machines
+// that may be running a job; and machines that an operator holds. Within each group, higher numbers go first. For example, shrinking
+// from 4 to 2 while web-2 is down removes web-2 and web-4.
+//
+// members is the current number of machines if the pool is resized in several steps, and otherwise equals size.
 func (a *applier) chooseLeavers(present *provisionrv1.Pool, size, members, leaver uint32) (away []uint32, top uint32) {
 	r, before := present.GetRollout(), present.GetSpec().GetSize()
 	switch {
+	// The pool is not shrinking, and is large enough to fill any gaps in its numbering.
 	case size >= before && min(size, members) >= r.GetTop():
 		return nil, 0
 	// A pool that is still growing has no machines yet for the numbers that it gives up.
 	case size >= before, state.Members(present) < before:
 		return r.GetAway(), r.GetTop()
 	}
-	worth := make(map[uint32]int, before)
+	keepPriority := make(map[uint32]int, before)
 	for slot := range a.SlotsOf(present.GetMetadata().GetName()) {
 		if m := a.Machine(slot.GetHolder()); a.HoldOf(m) != nil {
-			worth[slot.GetIndex()] = 3
+			keepPriority[slot.GetIndex()] = 3
 		} else if state.MayBeBusy(m) {
-			worth[slot.GetIndex()] = 2
+			keepPriority[slot.GetIndex()] = 2
 		} else if a.serving(slot) {
-			worth[slot.GetIndex()] = 1
+			keepPriority[slot.GetIndex()] = 1
 		}
 	}
-	worth[leaver] = -1
-	numbers := slices.SortedStableFunc(state.FinalNumbers(present), func(x, y uint32) int { return cmp.Compare(worth[y], worth[x]) })
+	keepPriority[leaver] = -1
+	numbers := slices.SortedStableFunc(state.FinalNumbers(present), func(x, y uint32) int { return cmp.Compare(keepPriority[y], keepPriority[x]) })
 	return state.Leave(present, numbers[size:], members == size)
 }
 
-// serving reports whether a slot's machine works, or is down only for a turn or a reboot.
+// serving reports whether a slot's machine works, or is down only for a planned interruption (a turn) or a reboot.
 func (a *applier) serving(slot *provisionrv1.Slot) bool {
 	m := a.Machine(slot.GetHolder())
 	return poolview.Works(m) || m.GetStatus().GetTurn() != nil || m.GetStatus().GetReboot() != nil

@@ -10,15 +10,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// withProviders has the providers a, b, c and d, at a feature level.
-func withProviders(t *testing.T, level uint32) *world {
-	w, first := newWorld(t), initCommand()
+// withProviders returns a cluster at the given feature level with the providers a, b, c and d.
+func withProviders(t *testing.T, level uint32) *fixture {
+	w, first := newFixture(t), initCommand()
 	first.GetInitCluster().Cluster.FeatureLevel = level
-	w.must(first)
+	w.mustApply(first)
 	for i, name := range []string{"a", "b", "c", "d"} {
 		n := network(name, fmt.Sprintf("10.%d.0.0/24", i))
 		n.GetNetwork().Spec.Provider = name
-		w.must(put(n, state.ObjectOf(&provisionrv1.Provider{
+		w.mustApply(put(n, state.ObjectOf(&provisionrv1.Provider{
 			Metadata: &provisionrv1.Metadata{Name: name},
 			Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: name}}},
 		})))
@@ -26,11 +26,12 @@ func withProviders(t *testing.T, level uint32) *world {
 	return w
 }
 
-// spreadOver applies a pool with one provider for each letter, and returns the letters of its slots.
-func (w *world) spreadOver(providers string, size uint32) (layout string) {
+// spreadOver applies a pool with one provider for each letter, and returns the provider of each slot in order. For example, "ab" with
+// size 4 gives "abab" for a new pool.
+func (w *fixture) spreadOver(providers string, size uint32) (layout string) {
 	o := pool("zk", size)
 	o.GetPool().Spec.Providers = strings.Split(providers, "")
-	w.must(put(o))
+	w.mustApply(put(o))
 	stored := w.store.Read().Pool("zk")
 	for number := range state.FinalNumbers(stored) {
 		layout += state.ProviderFor(stored, number)
@@ -38,6 +39,8 @@ func (w *world) spreadOver(providers string, size uint32) (layout string) {
 	return layout
 }
 
+// When a pool's list of providers changes from one value to another, its machines stay where they are unless their provider was removed
+// or a new provider needs its share. before and after have one letter per machine, so their lengths are the pool's sizes.
 func TestSpreadMovesAsFewSlotsAsPossible(t *testing.T) {
 	for _, c := range []struct{ name, from, to, before, after string }{
 		{"added", "ab", "abc", "ababab", "abcbac"},
@@ -62,14 +65,14 @@ func TestSpreadStaysEvenWhenThePoolGrows(t *testing.T) {
 	w.spreadOver("ab", 2)
 	w.spreadOver("cab", 2)
 	if got := w.spreadOver("cab", 6); got != "abccab" {
-		t.Errorf("got %s", got)
+		t.Errorf("layout = %s, want abccab", got)
 	}
 }
 
 func TestWithdrawnProviderChangeRestoresTheSlots(t *testing.T) {
 	w := withProviders(t, Level)
 	want := w.spreadOver("abc", 6)
-	w.done()
+	w.finishRollout()
 	w.spreadOver("cd", 6)
 	if got := w.spreadOver("abc", 6); got != want {
 		t.Errorf("got %s, want %s", got, want)
@@ -78,11 +81,12 @@ func TestWithdrawnProviderChangeRestoresTheSlots(t *testing.T) {
 
 // Safeguard: An upgrade moves no slot of a pool that an earlier release has spread.
 func TestUpgradeKeepsTheSpread(t *testing.T) {
+	// Below LevelLosses, slots are always assigned round-robin.
 	w := withProviders(t, state.LevelLosses-1)
 	w.spreadOver("ab", 6)
 	before := w.spreadOver("abc", 6)
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
 	if after := w.spreadOver("abc", 7); before != "abcabc" || after != "abcabca" {
-		t.Errorf("%s became %s", before, after)
+		t.Errorf("%s became %s, want abcabc and abcabca", before, after)
 	}
 }

@@ -10,6 +10,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// Each revocation of a user's SSH certificates has the next number. Storing any revocation deletes those older than SSHRevokedFor,
+// except each user's latest, from which the numbering continues. Of ann's ten old revocations, the ninth must be gone, and the next
+// must be 11.
 func TestOldSSHRevocationsAreDroppedButTheirNumberingGoesOn(t *testing.T) {
 	a := newApplier(state.New().Begin(), 1, 0, &raftlogv1.Request{Time: timestamppb.New(start)})
 	a.PutCluster(&provisionrv1.Cluster{FeatureLevel: Level})
@@ -22,6 +25,6 @@ func TestOldSSHRevocationsAreDroppedButTheirNumberingGoesOn(t *testing.T) {
 	a.now = timestamppb.New(start.Add(state.SSHRevokedFor))
 	a.revokeSSH(&raftlogv1.Revocation{Id: "ssh/token/ci/v"})
 	if next, _ := a.NextSSHRevocation(user); next.Id != "ssh/user/ann/u/11" || a.Revocation("ssh/user/ann/u/9") != nil {
-		t.Errorf("the next is %s, and the ninth is %v", next.Id, a.Revocation("ssh/user/ann/u/9"))
+		t.Errorf("next revocation = %s, ninth = %v; want number 11 and the ninth dropped", next.Id, a.Revocation("ssh/user/ann/u/9"))
 	}
 }

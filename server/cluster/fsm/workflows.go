@@ -17,14 +17,15 @@ import (
 
 const maxWorkflows = 1000
 
+// applyWorkflow creates or updates a workflow, the definition of an operation of several steps such as a rolling restart.
 func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Error {
 	name := w.GetMetadata().GetName()
 	present := a.Workflow(name)
 	if err := a.runs().MayChangeWorkflow(present); err != nil {
 		return err
 	}
-	what, m, err := a.merge("workflow", w.GetMetadata(), present.GetMetadata(), uid, proto.Equal(w.GetSpec(), present.GetSpec()))
-	if err != nil || what == unchanged {
+	change, m, err := a.mergeMetadata("workflow", w.GetMetadata(), present.GetMetadata(), uid, proto.Equal(w.GetSpec(), present.GetSpec()))
+	if err != nil || change == unchanged {
 		return err
 	}
 	if present == nil && atLimit(a.Workflows(), maxWorkflows) {
@@ -38,11 +39,12 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 			Runs: status.GetRuns(), SeenEvent: a.version.GetIndex(), SeenTime: a.now, Suspension: status.GetSuspension(), Failure: status.GetFailure(),
 		}
 	}
-	// An edit keeps the meaning, because the steps that it leaves alone must do what they did.
+	// Releases interpret some templates differently. An edited workflow keeps the semantics of the release that it was written for,
+	// because its unchanged steps must behave as before.
 	status = state.ShallowCopy(status)
 	status.WrittenFor = string(meaning.Stored(&provisionrv1.Workflow{Spec: w.GetSpec(), Status: present.GetStatus()}))
 	a.Put(&provisionrv1.Workflow{ApiVersion: w.GetApiVersion(), Kind: w.GetKind(), Metadata: m, Spec: w.GetSpec(), Status: status})
-	a.changed(what, "Workflow", name, "")
+	a.changeEvent(change, "Workflow", name, "")
 	a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.Workflow, Name: name})
 	return nil
 }
@@ -59,6 +61,7 @@ func (a *applier) deleteWorkflow(name string) *errs.Error {
 	return nil
 }
 
+// runs returns the handler of the commands that concern runs (executions of workflows), bound to this request's transaction.
 func (a *applier) runs() *runs.Applier {
 	return &runs.Applier{Tx: a.Tx, Caller: a.request.GetCaller(), Now: a.now, Position: a.version, Record: a.addEvent}
 }

@@ -10,9 +10,14 @@ import (
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
-// withRepositorySecrets adds the secrets that a pool needs for a default repository. It also returns a text that changes with that
-// repository's settings, which belong to no generation.
+// withRepositorySecrets appends to refs the secrets that pool p needs for the cluster's default backup storage, which pools use if they
+// name no repository of their own. For each repository there that p may read, these are its password, which is derived from the
+// cluster's secret, and the storage credentials.
+//
+// settings encodes the repositories' URLs and environment. The caller adds it to its cache key, because those values can change while
+// the pool's spec stays the same.
 func (v *view) withRepositorySecrets(p *provisionrv1.Pool, refs []*agentv1.SecretRef) (_ []*agentv1.SecretRef, settings string) {
+	// add appends a reference under the name that the agent will request, with the revision of the stored secret behind it.
 	add := func(name, stored string) {
 		if !slices.ContainsFunc(refs, func(r *agentv1.SecretRef) bool { return r.Name == name }) {
 			secret := v.s.Secret(stored)
@@ -29,7 +34,8 @@ func (v *view) withRepositorySecrets(p *provisionrv1.Pool, refs []*agentv1.Secre
 	return refs, settings
 }
 
-// setRepository gives a pool's backups the repositories that they have from the cluster.
+// setRepository fills in the repository that a pool backs up to and the repository that its new machines restore from, taking the
+// cluster's default repository into account.
 func (v *view) setRepository(b *agentv1.Backups, p *provisionrv1.Pool) {
 	resolved := repository.Backups(v.s, p)
 	b.Repository, b.Secret, b.Environment = resolved.Repository, resolved.Secret, resolved.Environment

@@ -12,10 +12,10 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// drillSource returns the pool whose backup a drill's pool restores, at the generation of the slot's machine. It returns nil for
-// other pools, and if the source is gone.
+// drillSource returns the pool whose backup p restores, at the generation of the backed-up slot's machine. p is the temporary pool of a
+// drill, which tests a backup by restoring it on an isolated machine. The result is nil for other pools, and if the source is gone.
 func (v *view) drillSource(p *provisionrv1.Pool) *provisionrv1.Pool {
-	source := v.s.Pool(drilled(p))
+	source := v.s.Pool(drillSourceName(p))
 	if source == nil {
 		return nil
 	}
@@ -23,20 +23,26 @@ func (v *view) drillSource(p *provisionrv1.Pool) *provisionrv1.Pool {
 	return v.s.PoolAt(source, state.Wanted(source, v.s.Machine(slot.GetHolder())))
 }
 
-// addDrill cuts the machine of a drill's pool off, and tells it what to check and what it cannot show. It leaves other pools alone.
+// addDrill adds a drill's settings to c, or does nothing if p is not a drill's pool. source is the spec of the backed-up pool.
+//
+// The drill's machine must not disturb production, so it gets two egress rules. The first drops traffic to the source pool. The second
+// allows other outbound traffic until the backup has been fetched, after which the agent cuts the network. The agent limits that rule
+// to the backup program if it is named drill.ResticRule; under the name "software" it applies to all programs.
+//
+// DrillNotShown lists, for the drill's report, the things that a success does not demonstrate.
 func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionrv1.PoolSpec) {
-	if drilled(p) == "" {
+	if drillSourceName(p) == "" {
 		return
 	}
 	b := c.Backups
-	out := &agentv1.FirewallRule{Name: drill.ResticRule, Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}}
-	c.Firewall.Egress = []*agentv1.FirewallRule{{Name: "peers", Protocol: "any", Pools: []string{drilled(p)}, Drop: true}, out}
+	allowOutbound := &agentv1.FirewallRule{Name: drill.ResticRule, Protocol: "any", Cidrs: []string{"0.0.0.0/0", "::/0"}}
+	c.Firewall.Egress = []*agentv1.FirewallRule{{Name: "peers", Protocol: "any", Pools: []string{drillSourceName(p)}, Drop: true}, allowOutbound}
 	if strings.HasPrefix(b.Repository, "/") && b.Repository != spec.LocalRepository {
-		// It is the pool's own software that mounts a shared directory.
-		out.Name = "software"
+		// The repository is a network mount, which the pool's own software must be able to set up.
+		allowOutbound.Name = "software"
 		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (the repository is a mount, so the cut came after the fetch)")
 	} else if p.GetSpec().GetBackups().GetDrill().GetOnlineSetup() {
-		out.Name = "software"
+		allowOutbound.Name = "software"
 		b.DrillNotShown = append(b.DrillNotShown, "a setup without network (drill.onlineSetup is set, so the cut came after the fetch)")
 	}
 	if state.Locked(source) && !state.Locked(p.GetSpec()) {
@@ -51,7 +57,7 @@ func addDrill(c *agentv1.PoolComponent, p *provisionrv1.Pool, source *provisionr
 	if skipped != nil {
 		b.DrillNotShown = append(b.DrillNotShown, "that commands with after or oncePer: pool work ("+text.Few(skipped)+")")
 	}
-	b.DrillChecks, b.DrillLacksPeers = state.Questions(source.GetChecks()), hasPeers(source)
+	b.DrillChecks, b.DrillLacksPeers = state.ChecksForAgent(source.GetChecks()), hasPeers(source)
 }
 
 // hasPeers reports whether a pool's manifest shows that its machines work with others.

@@ -13,7 +13,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The state machine derives the inputs of a lock without compiling a desired state. Both must imply the same packages.
+// A package lock pins a pool's package versions, including those of implied packages, which the manifest needs but does not list (such
+// as sudo for an administrator). state.LockInputs derives them from the spec, and implied.Packages from the compiled settings. The two
+// must agree.
 func TestLockInputsHaveTheImpliedPackages(t *testing.T) {
 	data, err := os.ReadFile("../../../internal/manifest/spec/testdata/full.yaml")
 	if err != nil {
@@ -28,7 +30,7 @@ func TestLockInputsHaveTheImpliedPackages(t *testing.T) {
 		if p == nil {
 			continue
 		}
-		p.Spec.Packages = nil
+		p.Spec.Packages = nil // Leave only the implied packages.
 		component, err := desired.PoolComponent(state.New().Read(), p)
 		if err != nil {
 			t.Fatal(err)
@@ -48,6 +50,6 @@ func TestLockInputsHaveTheImpliedPackages(t *testing.T) {
 func TestLockInputsHaveNoCredentials(t *testing.T) {
 	pool := &provisionrv1.PoolSpec{Repositories: []*provisionrv1.Repository{{Uris: []string{"https://ann:hidden@example.org/apt?hidden"}}}}
 	if got := strings.Join(state.LockInputs(pool), "; "); !strings.Contains(got, " uris=https://example.org/apt ") {
-		t.Errorf("got %s", got)
+		t.Errorf("got %s, want the URI without its user and query", got)
 	}
 }

@@ -10,9 +10,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestFurtherAddresses: peers are told all addresses of a machine; those beside the first ask nothing of them.
+// A machine's secondary addresses are sent to its peers, but do not change the hash of their desired states.
 func TestFurtherAddresses(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	l.launch(t, "zk", 2)
 	before := compiled(t, l, id)
@@ -32,13 +32,14 @@ func TestFurtherAddresses(t *testing.T) {
 	if diff := cmp.Diff(want, decode(t, after, "members/zk/0", &agentv1.MemberChunk{}), protocmp.Transform()); diff != "" {
 		t.Errorf("members (-want +got):\n%s", diff)
 	}
-	if after.Hash() != before.Hash() || !after.Outdates(before) {
+	if after.Hash() != before.Hash() || !after.NeedsSending(before) {
 		t.Error("the hash of the desired state changes, or nothing is sent")
 	}
 }
 
+// The component "ready/zk/0" lists the ready members of pool zk. zk-1 is still launching, so only zk-2 appears.
 func TestReadyMembers(t *testing.T) {
-	l := newLog(t)
+	l := newTestCluster(t)
 	id := l.launch(t, "zk", 1)
 	l.do(t, `set_phase { id: %q from: PHASE_LAUNCHING to: PHASE_READY }`, l.launch(t, "zk", 2))
 	want := parse(t, `pool: "zk" members { index: 2 }`, &agentv1.MemberChunk{})

@@ -10,11 +10,16 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// watchable splits what a list of paths covers in two: the list that 0.3.0 compiled, and the rest. The first must never change,
-// because to an older agent a new path in it is a reason to restart, reload or run.
+// watchable expands the paths in a manifest's restartOn, reloadOn and runOn to the managed files that they cover. For example,
+// "restartOn: [/etc/web]" restarts a service when any managed file in /etc/web changes.
+//
+// Each expansion gives two lists. RestartOn gets exactly the files that release 0.3.0 watched, such as a regular file /etc/web/port.
+// AlsoRestartOn, which older agents ignore, gets the rest, such as a download to /etc/web/app.jar. The first list must never change,
+// because an older agent treats a new path in it as a reason to restart, reload or run.
 type watchable struct {
 	all *spec.Watchable
-	// contents are what a directory covered in 0.3.0. In reloadOn it covered entries, which also has links and absent paths.
+	// contents lists the files that a watched directory could cover in 0.3.0. For reloadOn the list was entries, which also has links
+	// and absent paths.
 	contents, entries []string
 }
 
@@ -25,7 +30,8 @@ func watchedIn(pool *provisionrv1.PoolSpec) watchable {
 			continue
 		}
 		w.entries = append(w.entries, f.GetPath())
-		if spec.IsPart(f) || !f.GetAbsent() && f.GetLink() == "" {
+		hasContent := !f.GetAbsent() && f.GetLink() == ""
+		if spec.IsPart(f) || hasContent {
 			w.contents = append(w.contents, f.GetPath())
 		}
 	}
@@ -43,8 +49,9 @@ func (w watchable) addTo(c *agentv1.Service, s *provisionrv1.Service) {
 	c.ReloadOn, c.AlsoReloadOn = exceptPaths(reloadOn, c.RestartOn), exceptPaths(also, c.RestartOn)
 }
 
-// expand replaces each name by the files below it, if there are any. also is what else the names cover.
-func (w watchable) expand(names, files []string) (first, also []string) {
+// expand returns the two lists for the watched paths in names. In legacy, each directory is replaced by the entries of files below it,
+// if there are any. also lists the other paths that the names cover.
+func (w watchable) expand(names, files []string) (legacy, also []string) {
 	for _, name := range names {
 		name = strings.TrimSuffix(name, "/")
 		below := slices.DeleteFunc(slices.Clone(files), func(file string) bool { return !strings.HasPrefix(file, name+"/") })
@@ -52,20 +59,21 @@ func (w watchable) expand(names, files []string) (first, also []string) {
 			below = []string{name}
 		}
 		for _, file := range below {
-			if !slices.Contains(first, file) {
-				first = append(first, file)
+			if !slices.Contains(legacy, file) {
+				legacy = append(legacy, file)
 			}
 		}
 	}
-	return first, exceptPaths(w.all.Covered(names), first)
+	return legacy, exceptPaths(w.all.Covered(names), legacy)
 }
 
 func exceptPaths(paths, others []string) []string {
 	return slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(others, path) })
 }
 
-// watchAsBefore leaves only the lists of 0.3.0. A leader must reach the same hash as the older server that a machine is connected to.
-func watchAsBefore(c *agentv1.PoolComponent) {
+// dropAdditionalWatches leaves only the lists that 0.3.0 compiled, because during an upgrade the leader must compute the same hash as
+// an older server to which a machine is connected.
+func dropAdditionalWatches(c *agentv1.PoolComponent) {
 	for _, s := range c.Services {
 		s.AlsoRestartOn, s.AlsoReloadOn = nil, nil
 	}

@@ -16,22 +16,29 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// TakeBack returns the command that records the machine of a verified receipt, or nil if there is nothing to record. r may be nil.
+// TakeBack returns the command that recreates, after a restore, the record of a machine that the snapshot lacks. r is the machine's
+// verified receipt (the signed copy of its record that its agent stores), and may be nil. The result is nil if there is nothing new to
+// record.
 func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
-	if !restored.Returns(s, r) {
+	if !restored.ShouldReadopt(s, r) {
 		return nil
 	}
+	// The machine still cannot be taken back, for the reason that is already recorded.
 	if known := s.UnknownInstance(r.GetMachine().GetMetadata().GetName()).GetObstacle(); known != "" && known == restored.Obstacle(s, r) {
 		return nil
 	}
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_TakeBack{TakeBack: &raftlogv1.TakeBack{Receipt: r}}}
 }
 
-// Compare returns the next command that records how a machine differs from the restored state, or nil if the record is right.
-// An agent without a receipt is judged by the hashes of the components in its cache.
+// Compare checks, after the cluster has been restored from a snapshot, whether sending machine id its desired state would roll the
+// machine back. For example, the pool's spec may have been changed after the snapshot was taken. The machine's actual configuration is
+// known from its receipt r or, if r is nil, from cached, the hashes of the components that its agent has.
+//
+// Compare returns the next command needed to record the result, or nil if the record is up to date.
 func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cached [][]byte) (*raftlogv1.Command, error) {
 	m := s.Machine(id)
 	pool := s.Pool(m.GetSpec().GetPool())
+	// KeepsConfiguration is true only while a restore keeps the machine from being sent desired states.
 	if pool == nil || !s.KeepsConfiguration(m) {
 		return nil, nil
 	}
@@ -43,6 +50,7 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 		return nil, err
 	}
 	c := &raftlogv1.RecordComparison{Id: id}
+	// The snapshot may have been taken during a rollout that reached this machine later, so also try the pool's newest generation.
 	if newest := pool.GetMetadata().GetGeneration(); len(differs) > 0 && newest != state.Wanted(pool, m) {
 		fromNewest, err := n.differences(s, m, n.newest, r, cached)
 		if err != nil {
@@ -59,8 +67,8 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordComparison{RecordComparison: c}}, nil
 }
 
-// lostMemberships adds to a machine's record the load balancers that it has joined since the snapshot, so that it is drained from them
-// before it is interrupted. It returns nil if there are none.
+// lostMemberships returns a command that records the load balancers that a machine has joined since the snapshot, so that it is drained
+// from them before it is interrupted. It returns nil if there are none.
 func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Receipt) *raftlogv1.RecordMemberships {
 	recorded := m.GetStatus().GetLoadBalancers()
 	lost := slices.DeleteFunc(slices.Clone(r.GetMachine().GetStatus().GetLoadBalancers()), func(shown *provisionrv1.Membership) bool {
@@ -68,13 +76,14 @@ func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Re
 			return spec.GroupName(known.GetGroup()) == spec.GroupName(shown.GetGroup())
 		})
 	})
+	// Memberships are recovered only before the machine's first comparison, and not if it has been withdrawn from service.
 	if len(lost) == 0 || s.Compared(m) || poolview.Withdrawn(m) {
 		return nil
 	}
 	return &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName(), Memberships: slices.Concat(recorded, lost)}
 }
 
-// differences returns the sorted names of the parts in which a compiler's state could take a machine back.
+// differences returns the sorted names of the parts of m's configuration that the desired state from c might roll back.
 func (n *Notary) differences(
 	s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, r *raftlogv1.Receipt, cached [][]byte,
 ) ([]string, error) {
@@ -82,7 +91,7 @@ func (n *Notary) differences(
 		return differencesFromCache(s, m, c, cached)
 	}
 	if !s.Recovering() && !restored.Newer(s, r) {
-		return nil, nil // The machine is only behind.
+		return nil, nil // The machine's configuration is older than the state, so an update rolls nothing back.
 	}
 	wanted, err := n.configuration(s, m.GetMetadata().GetName(), c)
 	parts := slices.AppendSeq(slices.Collect(maps.Keys(wanted)), maps.Keys(r.GetConfiguration()))
@@ -90,7 +99,8 @@ func (n *Notary) differences(
 	return slices.DeleteFunc(slices.Compact(parts), func(part string) bool { return bytes.Equal(wanted[part], r.GetConfiguration()[part]) }), err
 }
 
-// differencesFromCache serves agents of earlier releases. Their members may differ whenever the provider could have newer machines.
+// differencesFromCache is differences for agents of earlier releases, which have no receipt. It assumes that the member lists differ
+// whenever the provider could have machines that are newer than the snapshot.
 func differencesFromCache(s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, cached [][]byte) (parts []string, err error) {
 	compiled, err := c.Compile(s, m.GetMetadata().GetName())
 	if err != nil || len(cached) == 0 {
@@ -100,7 +110,8 @@ func differencesFromCache(s *state.Snapshot, m *provisionrv1.Machine, c *desired
 		parts = append(parts, restored.PartSpec)
 	}
 	provider := m.GetSpec().GetProvider()
-	if len(s.LastRestore().GetUnknown()) > 0 || restored.CanList(s, provider) && !s.ListedSinceRestore(provider) {
+	awaitsListing := restored.CanList(s, provider) && !s.ListedSinceRestore(provider)
+	if len(s.LastRestore().GetUnknown()) > 0 || awaitsListing {
 		parts = append(parts, restored.PartMembers)
 	}
 	return parts, nil
@@ -119,6 +130,7 @@ func (n *Notary) Generation(s *state.Snapshot, id string, reported *provisionrv1
 		return wanted
 	case reported.GetDesiredHash() == stored.GetDesiredHash():
 		return stored.GetPoolGeneration()
+	// The agent's number may be from the history that the restore discarded, so use the last verified generation.
 	case s.KeepsConfiguration(m), reported.GetPoolGeneration() > wanted:
 		return m.GetStatus().GetProvenGeneration()
 	}

@@ -9,20 +9,22 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// Nobody reads a command's output. Once the buffer is full, the session waits for one slowReaderTimeout, not one per message. It then
+// cancels the command and ends the output with an error.
 func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}
-		id, x, err := s.begin()
+		id, x, err := s.beginExchange()
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer s.finish(id, x)
+		defer s.finishExchange(id, x)
 		start := time.Now()
 		for range maxOutput + 10 {
 			s.deliver(t.Context(), &agentv1.ExecOutput{Id: id})
 		}
-		if took := time.Since(start); took != slowReader {
-			t.Errorf("the session stalled for %s, want %s", took, slowReader)
+		if took := time.Since(start); took != slowReaderTimeout {
+			t.Errorf("the session stalled for %s, want %s", took, slowReaderTimeout)
 		}
 		for range maxOutput - 1 {
 			<-x.output
@@ -33,6 +35,7 @@ func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 	})
 }
 
+// The session ends while a command's output and exit status are still buffered for a slow caller. Exec must deliver them and succeed.
 func TestExitStatusOutlivesTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}

@@ -26,7 +26,7 @@ func localFiles(t testing.TB) Files {
 
 // Safeguard: A machine reads only the files of its own pool's locks, and uploads only if its pool is locked.
 func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
-	m := start(t, nil)
+	m := startServer(t, nil)
 	conn := m.connection(t, m.join(t, m.log.launch(t, "zk", 1)).cert, "127.0.0.1")
 	content := bytes.Repeat([]byte("package "), 200_000)
 	digest := sha256.Sum256(content)
@@ -41,6 +41,8 @@ func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
 			return nil
 		})
 	}
+	// lockWith turns on package locking (pinned packages, stored on the servers) for pool zk, and assigns it the lock with the given
+	// ID. The lock "1234" contains the test's file.
 	lockWith := func(id string) {
 		m.log.mu.Lock()
 		defer m.log.mu.Unlock()
@@ -54,8 +56,9 @@ func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
 		m.log.store.Publish()
 	}
 	if err := put(); !errs.Is(err, errs.Denied) {
-		t.Errorf("an upload without a lock: %v", err)
+		t.Errorf("an upload without a lock: %v, want Denied", err)
 	}
+	// While its lock is pending, the pool may upload the file but not download it.
 	lockWith("")
 	if err := errors.Join(put(), put()); err != nil {
 		t.Fatal(err)
@@ -64,7 +67,7 @@ func TestMachinesTransferOnlyTheFilesOfTheirPool(t *testing.T) {
 		t.Errorf("missing %x, error %v", missing, err)
 	}
 	if err := get(0); !errs.Is(err, errs.Denied) {
-		t.Errorf("a file of another lock: %v", err)
+		t.Errorf("a file of another lock: %v, want Denied", err)
 	}
 	lockWith("1234")
 	err := get(0)

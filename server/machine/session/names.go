@@ -7,13 +7,18 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/roster"
 )
 
-// levelAsksForNames is the feature level from which an agent that lacks a name sends an empty Want, and waits for an Update.
+// levelAsksForNames is the feature level (protocol version) from which agents request missing DNS names on demand.
+//
+// An agent answers its machine's DNS queries from a local copy of the pools' member lists. To save messages in large pools, the server
+// sends new members in delayed batches. For example, if web-10 looks up the new web-41 before the next batch, its agent sends an empty
+// Want message, and waits for the Update that adds web-41.
 const levelAsksForNames = 8
 
 // lastBatchTimeout bounds the time that a stopping server spends on sending the names that agents lack.
 const lastBatchTimeout = 5 * time.Second
 
-// requestNames has push send a session the members that it lacks, and lets it follow further changes for a while.
+// requestNames handles an agent's request for missing DNS names. It wakes the push loop (push.go) to send the missing members. For the
+// next [roster.FollowFor], the agent also gets each membership change without waiting for a batch.
 func (h *Hub) requestNames(s *session) {
 	s.followsUntil.Store(time.Now().Add(roster.FollowFor).UnixNano())
 	if !h.callLimit.allow(s.machine) {
@@ -22,14 +27,17 @@ func (h *Hub) requestNames(s *session) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	s.awaitsNames.Store(true)
+	// A session in h.behind gets its answer once this server has caught up with the leader.
 	if h.sessions[s.machine] == s && !h.behind[s] {
 		h.caughtUp[s] = true
 		wake(h.fresh)
 	}
 }
 
-// follows reports whether a session gets each change of the members of some pools, and does not wait for a batch.
-func (s *session) follows(pools map[string]bool, now time.Time) bool {
+// needsMembersNow reports whether a session must get a membership change of the given pools without waiting for the next batch. An
+// agent that cannot request names, whose desired state is withheld after a restore, or that has just requested names, needs every
+// change to a pool that it knows. Any other agent needs the change only if its configuration depends on those members.
+func (s *session) needsMembersNow(pools map[string]bool, now time.Time) bool {
 	if !s.asksForNames || s.withheld || now.UnixNano() < s.followsUntil.Load() {
 		return s.compiled.Reads(pools)
 	}
@@ -44,28 +52,29 @@ func (o *outbox) confirmNames() {
 	o.wakeSender()
 }
 
-// serveBatch offers all sessions the members that they lack.
+// serveBatch sends the delayed batch of membership changes to all sessions now, bypassing the rate limit.
 func (p *pusher) serveBatch() {
 	p.serveChanged(time.Now()) // It adds the latest changes to the batch.
-	maps.Copy(p.owed, p.batch)
+	maps.Copy(p.pendingForAll, p.batch)
 	clear(p.batch)
-	p.paid = time.Time{}
+	p.nextRoundAt = time.Time{}
 	p.serveChanged(time.Now())
 }
 
-// serveLastBatch returns once agents have been sent all names, which they may have to answer for a long time without a server.
+// serveLastBatch sends the pending batch at shutdown, and waits up to lastBatchTimeout for it to be written, because agents may have to
+// answer DNS queries without a server for a long time.
 func (p *pusher) serveLastBatch() {
 	p.serveBatch()
 	deadline := time.Now().Add(lastBatchTimeout)
 	for _, s := range p.served() {
-		for s.asksForNames && s.out.sendsState() && time.Now().Before(deadline) {
+		for s.asksForNames && s.out.hasUnwrittenState() && time.Now().Before(deadline) {
 			time.Sleep(time.Millisecond)
 		}
 	}
 }
 
-// sendsState reports whether a desired state has yet to be written to a stream that still works.
-func (o *outbox) sendsState() bool {
+// hasUnwrittenState reports whether a desired state has yet to be written to a stream that still works.
+func (o *outbox) hasUnwrittenState() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.unwritten && o.err == nil

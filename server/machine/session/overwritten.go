@@ -8,13 +8,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// endOverwritten ends the sessions whose committed reports have been replaced, by a restore or by an older report that reached the
-// leader late, or were cut down for older servers. Agents report only changes, so the wrong status would last. In a new session they
-// report it again, and their proofs if those differ.
+// endOverwritten disconnects the agents whose stored status is out of date, so that they report it again. Agents report only changes,
+// so a wrong status would otherwise persist. In a new session they repeat their status, and their proofs if those differ. There are two
+// causes:
 //
-// Committing the status again would not do: this may be the session that the agent has left.
+//   - The session's last report was overwritten, by a restore or by an older report that was delayed at the agent's previous server.
 //
-// It returns the number of records that it read: only those can differ that were written or reported to since the last call.
+//   - During an upgrade the report was stored without the fields that older servers lack, and all servers have since been upgraded.
+//
+// The server cannot simply commit the report again, because the agent may already have moved to another server.
+//
+// endOverwritten returns the number of machine records that it read. It skips machines with no write and no report since the last call.
 func (h *Hub) endOverwritten() (read int) {
 	snapshot := h.cfg.State.Read()
 	writes, known := snapshot.Diff(h.checked)
@@ -31,19 +35,20 @@ func (h *Hub) endOverwritten() (read int) {
 			s.checked, read = s.committed, read+1
 		}
 		switch {
-		case s.commands.Load() > 0:
+		case s.commands.Load() > 0: // Disconnecting would kill an operator's running command, so wait.
 		case s.overwritten:
 			s.end(errs.New(errs.Unavailable, "a restore or another report replaced this session's report: reconnect"))
-		case s.loweredTo != 0 && snapshot.FeatureLevel() > s.loweredTo:
+		case s.downgradedToLevel != 0 && snapshot.FeatureLevel() > s.downgradedToLevel:
 			s.end(errs.New(errs.Unavailable, "the servers can store all of this session's report now: reconnect"))
 		}
 	}
 	return read
 }
 
-// checkStatus notes whether the state still has the session's last status.
+// checkStatus sets s.overwritten if the stored status is not the one that the session committed last.
 func (s *session) checkStatus(snapshot *state.Snapshot) {
 	stored := snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported().AsTime()
+	// s.committed has the timestamps of the last committed report, and of later ones whose commit may have succeeded.
 	if len(s.committed) > 0 && !slices.ContainsFunc(s.committed, stored.Equal) {
 		s.overwritten = true
 	}

@@ -24,17 +24,18 @@ const (
 	// settledAfter is how long an agent must have sent nothing before it is sent away. One that comes back sooner than that has therefore
 	// reached no other server.
 	settledAfter = time.Minute
-	// minSilentAfter is the shortest safety.silentAfter that leaves an agent time to try servers that it cannot reach.
+	// Agents are not moved if their pool's safety.silentAfter, the time for which a machine may be disconnected, is below
+	// minSilentAfter. They might not have enough time to try servers that they cannot reach.
 	minSilentAfter = 2 * time.Minute
 )
 
-// Spread sends agents to the other servers while this one has more than its share, until ctx ends. It only ends their sessions: an agent
-// tries its previous server last. surplus is [Router.Surplus].
+// Spread rebalances agents until ctx ends: while this server has more than its share, it sends some to the other servers. Ending a
+// session is enough for that, because an agent tries its previous server last. surplus is [Router.Surplus].
 func (h *Hub) Spread(ctx context.Context, surplus func() int) error {
-	for even := time.Now(); times.Sleep(ctx, spreadInterval-handoverTime); {
+	for lastBalanced := time.Now(); times.Sleep(ctx, spreadInterval-handoverTime); {
 		if n := surplus(); n == 0 {
-			even = time.Now()
-		} else if time.Since(even) >= spreadAfter {
+			lastBalanced = time.Now()
+		} else if time.Since(lastBalanced) >= spreadAfter {
 			h.sendAway(n, time.Now())
 		}
 		times.Sleep(ctx, handoverTime)
@@ -43,7 +44,8 @@ func (h *Hub) Spread(ctx context.Context, surplus func() int) error {
 	return nil
 }
 
-// Surplus returns how many agents this member has above the average. It is 0 if the members are evenly loaded, or one is down or behind.
+// Surplus returns how many agents this server has above the average of all servers. For example, with 150, 150 and 0 agents, the first
+// two servers each have a surplus of 50. It is 0 if the load is about even, or if any server is down or overloaded.
 func (r *Router) Surplus() int {
 	if r.Behind() {
 		return 0
@@ -58,7 +60,7 @@ func (r *Router) Surplus() int {
 			continue
 		}
 		other := r.members[name]
-		if !r.valid(other) {
+		if !r.isFresh(other) {
 			return 0
 		}
 		total, fewest = total+len(other.machines), min(fewest, len(other.machines))
@@ -70,14 +72,20 @@ func (r *Router) Surplus() int {
 	return max(0, len(local)-average)
 }
 
-// sendAway ends one round's share of the sessions that nothing depends on, and no more than surplus.
+// sendAway ends idle sessions: at most spreadPercent of all sessions (or one), and no more than surplus.
 func (h *Hub) sendAway(surplus int, now time.Time) {
 	snapshot, sessions := h.cfg.State.Read(), h.all()
 	works := snapshot.Works()
 	left := min(surplus, max(1, len(sessions)*spreadPercent/100))
 	for _, s := range sessions {
 		_, inRun := works[s.machine]
-		if inRun || s.cameBack || now.Sub(s.heard()) < settledAfter || !h.atRest(snapshot, s.machine) || !s.closeIfUnused() {
+		recentlyActive := now.Sub(s.lastMessageAt()) < settledAfter
+		// Keep an agent that has work in a workflow run or is still active. Also keep one that came back after it was sent away,
+		// because it reached no other server.
+		if inRun || s.cameBack || recentlyActive {
+			continue
+		}
+		if !h.atRest(snapshot, s.machine) || !s.closeIfUnused() {
 			continue
 		}
 		h.mu.Lock()
@@ -94,6 +102,8 @@ func (h *Hub) sendAway(surplus int, now time.Time) {
 func (h *Hub) atRest(snapshot *state.Snapshot, id string) bool {
 	m := snapshot.Machine(id)
 	status, agent := m.GetStatus(), m.GetStatus().GetAgent()
+	// Leave the machine alone unless it is ready, has no turn (permission to interrupt its service), and its slot has no heir (a
+	// replacement that is to take over).
 	if status.GetPhase() != provisionrv1.Phase_PHASE_READY || status.GetTurn() != nil || snapshot.Slot(m.GetSpec().GetSlot()).GetHeir() != "" {
 		return false
 	}
@@ -115,8 +125,8 @@ func (s *session) closeIfUnused() bool {
 	return true
 }
 
-// keepDuring keeps a machine's agent at this server until the call with the given context ends.
-func (h *Hub) keepDuring(ctx context.Context, machineID string) {
+// pinDuringCall keeps a machine's agent at this server until the call with the given context ends.
+func (h *Hub) pinDuringCall(ctx context.Context, machineID string) {
 	if s := h.find(machineID); s != nil {
 		s.calls.Add(1)
 		context.AfterFunc(ctx, func() { s.calls.Add(-1) })
@@ -130,6 +140,6 @@ func (h *Hub) endHandovers(now time.Time) {
 	maps.DeleteFunc(h.sentAway, func(_ string, at time.Time) bool { return now.Sub(at) >= settledAfter })
 	if len(h.handovers) > 0 {
 		clear(h.handovers)
-		h.touch()
+		h.notifyChanged()
 	}
 }

@@ -57,11 +57,13 @@ func parseSMTP(u *url.URL) (targets []Target, _ error) {
 	}
 	address, _ := netip.ParseAddr(r.host) // A name is not an address.
 	local, policy := r.host == "localhost" || address.IsLoopback(), query.Get("tls")
+	// Without a tls setting, smtp:// requires STARTTLS unless the relay is on this host.
 	r.startTLS = !r.implicitTLS && (policy == "required" || policy == "" && !local)
 	r.port = cmp.Or(u.Port(), r.defaultPort())
 	switch _, badSender := mail.ParseAddress(r.from); {
 	case badSender != nil:
 		return nil, invalid("it has no valid sender")
+	// The tls setting is unknown, or is "none" with smtps://, which always uses TLS.
 	case policy != "" && policy != "required" && (policy != "none" || r.implicitTLS):
 		return nil, invalid("tls must be required or, with smtp://, none")
 	case policy == "none" && r.user != "" && !local:
@@ -70,13 +72,15 @@ func parseSMTP(u *url.URL) (targets []Target, _ error) {
 		return nil, invalid("it has a password but no user")
 	}
 	recipients, err := parseRecipients(strings.Join(query["to"], ","))
+	// Each recipient gets its own copy of the relay.
 	for _, r.to = range recipients {
 		targets = append(targets, r)
 	}
 	return targets, err
 }
 
-// defaultPort is that of submission (RFC 8314, section 7.3) for a user, and that of relaying otherwise.
+// defaultPort returns the port for mail submission (RFC 8314, section 7.3) with implicit TLS or a user, and the port for relaying
+// otherwise.
 func (r relay) defaultPort() string {
 	switch {
 	case r.implicitTLS:
@@ -89,6 +93,7 @@ func (r relay) defaultPort() string {
 
 func (r relay) String() string { return r.to + " via " + net.JoinHostPort(r.host, r.port) }
 
+// Describe returns the format, and an explanation if the password or the CA file cannot be loaded.
 func (r relay) Describe() (Format, string) {
 	_, errPassword := r.password()
 	_, errTLS := r.tlsConfig()
@@ -178,11 +183,11 @@ func (r relay) submit(ctx context.Context, message *gomail.Msg, config *tls.Conf
 	if err != nil {
 		return err
 	}
-	defer client.CloseWithSMTPClient(session) // A mail that was accepted stays so if the farewell fails.
+	defer client.CloseWithSMTPClient(session) // A mail that was accepted stays accepted even if QUIT fails.
 	return client.SendWithSMTPClient(session, message)
 }
 
-// classify tells permanent refusals (RFC 5321, section 4.2.1) from failures that may pass.
+// classify distinguishes permanent refusals (RFC 5321, section 4.2.1) from temporary failures.
 func classify(err error) (kind errs.Kind, hint string) {
 	code := 0
 	if reply, ok := errors.AsType[*textproto.Error](err); ok {

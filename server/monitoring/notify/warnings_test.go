@@ -18,7 +18,7 @@ import (
 
 // stallingTarget never answers its first notice.
 type stallingTarget struct {
-	fake
+	baseTarget
 	calls int
 }
 
@@ -33,17 +33,19 @@ func TestStalledNotificationIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		w := &Warner{Sender: sender(state.New()), Targets: []Target{&stallingTarget{}}}
-		if err := w.TellOfRun(ctx, "flow-1", "tell", "hello"); err != nil {
+		w := &Warner{Sender: newSender(state.New()), Targets: []Target{&stallingTarget{}}}
+		if err := w.SendRunMessage(ctx, "flow-1", "tell", "hello"); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
+// Credentials cause a warning in the last ten days before they expire, and failing backups cause one at any time.
 func TestWhatIsWarnedAbout(t *testing.T) {
 	now, store := time.Now(), state.New()
 	inDays := func(n int) *timestamppb.Timestamp { return timestamppb.New(now.AddDate(0, 0, n)) }
 	tx := store.Begin()
+	// Each token has {created, expires} in days from now. Only "due" needs a warning; "short" was created to be short-lived.
 	for name, life := range map[string][2]int{"due": {-85, 5}, "fresh": {-5, 85}, "short": {-1, 1}, "expired": {-91, -1}} {
 		tx.Put(&provisionrv1.Token{Metadata: &provisionrv1.Metadata{Name: name, Created: inDays(life[0])}, Expires: inDays(life[1])})
 	}
@@ -69,11 +71,11 @@ func TestWhatIsWarnedAbout(t *testing.T) {
 func TestDataKeyFaultIsToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, to := state.New(), &inbox{}
-		if err := sender(store).commitEvent(t.Context(), &provisionrv1.Event{Reason: "DataKeyFault", Message: "no key"}); err != nil {
+		if err := newSender(store).commitEvent(t.Context(), &provisionrv1.Event{Reason: "DataKeyFault", Message: "no key"}); err != nil {
 			t.Fatal(err)
 		}
-		leads(t, store, to)
-		leads(t, store, to)
+		runAsLeader(t, store, to)
+		runAsLeader(t, store, to)
 		if want := []string{"provisionr: no key\n"}; !slices.Equal(to.texts, want) {
 			t.Errorf("got %q, want %q", to.texts, want)
 		}
@@ -85,14 +87,14 @@ func TestFailedCheckOfServersIsLogged(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), warningInterval+time.Second)
 		defer cancel()
 		w := &Warner{
-			Sender:      sender(state.New()),
+			Sender:      newSender(state.New()),
 			Authorities: func() []*provisionrv1.AuthorityStatus { return nil },
 			Members:     func(context.Context) ([]*provisionrv1.MemberStatus, error) { return nil, errors.New("no answer") },
 		}
 		var log strings.Builder
 		w.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		if err := w.Run(ctx); !strings.Contains(log.String(), "no answer") {
-			t.Errorf("log %q, %v", log.String(), err)
+			t.Errorf("log %q, %v, want the error in the log", log.String(), err)
 		}
 	})
 }

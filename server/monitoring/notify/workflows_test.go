@@ -16,7 +16,8 @@ import (
 func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, to, since := state.New(), &inbox{}, timestamppb.Now()
-		// Each call has a new leader.
+		// expect stores a workflow's failure (nil for none) and runs a new leader. It expects one notice that contains want, or none
+		// for "".
 		expect := func(f *provisionrv1.TriggerFailure, want string) {
 			t.Helper()
 			tx := store.Begin()
@@ -26,7 +27,7 @@ func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 			}
 			store.Publish()
 			to.texts = nil
-			leads(t, store, to)
+			runAsLeader(t, store, to)
 			if got := strings.Join(to.texts, ""); len(to.texts) != min(1, len(want)) || !strings.Contains(got, want) {
 				t.Errorf("got %q, want %q", to.texts, want)
 			}
@@ -40,6 +41,7 @@ func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 	})
 }
 
+// Events are recognised by their structured fields. Events of earlier releases lack those, and are recognised by their messages.
 func TestEventsAreReadByTheirFieldsUnlessTheyAreOlder(t *testing.T) {
 	for _, events := range [][]*provisionrv1.Event{
 		{
@@ -61,8 +63,8 @@ func TestEventsAreReadByTheirFieldsUnlessTheyAreOlder(t *testing.T) {
 			t.Fatal(err)
 		}
 		store.Publish()
-		n := New(Config{Sender: sender(store), Target: &inbox{}})
-		n.recallAlarms(store.Read())
+		n := New(Config{Sender: newSender(store), Target: &inbox{}})
+		n.loadAlarms(store.Read())
 		if notice, due := n.workflowNotice("backup"); !due || notice.State != acknowledged {
 			t.Errorf("%v: got %v, want a notice of the acknowledgement", events, notice)
 		}

@@ -15,6 +15,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// A machine fails after booting for a minute. That becomes a span in the trace of the request that last changed its pool, unless the
+// request is older than maxTraceAge.
 func TestFailedBootJoinsOnlyARecentTrace(t *testing.T) {
 	for age, want := range map[time.Duration][]string{time.Hour: {"machine.booting 1m0s Error"}, 2 * maxTraceAge: nil} {
 		now, store, recorder := time.Now(), state.New(), tracetest.NewSpanRecorder()
@@ -38,7 +40,7 @@ func TestFailedBootJoinsOnlyARecentTrace(t *testing.T) {
 			got = append(got, fmt.Sprintf("%s %s %s", span.Name(), span.EndTime().Sub(span.StartTime()), span.Status().Code))
 		}
 		if !slices.Equal(got, want) {
-			t.Errorf("after %s: spans %q", age, got)
+			t.Errorf("after %s: spans %q, want %q", age, got, want)
 		}
 	}
 }
@@ -46,7 +48,7 @@ func TestFailedBootJoinsOnlyARecentTrace(t *testing.T) {
 func TestBadEndpoint(t *testing.T) {
 	for _, endpoint := range []string{"localhost:4318", "grpc://localhost", "http://", "http://ann:password@localhost"} {
 		if _, err := New(Config{Endpoint: endpoint}); !errs.Is(err, errs.Invalid) {
-			t.Errorf("%s: %v", endpoint, err)
+			t.Errorf("%s: %v, want Invalid", endpoint, err)
 		}
 	}
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// tracker collects the names that a set of changed rows may affect.
+// tracker supports incremental updates of the DNS zones. It collects the names that a set of changed rows of the state may affect, so
+// that only their records are recomputed.
 type tracker struct {
 	*view
-	// slots and pools need one update each. Pools map to their earlier value, or nil if they are new.
+	// slots and pools map the names of the changed slots and pools to their earlier values, which may be nil.
 	slots map[string]*provisionrv1.Slot
 	pools map[string]*provisionrv1.Pool
 	// names and addrs are the names and PTR records to recompute.
@@ -25,6 +26,7 @@ type tracker struct {
 	statics bool
 }
 
+// nameKey identifies a DNS name by the name of its Zone object and its name relative to that zone.
 type nameKey struct{ object, rel string }
 
 // track advances the view to a snapshot and collects the names that the changed rows may affect. It returns false if the layout changed, in
@@ -39,61 +41,68 @@ func (v *view) track(s *state.Snapshot, rows []state.Row) (*tracker, bool) {
 		names: map[nameKey]bool{}, addrs: map[netip.Addr]bool{},
 	}
 	for _, row := range rows {
-		if !t.row(row) {
+		if !t.markRow(row) {
 			return nil, false
 		}
 	}
-	// Pools first: they decide which groups there are.
+	// Handle pools before slots, because pools determine which groups of ready machines exist.
 	for name, before := range t.pools {
-		t.pool(name, before, s.Pool(name))
+		t.updatePool(name, before, s.Pool(name))
 	}
 	for name, before := range t.slots {
-		t.slot(name, before)
+		t.updateSlot(name, before)
 	}
 	if t.statics {
 		before := v.layout.statics
-		v.layout.statics = newStatics(s)
-		for addr := range before.moved(v.layout.statics) {
+		v.layout.statics = newStaticPTRs(s)
+		for addr := range before.changedAddresses(v.layout.statics) {
 			t.addrs[addr] = true
 		}
 	}
 	return t, true
 }
 
-func (t *tracker) row(row state.Row) bool {
+// markRow marks the names that one changed row affects. It returns false if the layout (the set of zones and their settings) changed.
+func (t *tracker) markRow(row state.Row) bool {
 	switch row.Table {
 	case state.TableZones:
 		before, _ := row.Before.(*state.ZoneRow)
-		return t.zone(before, t.s.Zone(row.Name))
+		return t.markZone(before, t.s.Zone(row.Name))
 	case state.TableNetworks:
 		before, _ := row.Before.(*provisionrv1.Network)
 		after := t.s.Network(row.Name)
-		return before != nil && after != nil && before.GetSpec().GetCidr() == after.GetSpec().GetCidr() &&
-			before.GetSpec().GetReverse() == after.GetSpec().GetReverse() && before.GetSpec().GetManaged() == after.GetSpec().GetManaged()
+		// Networks determine the reverse zones, so adding or deleting one changes the layout.
+		if before == nil || after == nil {
+			return false
+		}
+		was, is := before.GetSpec(), after.GetSpec()
+		return was.GetCidr() == is.GetCidr() && was.GetReverse() == is.GetReverse() && was.GetManaged() == is.GetManaged()
 	case state.TableMembers:
 		before, _ := row.Before.(*provisionrv1.Member)
 		after := t.s.Member(row.Name)
+		// The servers are the name servers of every zone, so their addresses are part of the layout.
 		return before != nil && after != nil && slices.Equal(MemberHosts(before), MemberHosts(after))
 	case state.TablePools:
+		// If the pool changed several times, keep the earlier value from its first row.
 		if _, known := t.pools[row.Name]; !known {
 			t.pools[row.Name], _ = row.Before.(*provisionrv1.Pool)
 		}
 	case state.TableSlots:
 		before, _ := row.Before.(*provisionrv1.Slot)
 		t.markSlot(row.Name, before)
-		t.machine(before.GetHolder())
+		t.markMachine(before.GetHolder())
 	case state.TableMachines:
-		t.machine(row.Name)
+		t.markMachine(row.Name)
 	case state.TableClaims:
 		before, _ := row.Before.(*provisionrv1.AddressClaim)
 		network, address, _ := strings.Cut(row.Name, "/")
-		return t.claim(network, address, before)
+		return t.markClaim(network, address, before)
 	}
 	return true
 }
 
-// zone marks a zone's changed records. It returns false if the layout changed. Transfer settings are ignored.
-func (t *tracker) zone(before *state.ZoneRow, after *provisionrv1.Zone) bool {
+// markZone marks a zone's changed records. It returns false if the layout changed. Transfer settings are ignored.
+func (t *tracker) markZone(before *state.ZoneRow, after *provisionrv1.Zone) bool {
 	if before == nil || after == nil {
 		return false
 	}
@@ -117,8 +126,8 @@ func (t *tracker) markSlot(slot string, before *provisionrv1.Slot) {
 	}
 }
 
-// machine marks a machine's slot and addresses.
-func (t *tracker) machine(id string) {
+// markMachine marks a machine's slot and addresses.
+func (t *tracker) markMachine(id string) {
 	m := t.s.Machine(id)
 	if m == nil {
 		return
@@ -129,18 +138,21 @@ func (t *tracker) machine(id string) {
 	}
 }
 
-// claim marks a claim's machines and address. It returns false if an extra range appears or disappears.
-func (t *tracker) claim(network, address string, before *provisionrv1.AddressClaim) bool {
+// markClaim marks the address of a changed reservation, and its old and new machines. It returns false if that adds or removes an extra
+// range, which needs a reverse zone of its own.
+func (t *tracker) markClaim(network, address string, before *provisionrv1.AddressClaim) bool {
 	after := t.s.Claim(network, address)
-	t.machine(before.GetMachine())
-	t.machine(after.GetMachine())
+	t.markMachine(before.GetMachine())
+	t.markMachine(after.GetMachine())
 	if addr, err := netip.ParseAddr(address); err == nil {
 		t.addrs[addr.Unmap()] = true
 	}
 	prefix, ok := extraRangeOf(t.layout.networks, cmp.Or(after, before))
+	// The layout stays valid if the address needs no extra range, or is reserved in a range that the layout already has.
 	if !ok || after != nil && t.layout.extraRanges[prefix] {
 		return true
 	}
+	// Otherwise the layout must have the range if, and only if, some address in the range is still reserved.
 	for _, name := range unmanagedNetworks(t.s) {
 		for range t.s.ClaimsIn(name, prefix) {
 			return t.layout.extraRanges[prefix]
@@ -149,8 +161,8 @@ func (t *tracker) claim(network, address string, before *provisionrv1.AddressCla
 	return !t.layout.extraRanges[prefix]
 }
 
-// pool marks the names of a changed pool and, if its roles or zone changed, those of its roles and machines.
-func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
+// updatePool marks the names of a changed pool and, if its roles or zone changed, those of its roles and machines.
+func (t *tracker) updatePool(name string, before, after *provisionrv1.Pool) {
 	for _, p := range []*provisionrv1.Pool{before, after} {
 		if p == nil {
 			continue
@@ -169,6 +181,7 @@ func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
 	if len(before.GetSpec().GetRecords())+len(after.GetSpec().GetRecords()) > 0 {
 		t.statics = true
 	}
+	// The pool kept its zone and roles, so the names of its roles and machines are unaffected.
 	if before != nil && after != nil && !moved && slices.Equal(before.GetSpec().GetRoles(), after.GetSpec().GetRoles()) {
 		return
 	}
@@ -184,8 +197,8 @@ func (t *tracker) pool(name string, before, after *provisionrv1.Pool) {
 	}
 }
 
-// slot marks a slot's own name, the PTR records of its machine, and the shared names that list it.
-func (t *tracker) slot(name string, before *provisionrv1.Slot) {
+// updateSlot marks a slot's own name, the PTR records of its machine, and the shared names that list it.
+func (t *tracker) updateSlot(name string, before *provisionrv1.Slot) {
 	slot := t.s.Slot(name)
 	for _, s := range []*provisionrv1.Slot{before, slot} {
 		if z := t.zoneOf(s); z != nil {
@@ -203,22 +216,22 @@ func (t *tracker) slot(name string, before *provisionrv1.Slot) {
 	}
 	ready := poolview.Serves(holder)
 	g := t.view.pools[poolName]
-	touched, unknown := g.set(name, ready)
-	if unknown {
+	touched, needsRebuild := g.set(name, ready)
+	if needsRebuild {
 		t.fillPool(pool)
 	}
-	if touched || unknown {
+	if touched || needsRebuild {
 		for n := range t.s.PoolNames(pool) {
 			t.names[nameKey{n.Zone, n.Name}] = true
 		}
 	}
 	for _, role := range RolesOf(pool) {
 		key := roleKey{t.s.ZoneName(pool), role}
-		touched, unknown := t.roles[key].set(name, ready)
-		if unknown {
+		touched, needsRebuild := t.roles[key].set(name, ready)
+		if needsRebuild {
 			t.fillRole(key)
 		}
-		if touched || unknown {
+		if touched || needsRebuild {
 			t.names[nameKey{key.zone, role + RoleSuffix}] = true
 		}
 	}
@@ -237,7 +250,7 @@ func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change 
 		// Keys can change without a changed row.
 		if z.signing == zone.Online {
 			delete(t.names, nameKey{z.object, apexName})
-			add(z, z.name, t.apex(z))
+			add(z, z.name, t.apexRecords(z))
 		}
 	}
 	for key := range t.names {
@@ -247,7 +260,7 @@ func (t *tracker) changes(zones map[string]*zone.Zone) map[string][]zone.Change 
 	}
 	for addr := range t.addrs {
 		if z, name := t.layout.pointerName(addr); z != nil {
-			add(z, name, t.pointer(addr, name))
+			add(z, name, t.ptrRecord(addr, name))
 		}
 	}
 	for _, changes := range out {

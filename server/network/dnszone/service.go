@@ -19,11 +19,17 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// cookieCheck is how often the DNS cookie secrets are refreshed. They change once a day.
-const cookieCheck = time.Minute
+// cookieRefreshInterval is how often the DNS cookie secrets are refreshed. They change once a day.
+const cookieRefreshInterval = time.Minute
 
-// catchUp is how long DNS waits for this member's state to catch up. After that, stale answers are better than none.
-const catchUp = 10 * time.Second
+const (
+	// catchUpTimeout is how long a starting server waits for its state to catch up before it answers queries. If the cluster has no
+	// leader by then, stale answers are better than none.
+	catchUpTimeout = 10 * time.Second
+	// replicationTimeout is the additional wait if there is a leader, which answers queries in the meantime. Raft pauses for up to ten
+	// seconds between its attempts to send entries to a server that was down, so catching up may only just have begun.
+	replicationTimeout = 30 * time.Second
+)
 
 // Keys are the DNSSEC and transfer keys of zones.
 type Keys interface {
@@ -36,17 +42,19 @@ type ServiceConfig struct {
 	// Name identifies this server in answers.
 	Name string
 	Port uint16
-	// RateLimit is that of [dnsserver.Config]. Machines and secondaries are exempt.
+	// RateLimit is passed to [dnsserver.Config]. Machines and secondaries are exempt.
 	RateLimit int
 	State     *state.Store
 	// CaughtUp is closed once State has caught up with the cluster.
 	CaughtUp <-chan struct{}
-	Keys     Keys
-	// Online signs answers as they are asked for. The caller gives it its keys.
+	// Leader returns the name of the cluster's leader, or "" if none is known.
+	Leader func() string
+	Keys   Keys
+	// Online signs responses at query time. The caller supplies its keys.
 	Online *dnssec.Online
 	// CookieSecrets returns the secrets of DNS cookies at a time.
 	CookieSecrets func(time.Time) ([2][16]byte, error)
-	// Divert receives each version of the zones in place of the DNS port. Default: they are served.
+	// Divert, if set, receives each version of the zones, and the Service does not listen on the DNS port.
 	Divert func(*zone.Set)
 	Logger *slog.Logger
 }
@@ -56,7 +64,7 @@ type Service struct {
 	config    ServiceConfig
 	publisher *Publisher
 	transfers *transfer.Server
-	known     sources
+	known     exemptSources
 	history   queryHistory
 	cookies   atomic.Pointer[[2][16]byte]
 	// set holds the zones being served.
@@ -82,7 +90,7 @@ func NewService(c ServiceConfig) (r *Service, err error) {
 // Run keeps the zones current and transfers them until ctx ends.
 func (r *Service) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
-	for _, run := range []func(context.Context) error{r.transfers.Run, r.afterCatchUp(r.publisher.Run), r.notifyLate, r.keepCookies} {
+	for _, run := range []func(context.Context) error{r.transfers.Run, r.afterCatchUp(r.publisher.Run), r.notifyLate, r.refreshCookies} {
 		group.Go(func() error { return run(ctx) })
 	}
 	group.Go(func() error { return r.history.sample(ctx, r.queries) })
@@ -174,16 +182,25 @@ func (r *Service) notify(zones []*zone.Zone) {
 	r.transfers.Notify(origins...)
 }
 
-// afterCatchUp delays run until the state has caught up, or for catchUp at most.
+// afterCatchUp delays run until the state has caught up, or until the timeouts for that have passed.
 func (r *Service) afterCatchUp(run func(context.Context) error) func(context.Context) error {
 	return func(ctx context.Context) error {
-		select {
-		case <-ctx.Done():
+		r.awaitCatchUp(ctx, catchUpTimeout)
+		if leader := r.config.Leader(); leader != "" && leader != r.config.Name {
+			r.awaitCatchUp(ctx, replicationTimeout)
+		}
+		if ctx.Err() != nil {
 			return nil
-		case <-r.config.CaughtUp:
-		case <-time.After(catchUp):
 		}
 		return run(ctx)
+	}
+}
+
+func (r *Service) awaitCatchUp(ctx context.Context, timeout time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-r.config.CaughtUp:
+	case <-time.After(timeout):
 	}
 }
 
@@ -197,8 +214,8 @@ func (r *Service) notifyLate(ctx context.Context) error {
 	return nil
 }
 
-// keepCookies refreshes the DNS cookie secrets, which every member derives from the cluster's keys once it has them.
-func (r *Service) keepCookies(ctx context.Context) error {
+// refreshCookies refreshes the DNS cookie secrets, which every server derives from the cluster's keys once it has them.
+func (r *Service) refreshCookies(ctx context.Context) error {
 	for {
 		changed := r.config.State.Watch(state.TableCluster)
 		if secrets, err := r.config.CookieSecrets(time.Now()); err == nil {
@@ -210,7 +227,7 @@ func (r *Service) keepCookies(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-time.After(cookieCheck):
+		case <-time.After(cookieRefreshInterval):
 			continue
 		}
 		// Every change of a name also changes that table, so limit the rate.

@@ -13,7 +13,8 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 )
 
-// TestListeners: whoever listens answers from the zones of now, whether it came before or after them, until it ends.
+// Every listener serves the current zones, whether it started before or after they were published, and is removed when its context
+// ends.
 func TestListeners(t *testing.T) {
 	r := &Service{config: ServiceConfig{Name: "a", Logger: slog.New(slog.DiscardHandler)}}
 	publish := func(serial uint32) {
@@ -42,7 +43,7 @@ func TestListeners(t *testing.T) {
 		t.Fatal(err)
 	}
 	if got := r.listeners[3].Current().Zones()[0].Serial(); got != 2 {
-		t.Errorf("one who comes later answers serial %d", got)
+		t.Errorf("a listener that starts later serves serial %d, want 2", got)
 	}
 	cancel()
 	if err := group.Wait(); err != nil || len(r.listeners) != 0 {
@@ -50,30 +51,42 @@ func TestListeners(t *testing.T) {
 	}
 }
 
-// TestLate: zones are published when the state has caught up, else after a while, and not at all when the member ends.
-func TestLate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, after := range []time.Duration{0, time.Second, time.Hour} {
+func TestPublishingWaitsForTheStateToCatchUp(t *testing.T) {
+	for name, c := range map[string]struct {
+		leader              string
+		caughtUpAfter, want time.Duration
+	}{
+		"caught up quickly":         {leader: "s2", caughtUpAfter: time.Second, want: time.Second},
+		"no leader":                 {caughtUpAfter: time.Hour, want: catchUpTimeout},
+		"the leader retries late":   {leader: "s2", caughtUpAfter: 13 * time.Second, want: 13 * time.Second},
+		"the leader never delivers": {leader: "s2", caughtUpAfter: time.Hour, want: catchUpTimeout + replicationTimeout},
+	} {
+		synctest.Test(t, func(t *testing.T) {
 			caughtUp := make(chan struct{})
-			time.AfterFunc(after, func() { close(caughtUp) })
-			begin := time.Now()
-			var ran time.Duration
-			run := (&Service{config: ServiceConfig{CaughtUp: caughtUp}}).afterCatchUp(func(context.Context) error {
-				ran = time.Since(begin)
+			time.AfterFunc(c.caughtUpAfter, func() { close(caughtUp) })
+			service := &Service{config: ServiceConfig{Name: "s1", CaughtUp: caughtUp, Leader: func() string { return c.leader }}}
+			began := time.Now()
+			var got time.Duration
+			err := service.afterCatchUp(func(context.Context) error {
+				got = time.Since(began)
 				return nil
-			})
-			if err := run(t.Context()); err != nil || ran != min(after, catchUp) {
-				t.Errorf("published after %s, the state was there after %s: %v", ran, after, err)
+			})(t.Context())
+			if err != nil || got != c.want {
+				t.Errorf("%s: published after %s with error %v, want after %s", name, got, err, c.want)
 			}
-		}
-		ctx, cancel := context.WithCancel(t.Context())
-		cancel()
-		run := (&Service{config: ServiceConfig{CaughtUp: make(chan struct{})}}).afterCatchUp(func(context.Context) error {
-			t.Error("published after the end")
-			return nil
 		})
-		if err := run(ctx); err != nil {
-			t.Error(err)
-		}
-	})
+	}
+}
+
+func TestServerThatStopsBeforeCatchingUpPublishesNothing(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	service := &Service{config: ServiceConfig{Leader: func() string { return "" }}}
+	err := service.afterCatchUp(func(context.Context) error {
+		t.Error("the zones were published, want nothing after the server has stopped")
+		return nil
+	})(ctx)
+	if err != nil {
+		t.Error(err)
+	}
 }

@@ -28,14 +28,18 @@ type source struct {
 	firewall.Packet
 }
 
-// List returns which sources can reach which ports of which pools. The error is of kind NotFound for an unknown pool or source, and
-// Exhausted for more than [Max] rows. A pool that the caller does not see is no destination, and has no name as a source.
+// List reports which sources can reach which ports of which pools, by evaluating a sample packet from each source against the machines'
+// firewall rules and the cloud's. A row says, for example, that pool web can reach TCP port 5432 of pool db through the rule "sql".
+//
+// sees reports whether the caller may view a pool. Other pools are omitted as destinations, and appear as the source "other pools"
+// unless the destination's rules name them. The error has kind NotFound for an unknown pool or source, and Exhausted for more than
+// [Max] rows.
 func List(s *state.Snapshot, q *provisionrv1.ListReachRequest, sees func(pool string) bool) ([]*provisionrv1.Reach, error) {
 	if q.GetTo() != "" && (s.Pool(q.GetTo()) == nil || !sees(q.GetTo())) {
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", q.GetTo()).WithHint("`provisionr get pools` lists them")
 	}
 	var all []*provisionrv1.Reach
-	known := q.GetFrom() == ""
+	sourceFound := q.GetFrom() == ""
 	for pool := range s.Pools() {
 		if name := pool.GetMetadata().GetName(); !sees(name) || q.GetTo() != "" && name != q.GetTo() {
 			continue
@@ -44,23 +48,24 @@ func List(s *state.Snapshot, q *provisionrv1.ListReachRequest, sees func(pool st
 		if err != nil {
 			return nil, err
 		}
-		var others []*provisionrv1.Reach
+		var hiddenRows []*provisionrv1.Reach
 		for _, from := range t.sources(q.GetFrom()) {
 			if t.hides(from, sees) {
+				// If the request names a hidden source, it gets no rows, exactly like a source that does not exist.
 				if q.GetFrom() == "" {
-					others = appendNew(others, t.reached(source{otherPools, from.Packet}, q))
+					hiddenRows = appendNew(hiddenRows, t.reachRows(source{otherPools, from.Packet}, q))
 				}
 				continue
 			}
-			known = true
-			all = append(all, t.reached(from, q)...)
+			sourceFound = true
+			all = append(all, t.reachRows(from, q)...)
 			if len(all) > Max {
 				return nil, errs.New(errs.Exhausted, "the answer has more than %d lines", Max).WithHint("ask about one source or one pool")
 			}
 		}
-		all = append(all, others...)
+		all = append(all, hiddenRows...)
 	}
-	if !known {
+	if !sourceFound {
 		return nil, errs.New(errs.NotFound, "cannot find source %q", q.GetFrom()).WithHint("give a pool, a machine, network, vpn, outside, or an address")
 	}
 	return all, nil
@@ -73,6 +78,7 @@ func (t *target) hides(from source, sees func(pool string) bool) bool {
 		return false
 	}
 	return !slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
+		// Own marks the rules that Provisionr adds itself. Only the user's rules reveal a pool.
 		return !r.Own && slices.Contains(r.From, firewall.Source{Kind: firewall.Pool, Name: from.Pool})
 	})
 }
@@ -89,9 +95,9 @@ func appendNew(list, rows []*provisionrv1.Reach) []*provisionrv1.Reach {
 
 // target is a destination pool.
 type target struct {
-	name   string
-	world  firewall.World
-	policy firewall.Policy
+	name     string
+	topology firewall.Topology
+	policy   firewall.Policy
 	// groups holds the rules of each cloud firewall that is in front of the machines.
 	groups [][]firewall.Allow
 	// vpn is the range of the pool's Vpn.
@@ -100,12 +106,12 @@ type target struct {
 
 func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	first := s.NamedPlaces(pool)[0]
-	v := now(s, pool, first.Provider, s.Network(first.Network))
+	v := currentView(s, pool, first.Provider, s.Network(first.Network))
 	f, own, err := v.firewall()
 	if err != nil {
 		return nil, err
 	}
-	t := &target{name: pool.GetMetadata().GetName(), world: v.world(), policy: f.Policy(own), vpn: vpnRange(s, pool)}
+	t := &target{name: pool.GetMetadata().GetName(), topology: v.topology(), policy: f.Policy(own), vpn: vpnRange(s, pool)}
 	for _, at := range v.places {
 		if spec.Cloud(s.Provider(at.Provider)) {
 			t.groups = append(t.groups, GroupOf(s, pool, at.Provider, s.Network(at.Network)).Rules)
@@ -114,16 +120,17 @@ func targetOf(s *state.Snapshot, pool *provisionrv1.Pool) (*target, error) {
 	return t, nil
 }
 
-// outside are documentation addresses (RFC 5737). The first that no rule matches represents the rest of the world.
-var outside = []string{"198.51.100.1", "203.0.113.1", "192.0.2.1", "198.51.100.254", "203.0.113.254", "192.0.2.254"}
+// outsideAddresses are documentation addresses (RFC 5737). The first that no rule matches represents the rest of the world.
+var outsideAddresses = []string{"198.51.100.1", "203.0.113.1", "192.0.2.1", "198.51.100.254", "203.0.113.254", "192.0.2.254"}
 
 // sources returns all sources, or only those that match wanted.
 func (t *target) sources(wanted string) []source {
 	if a, err := netip.ParseAddr(wanted); err == nil {
 		return []source{{wanted, t.packetFrom(a.Unmap())}}
 	}
+	// wanted has the form of a slot name, such as web-1.
 	if pool, index := firewall.SplitSlot(wanted); index > 0 {
-		for _, h := range t.world.Machines(pool) {
+		for _, h := range t.topology.Machines(pool) {
 			if h.Slot == wanted {
 				return []source{{wanted, t.packetFrom(h.Addresses[0])}}
 			}
@@ -131,16 +138,17 @@ func (t *target) sources(wanted string) []source {
 	}
 	ranges := t.ranges()
 	var all []source
-	for _, p := range t.world.Peers() {
+	for _, p := range t.topology.Peers() {
 		if wanted == "" || wanted == p.Name {
-			all = append(all, t.members(p, len(ranges) > 0)...)
+			all = append(all, t.poolSources(p, len(ranges) > 0)...)
 		}
 	}
 	unnamed := func(a netip.Addr) bool {
 		return !slices.ContainsFunc(ranges, func(r netip.Prefix) bool { return r.Contains(a) }) && t.packetFrom(a).Pool == ""
 	}
-	if t.world.Network.IsValid() {
-		for a, left := t.world.Network.Addr().Next(), 1024; t.world.Network.Contains(a) && left > 0; a, left = a.Next(), left-1 {
+	// Represent "network" by an address in it that belongs to no machine and that no rule names.
+	if t.topology.Network.IsValid() {
+		for a, left := t.topology.Network.Addr().Next(), 1024; t.topology.Network.Contains(a) && left > 0; a, left = a.Next(), left-1 {
 			if unnamed(a) {
 				all = append(all, source{"network", firewall.Packet{From: a}})
 				break
@@ -150,8 +158,8 @@ func (t *target) sources(wanted string) []source {
 	if t.vpn.IsValid() {
 		all = append(all, source{"vpn", firewall.Packet{From: t.vpn.Addr().Next(), VPN: true}})
 	}
-	for _, text := range outside {
-		if a := netip.MustParseAddr(text); unnamed(a) && !t.world.InNetwork(a) {
+	for _, text := range outsideAddresses {
+		if a := netip.MustParseAddr(text); unnamed(a) && !t.topology.InNetwork(a) {
 			all = append(all, source{"outside", firewall.Packet{From: a}})
 			break
 		}
@@ -174,37 +182,38 @@ func (t *target) ranges() (all []netip.Prefix) {
 	return all
 }
 
-// members returns a pool as one source, or its machines separately if the rules treat them differently.
-func (t *target) members(p firewall.Peer, apart bool) []source {
-	apart = apart || p.Spread() || slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
+// poolSources returns a pool as one source, or its machines separately if the rules treat them differently.
+func (t *target) poolSources(p firewall.Peer, mayDiffer bool) []source {
+	mayDiffer = mayDiffer || p.Spread() || slices.ContainsFunc(t.policy, func(r firewall.Rule) bool {
 		return slices.ContainsFunc(r.From, func(s firewall.Source) bool { return s.Kind == firewall.Machine })
 	})
 	whole := source{p.Name, firewall.Packet{Pool: p.Name, From: p.Network.Addr()}}
 	var all []source
-	for _, h := range t.world.Machines(p.Name) {
+	for _, h := range t.topology.Machines(p.Name) {
 		whole.From = h.Addresses[0]
 		all = append(all, source{h.Slot, firewall.Packet{Pool: p.Name, Slot: h.Slot, From: h.Addresses[0]}})
 	}
-	if !apart || len(all) < 2 || !t.differ(all) {
+	if !mayDiffer || len(all) < 2 || !t.rulesDistinguish(all) {
 		return []source{whole}
 	}
 	return all
 }
 
-// differ reports whether a rule for a single machine, a range or the network matches only some of the sources.
-func (t *target) differ(all []source) bool {
+// rulesDistinguish reports whether a rule for a single machine, a range or the network matches only some of the sources.
+func (t *target) rulesDistinguish(all []source) bool {
 	for _, r := range t.policy {
 		for _, s := range r.From {
-			if s.Kind != firewall.Machine && s.Kind != firewall.Range && (s.Kind != firewall.Network || r.Own) {
+			isUserNetworkRule := s.Kind == firewall.Network && !r.Own
+			if s.Kind != firewall.Machine && s.Kind != firewall.Range && !isUserNetworkRule {
 				continue
 			}
-			named := func(from source) bool {
+			matches := func(from source) bool {
 				if s.Kind == firewall.Network {
-					return t.world.InNetwork(from.From)
+					return t.topology.InNetwork(from.From)
 				}
 				return s.Name == from.Slot && s.Name != "" || s.Range.Contains(from.From)
 			}
-			if first := named(all[0]); slices.ContainsFunc(all, func(from source) bool { return named(from) != first }) {
+			if first := matches(all[0]); slices.ContainsFunc(all, func(from source) bool { return matches(from) != first }) {
 				return true
 			}
 		}
@@ -214,8 +223,8 @@ func (t *target) differ(all []source) bool {
 
 // packetFrom returns a packet from an address, attributed to the machine that has it, if any.
 func (t *target) packetFrom(a netip.Addr) firewall.Packet {
-	for _, p := range t.world.Peers() {
-		for _, h := range t.world.Machines(p.Name) {
+	for _, p := range t.topology.Peers() {
+		for _, h := range t.topology.Machines(p.Name) {
 			if slices.Contains(h.Addresses, a) {
 				return firewall.Packet{Pool: p.Name, Slot: h.Slot, From: a}
 			}
@@ -224,8 +233,8 @@ func (t *target) packetFrom(a netip.Addr) firewall.Packet {
 	return firewall.Packet{From: a, VPN: t.vpn.Contains(a)}
 }
 
-// reached returns the open port ranges for a source, or the verdict for the requested port.
-func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*provisionrv1.Reach) {
+// reachRows returns a row for each range of ports that is open to a source. If q names a port, it returns that port's row, open or not.
+func (t *target) reachRows(from source, q *provisionrv1.ListReachRequest) (all []*provisionrv1.Reach) {
 	wanted := q.GetProtocol()
 	if wanted == "" && q.GetPort() != 0 {
 		wanted = string(firewall.TCP)
@@ -242,7 +251,7 @@ func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*
 		for _, ports := range parts {
 			packet := from.Packet
 			packet.Protocol, packet.Port = protocol, ports.First
-			rule, decided := t.policy.Decide(t.world, packet)
+			rule, decided := t.policy.Decide(t.topology, packet)
 			r := &provisionrv1.Reach{
 				From: from.name, To: t.name, Protocol: string(protocol), First: uint32(ports.First), Last: uint32(ports.Last),
 				Open: decided && !rule.Drop, Rule: rule.Name,
@@ -253,12 +262,15 @@ func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*
 			if protocol == firewall.All {
 				r.Protocol = otherProtocols
 			}
+			// A cloud firewall must admit the packet too, unless the packet travels inside the VPN tunnel.
 			if len(t.groups) > 0 && !packet.VPN {
 				r.Cloud = t.cloudVerdict(packet)
 				r.Open = r.Open && r.Cloud == "open"
 			}
 			switch {
+			// Omit closed ports, unless the request asks about a specific port.
 			case !r.Open && q.GetPort() == 0:
+			// These ports directly follow those of the previous row, with the same result: extend that row.
 			case last != nil && last.Last+1 == r.First && last.Rule == r.Rule && last.Cloud == r.Cloud:
 				last.Last = r.Last
 			default:
@@ -272,7 +284,7 @@ func (t *target) reached(from source, q *provisionrv1.ListReachRequest) (all []*
 // cloudVerdict returns "open" if the groups of all places admit a packet, or else "shut".
 func (t *target) cloudVerdict(p firewall.Packet) string {
 	for _, group := range t.groups {
-		if !slices.ContainsFunc(group, func(a firewall.Allow) bool { return a.Admits(t.world, p) }) {
+		if !slices.ContainsFunc(group, func(a firewall.Allow) bool { return a.Admits(t.topology, p) }) {
 			return "shut"
 		}
 	}

@@ -15,6 +15,11 @@ import (
 
 func everyPool(string) bool { return true }
 
+// List combines the machines' firewall with the cloud's. Each expected row has the form "FROM TO PROTOCOL PORTS OPEN RULE CLOUD". RULE
+// names the rule that decided, and is empty if none matched. CLOUD is the cloud firewall's decision, and is empty inside the VPN.
+//
+// Pool db allows SSH from its VPN and from 192.0.2.0/28, and port 5432 from pool web, except that the rule "no" drops web-2. Its VPN
+// port, 5555, is open to everyone.
 func TestList(t *testing.T) {
 	store := state.New()
 	tx := store.Begin()
@@ -63,7 +68,7 @@ func TestList(t *testing.T) {
 	}
 	for _, q := range []*provisionrv1.ListReachRequest{{To: "nosuch"}, {From: "nosuch"}} {
 		if _, err := reach.List(store.Read(), q, everyPool); !errs.Is(err, errs.NotFound) {
-			t.Errorf("%v: %v", q, err)
+			t.Errorf("%v: %v, want NotFound", q, err)
 		}
 	}
 }

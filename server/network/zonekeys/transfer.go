@@ -18,12 +18,13 @@ import (
 type policy struct {
 	zone    *provisionrv1.Zone
 	secrets []*provisionrv1.Secret
-	// sealed is the data key, which may reach this member later than the secrets.
+	// sealed is the data key that decrypts the secrets. It may reach this server later than the secrets.
 	sealed *raftlogv1.SealedKey
 	transfer.Policy
 }
 
-// Policy returns a zone's current transfer policy. Reverse zones use the default zone's. An unusable key is skipped and logged once.
+// Policy returns the settings for transferring a zone to secondary DNS servers: the TSIG keys that authorise transfers, and the
+// secondaries to notify of changes. Reverse zones use the default zone's settings. An unusable key is skipped and logged once.
 func (k *Keeper) Policy(origin string) transfer.Policy {
 	s := k.cfg.State.Read()
 	z := zoneOf(s, canonical(origin))

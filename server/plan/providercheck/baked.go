@@ -15,14 +15,16 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// The verdicts on baked images.
+// The audit's verdicts for baked images, which are machine images with a pool's software preinstalled. An image is cached while a pool
+// needs it, and garbage otherwise.
 const (
 	verdictCached  = "cached"
 	verdictGarbage = "garbage"
 )
 
-// bakedImages lists a provider's images, without those of another provider in the same account. A cloud is not asked if nothing is baked
-// there, and may refuse while no bake has got far enough to leave anything.
+// bakedImages lists a provider's baked images, excluding those of another provider in the same account. It skips a cloud at which no
+// bake is recorded or needed. It ignores a permission error unless a bake has launched a machine, because no image can exist before
+// that.
 func bakedImages(ctx context.Context, snapshot *state.Snapshot, name string, p provider.Provider) ([]*provisionrv1.BakedImage, error) {
 	bakes := snapshot.BakesAt(name)
 	if len(bakes) == 0 && !spec.OnHost(snapshot.Provider(name)) && len(recipe.Needs(snapshot, name)) == 0 {
@@ -41,7 +43,7 @@ func bakedImages(ctx context.Context, snapshot *state.Snapshot, name string, p p
 	}), err
 }
 
-// imageEntries gives each image of a provider its verdict, and the pools that need it.
+// imageEntries returns an audit entry for each image, with its verdict and the pools that need it.
 func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.BakedImage) (entries []*provisionrv1.AuditEntry) {
 	if len(images) == 0 {
 		return nil
@@ -52,6 +54,7 @@ func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.
 		if i.GetReady() {
 			e.State = fmt.Sprintf("image, %d GiB", i.GetSizeGib())
 		}
+		// The image is being built or is ready (the later phases mean discarded), and a pool can use it.
 		if b, need := snapshot.Bake(i.GetMachine()), needs[i.GetKey()]; b != nil && b.GetPhase() <= raftlogv1.Bake_PHASE_READY && need != nil {
 			e.Verdict, e.Pools = verdictCached, need.Pools
 		}
@@ -60,18 +63,20 @@ func imageEntries(snapshot *state.Snapshot, name string, images []*provisionrv1.
 	return entries
 }
 
-// checkBake asks whether the provider can bake the pool's image, and what that changes about its offer for the base image.
-func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, base *provisionrv1.Offer) {
+// checkBake checks that the provider can bake the pool's image, and adds the provider's notes about baking to the plan. wish describes
+// the requested machines, and base is the provider's offer for them without baking.
+func (q *objectCheck) checkBake(ctx context.Context, p provider.Provider, wish *provisionrv1.Wish, base *provisionrv1.Offer) {
 	name := state.ProviderName(q.pool)
 	if !recipe.Bakes(q.after, q.pool, name) {
 		return
 	}
-	told := !q.grows && recipe.Bakes(q.snapshot, q.snapshot.Pool(q.change.Name), name)
-	if told && q.keepsBakedImage(q.network()) {
+	alreadyReported := !q.grows && recipe.Bakes(q.snapshot, q.snapshot.Pool(q.change.Name), name)
+	if alreadyReported && q.keepsBakedImage(q.network()) {
 		return
 	}
 	wish = proto.CloneOf(wish)
 	wish.Bakes = true
+	// If the pool's offer uses its pinned base image, check baking on that same image.
 	if pinned := q.pinnedImage(); pinned != nil && len(base.GetChoices()) > 0 && base.GetChoices()[0].GetImage() == pinned.GetId() {
 		wish = provider.WithImage(wish, pinned.GetId())
 	}
@@ -79,8 +84,8 @@ func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *prov
 	if provider.KindOf(err) == provider.Invalid {
 		q.cannotBake = withoutName(name, err)
 	}
-	if told {
-		return // An earlier plan has said the rest.
+	if alreadyReported {
+		return // An earlier plan has shown the notes.
 	}
 	for _, note := range offer.GetNotes() {
 		if !slices.Contains(base.GetNotes(), note) {
@@ -89,15 +94,15 @@ func (q *inquiry) checkBake(ctx context.Context, p provider.Provider, wish *prov
 	}
 }
 
-// keepsBakedImage reports whether the change needs no other baked image, and asks the provider for the same machines as before.
-func (q *inquiry) keepsBakedImage(network *provisionrv1.Network) bool {
+// keepsBakedImage reports whether the pool keeps its baked image and its request for machines is unchanged.
+func (q *objectCheck) keepsBakedImage(network *provisionrv1.Network) bool {
 	before := state.At(q.snapshot.Pool(q.change.Name), state.ProviderName(q.pool))
 	sameWish := proto.Equal(q.snapshot.WishOf(before, network), q.snapshot.WishOf(q.pool, network))
 	return sameWish && len(recipe.Changes(q.snapshot, q.after, q.change.Name, nil)) == 0
 }
 
-// refusedBakes returns the providers' reasons for not baking, by pool and then by provider.
-func refusedBakes(pools []*inquiry) map[string]map[string]string {
+// refusedBakes collects the reasons why providers cannot bake images. The result is indexed by pool name and then by provider name.
+func refusedBakes(pools []*objectCheck) map[string]map[string]string {
 	refused := map[string]map[string]string{}
 	for _, q := range pools {
 		if q.cannotBake == "" {

@@ -1,7 +1,6 @@
 package bake
 
 import (
-	"bytes"
 	"encoding/hex"
 	"net/http"
 	"time"
@@ -17,7 +16,11 @@ import (
 // fileTimeout bounds the transfer of one file to a baking machine.
 const fileTimeout = 10 * time.Minute
 
-// serveFile sends a file of the lock in a bake's recipe. Its name is its digest in hex.
+// serveFile sends a package file to the temporary machine that is building ("baking") the image b. name is the file's SHA-256 in
+// hexadecimal.
+//
+// The bake's recipe, which says what to install, refers to a package lock: the list of the exact files that the pool's machines
+// install. Files outside that lock are refused, so that the machine cannot read the packages of other pools.
 func (h Handler) serveFile(w http.ResponseWriter, r *http.Request, b *raftlogv1.Bake, name string) {
 	digest, err := hex.DecodeString(name)
 	if err != nil || !recipeHasFile(h.Store.Read(), b, digest) {
@@ -40,10 +43,5 @@ func recipeHasFile(s *state.Snapshot, b *raftlogv1.Bake, digest []byte) bool {
 	if proto.Unmarshal(b.GetRecipe(), recipe) != nil {
 		return false
 	}
-	for file := range state.LockFiles(s.Lock(recipe.GetPool().GetPackageLock().GetId())) {
-		if bytes.Equal(file.GetSha256(), digest) {
-			return true
-		}
-	}
-	return false
+	return state.LockHasFile(s.Lock(recipe.GetPool().GetPackageLock().GetId()), digest)
 }

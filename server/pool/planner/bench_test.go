@@ -26,7 +26,7 @@ func BenchmarkPlan(b *testing.B) {
 		"changed": func(m *provisionrv1.Machine) { m.Spec.PoolGeneration = 0 },
 	} {
 		b.Run(name, func(b *testing.B) {
-			view, _ := crowd(b, 10, 1000, change)
+			view, _ := largeFleetView(b, 10, 1000, change)
 			now := epoch.Add(time.Hour)
 			for b.Loop() {
 				planner.Plan(view, now)
@@ -35,12 +35,12 @@ func BenchmarkPlan(b *testing.B) {
 	}
 }
 
-// BenchmarkTracker plans a pool of 10,000 after a write that may have changed any desired hash: to one machine, the same while it
-// alone keeps a rollout from ending, and to the pool.
+// BenchmarkTracker measures an incremental plan of 10,000 machines after one write that may have changed any desired state. The write
+// is to one machine ("machine"), to the last machine that a rollout waits for ("rollout"), or to the pool ("pool").
 func BenchmarkTracker(b *testing.B) {
 	for _, name := range []string{"machine", "rollout", "pool"} {
 		b.Run(name, func(b *testing.B) {
-			view, store := crowd(b, 1, 10000, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = m.Spec.Index != 1 })
+			view, store := largeFleetView(b, 1, 10000, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = m.Spec.Index != 1 })
 			put := func(row any) {
 				tx := store.Begin()
 				tx.Put(row)
@@ -56,7 +56,7 @@ func BenchmarkTracker(b *testing.B) {
 			for id := range view.Presence {
 				connected[id] = true
 			}
-			tracker.Ensured = view.Ensured
+			tracker.EnsuredNetworks = view.EnsuredNetworks
 			tracker.ObserveSessions(connected, true)
 			tracker.Plan(view, epoch)
 			var written any = view.Snapshot.Machine("m-p0-1")
@@ -73,8 +73,8 @@ func BenchmarkTracker(b *testing.B) {
 	}
 }
 
-// crowd is a view of pools of machines with the proofs of each about itself and by its peers.
-func crowd(t testing.TB, pools int, size uint32, change func(*provisionrv1.Machine)) (planner.View, *state.Store) {
+// largeFleetView returns a view of pools of ready machines, each with its own proofs and those of four peers. change edits each machine.
+func largeFleetView(t testing.TB, pools int, size uint32, change func(*provisionrv1.Machine)) (planner.View, *state.Store) {
 	t.Helper()
 	store := state.New()
 	tx := store.Begin()
@@ -83,7 +83,7 @@ func crowd(t testing.TB, pools int, size uint32, change func(*provisionrv1.Machi
 	view := planner.View{
 		Memory: ensuredLocal(), DesiredHash: func(string) string { return "h" },
 	}
-	listing := planner.Listing{Known: true, Started: epoch, Instances: map[string]provider.Instance{}}
+	listing := planner.Listing{Complete: true, Started: epoch, Instances: map[string]provider.Instance{}}
 	for p := range pools {
 		pool := fmt.Sprintf("p%d", p)
 		tx.Put(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: pool, Generation: 1}, Spec: &provisionrv1.PoolSpec{

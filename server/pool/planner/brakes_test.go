@@ -15,7 +15,11 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// changedScene has a pool of three whose proven generation 1 is followed by generation 2, with other hardware.
+// changedScene returns the planner's input for a pool of three in the middle of a rollout. Generation 1 of its spec has been verified
+// (proven) on all machines. Generation 2 changes the hardware, and so requires replacing them. Rollout.Settled is the generation that
+// has been released to the whole pool.
+//
+// Tests add web-N with machine(N, phase, edit), and the result of a check with proof(observer, subject, state).
 func changedScene(edit func(*provisionrv1.Pool)) *scene {
 	var changed *provisionrv1.Pool
 	s := newScene(3, func(p *provisionrv1.Pool) {
@@ -46,10 +50,12 @@ func TestStoppedRolloutReplacesNoFailingMachine(t *testing.T) {
 	}
 }
 
-func TestBrakesHoldForSlotsThatFailToComeUp(t *testing.T) {
+// Slots whose machines failed to boot are retried with the new generation, but only one before the rollout is approved, and none while
+// it is paused.
+func TestFailedSlotsRespectPauseAndApproval(t *testing.T) {
 	for name, tt := range map[string]struct {
 		edit func(*provisionrv1.Pool)
-		want []uint64
+		want []uint64 // the generations of the new web-1, web-2 and web-3
 	}{
 		"running":    {func(*provisionrv1.Pool) {}, []uint64{2, 2, 2}},
 		"unapproved": {func(p *provisionrv1.Pool) { p.Spec.Rollout = &provisionrv1.RolloutPolicy{Pause: true} }, []uint64{2, 1, 1}},
@@ -73,11 +79,12 @@ func TestBrakesHoldForSlotsThatFailToComeUp(t *testing.T) {
 	}
 }
 
+// A peer's failed probe degrades a machine only if both have the same firewall rules.
 func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
 	for name, tt := range map[string]struct {
 		generation uint64
 		objects    bool
-	}{"with the same rules": {1, true}, "in the first wave of other rules": {2, false}} {
+	}{"with the same rules": {generation: 1, objects: true}, "in the first wave of other rules": {generation: 2}} {
 		runs := func(generation uint64) func(*provisionrv1.Machine) {
 			return func(m *provisionrv1.Machine) {
 				m.Status.ProvenGeneration, m.Status.Agent.PoolGeneration = generation, generation
@@ -93,19 +100,21 @@ func TestPeersWithOtherRulesDoNotObject(t *testing.T) {
 	}
 }
 
+// web-1 reports that it cannot resolve the name of web-2. That degrades web-2 only if the failure lasts and web-1 has been resolving
+// its own name for a while. Otherwise web-1 may merely be overloaded.
 func TestOverloadedMachineDegradesNoPeer(t *testing.T) {
 	const proven, failed = provisionrv1.ProofState_PROOF_STATE_PROVEN, provisionrv1.ProofState_PROOF_STATE_FAILED
 	now := epoch.Add(10 * time.Minute)
 	ago := func(d time.Duration) *timestamppb.Timestamp { return timestamppb.New(now.Add(-d)) }
 	for name, tt := range map[string]struct {
-		own                provisionrv1.ProofState
-		ownFor, objectsFor time.Duration
+		own                provisionrv1.ProofState // the result of web-1's lookup of its own name
+		ownFor, objectsFor time.Duration           // the ages of that result and of the failed lookup of web-2
 		degraded           bool
 	}{
-		"one probe is lost":                {proven, time.Minute, time.Second, false},
-		"the observer misses its own name": {failed, time.Minute, time.Minute, false},
-		"the observer has just recovered":  {proven, time.Second, time.Minute, false},
-		"a sound observer keeps objecting": {proven, time.Minute, time.Minute, true},
+		"one probe is lost":                {own: proven, ownFor: time.Minute, objectsFor: time.Second},
+		"the observer misses its own name": {own: failed, ownFor: time.Minute, objectsFor: time.Minute},
+		"the observer has just recovered":  {own: proven, ownFor: time.Second, objectsFor: time.Minute},
+		"a sound observer keeps objecting": {own: proven, ownFor: time.Minute, objectsFor: time.Minute, degraded: true},
 	} {
 		s := changedScene(func(*provisionrv1.Pool) {}).
 			machine(1, provisionrv1.Phase_PHASE_READY, nil).machine(2, provisionrv1.Phase_PHASE_READY, nil).proof(2, 2, proven)
@@ -118,8 +127,8 @@ func TestOverloadedMachineDegradesNoPeer(t *testing.T) {
 	}
 }
 
-// replacements counts the actions that give a reason, in a pool of three machines that have served since the epoch.
-func replacements(t *testing.T, s *scene, reason string) (n int) {
+// countReplacements adds three ready machines to s, plans, and counts the actions that mention reason.
+func countReplacements(t *testing.T, s *scene, reason string) (n int) {
 	t.Helper()
 	for i := range uint32(3) {
 		s.machine(i+1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) {
@@ -138,7 +147,7 @@ func replacements(t *testing.T, s *scene, reason string) (n int) {
 // Safeguard: Replacements take turns even with --at-once.
 func TestAtOnceReplacesInTurns(t *testing.T) {
 	s := changedScene(func(p *provisionrv1.Pool) { p.Rollout.Settled, p.Rollout.AtOnce = 2, 2 })
-	if got := replacements(t, s, "other hardware"); got != 1 {
+	if got := countReplacements(t, s, "other hardware"); got != 1 {
 		t.Errorf("got %d replacements, want 1", got)
 	}
 }
@@ -150,13 +159,13 @@ func TestOldMachinesTakeTurnsAndWaitForAPause(t *testing.T) {
 			p.Spec.MachineTtl, p.Rollout = durationpb.New(time.Minute), &provisionrv1.Rollout{Settled: 1, Members: 3, Paused: paused}
 		})
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelBrakes})
-		if got := replacements(t, s, "it is older than machineTtl"); got != want {
+		if got := countReplacements(t, s, "it is older than machineTtl"); got != want {
 			t.Errorf("paused %q: got %d replacements, want %d", paused, got, want)
 		}
 	}
 }
 
-func TestPauseHoldsTheEndOfAPool(t *testing.T) {
+func TestPausePostponesPoolExpiry(t *testing.T) {
 	for paused, want := range map[string]bool{"": true, "a freeze": false} {
 		s := newScene(0, func(p *provisionrv1.Pool) {
 			p.Fleet = &provisionrv1.FleetStatus{Expires: timestamppb.New(epoch)}

@@ -15,14 +15,18 @@ import (
 const (
 	// copySubject is the subject of a replacement's failure to copy its slot's data.
 	copySubject = "copy"
-	// withoutHolder says what becomes of a slot whose holder dies during the copy.
-	withoutHolder = "unless that returns, a new machine starts on the old disks, and moves later"
-	// strandedAfter is how long a machine that its pool has left may fail before its data is fetched from it as it is.
+	// lostHolderAdvice tells the user what happens if the old machine dies during the copy.
+	lostHolderAdvice = "unless that returns, a new machine starts on the old disks, and moves later"
+	// strandedAfter is how long a machine may fail at a provider that its pool has left before its data is copied from it anyway.
 	strandedAfter = 30 * time.Second
 )
 
-// copyObstacle returns what keeps the data of a slot from being ready for the next step, or "". That step is the holder's turn after the
-// first pass, and the hand-over after the final one. The agents do the work by their desired states.
+// copyObstacle returns the reason why a move must wait for the copy of its disks, or "". In a move, a slot (a stable identity such as
+// db-1) passes from its current machine, the holder, to a replacement at another provider or in another network.
+//
+// The two agents copy the data in two passes; the planner only follows their reports. The first pass runs while the holder serves, and
+// must finish before the holder is interrupted. The final pass runs with the services stopped, and must finish before the replacement
+// takes over the slot.
 func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	if !s.copying() {
 		return ""
@@ -32,19 +36,20 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	case s.holder.GetStatus().GetAgent().GetLevel() < state.LevelMoves:
 		return fmt.Sprintf("its agent is too old to copy its data: `provisionr agents upgrade %s`", name)
 	case s.holder.GetStatus().GetPhase() == unreachable:
-		return "the copy of its data waits for its silent agent; " + withoutHolder
+		return "the copy of its data waits for its silent agent; " + lostHolderAdvice
 	case c.GetError() != "":
 		p.warn("CopyFailing", ps.name, s.replacement, c.GetError())
 		return "the copy of its data fails, and is tried again: " + c.GetError()
 	case !c.GetDone():
 		return s.copyProgress()
-	case s.holder.GetStatus().GetPhase() != draining && ps.rollout.Halted != "" && ps.rollout.Failed != name:
+	case s.holder.GetStatus().GetPhase() != draining && ps.rollout.Halted != "" && ps.rollout.FailedSlot != name:
 		return "its data is copied, and the rollout is halted" // Even a holder that is down must not try the final pass again and again.
 	}
 	return ""
 }
 
-// copyFailure returns why the first pass of a slot's copy fails, or nil. The silence of its holder is not the fault of the move.
+// copyFailure returns why the first pass of a slot's copy fails, or nil. It ignores errors while the holder's agent is disconnected,
+// because the move did not cause them.
 func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 	cause := state.CopyProgress(s.holder, s.replacement).GetError()
 	if !s.copying() || cause == "" || state.FinalPass(s.holder) != 0 || !p.Presence[s.holder.GetMetadata().GetName()].Connected {
@@ -60,10 +65,11 @@ func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 	return f
 }
 
-// stranded reports whether a machine has its slot's data at a provider that its pool has left, and does not get ready there. It may have
-// taken writes, so it must not be deleted: it is degraded, and moves like any other.
+// stranded reports whether a starting machine is stuck with failure f at a provider that its pool does not use any more, while it has
+// the slot's data. A machine that fails to start is normally deleted, but this machine may have accepted writes. The caller therefore
+// marks it degraded, so that its data is copied to the new provider.
 func (p *planner) stranded(ps *poolState, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
-	return f != nil && p.decided(ps, m).Recovers &&
+	return f != nil && p.replaceDecision(ps, m).Recovers &&
 		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))
 }
 
@@ -82,11 +88,17 @@ func (s *slot) copyProgress() string {
 	}
 }
 
-// abortsCopy plans to return a holder to service if the final pass of its copy cannot begin or end well, and reports whether it did.
-func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
+// planAbortCopy plans to return a holder to service if the final pass of its copy cannot start, has failed or has timed out. It reports
+// whether it planned that.
+func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
+	// Standby is when the holder was told to stop its services for the final pass. It is nil before that.
 	since := s.holder.GetStatus().GetStandby()
 	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed && p.Snapshot.FeatureLevel() >= state.LevelMounts
-	if since == nil && !cannotBegin || state.DisksOf(s.holder) == nil || s.replacement != nil && !s.copying() {
+	if since == nil && !cannotBegin {
+		return false
+	}
+	replacedWithoutCopy := s.replacement != nil && !s.copying()
+	if state.DisksOf(s.holder) == nil || replacedWithoutCopy {
 		return false
 	}
 	var why string
@@ -96,9 +108,10 @@ func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
 	case !s.replacementViable() && s.replacement.GetStatus().GetPhase() != unreachable:
 		why = "its replacement was lost"
 	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:
-		why = "its agent fell silent in the final pass; " + withoutHolder
+		why = "its agent fell silent in the final pass; " + lostHolderAdvice
 	case c.GetError() != "":
 		why = c.GetError()
+	// Nothing has failed, and the final pass still has time. The cases below explain a timeout.
 	case !p.due(since.AsTime().Add(limit)):
 		return false
 	case !p.servicesStopped(ps, s):
@@ -112,7 +125,7 @@ func (p *planner) abortsCopy(ps *poolState, s *slot) bool {
 	return true
 }
 
-// blockFailure returns why a machine that should be replaced stays, or nil. It halts a rollout, and leaves the machine in service.
+// blockFailure returns a failure if m's disks block its replacement, or nil. The failure halts a rollout, but leaves m in service.
 func (p *planner) blockFailure(ps *poolState, m *provisionrv1.Machine) *provisionrv1.Failure {
 	s := ps.slots[m.GetSpec().GetIndex()]
 	if m != s.holder || !s.blocked() {

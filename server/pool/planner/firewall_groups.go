@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// firewallDrift is the interval at which groups are checked for drift.
-	firewallDrift = 10 * time.Minute
-	// firewallRest batches the changes of a group that other pools' machines cause.
-	firewallRest = 2 * time.Second
+	// firewallCheckInterval is the interval at which groups are checked for drift.
+	firewallCheckInterval = 10 * time.Minute
+	// firewallUpdateInterval is the minimum time between updates of a group that are caused by other pools' machines. It batches those updates.
+	firewallUpdateInterval = 2 * time.Second
 )
 
-// GroupKey names the firewall group of a pool in one place.
+// GroupKey identifies a pool's firewall group (such as an AWS security group) in one place, which is a provider and a network.
 type GroupKey struct {
 	Pool string
 	state.Place
@@ -35,13 +35,15 @@ func (a Action) Group() GroupKey {
 
 // EnsuredFirewall records a firewall group that this leader has set up.
 type EnsuredFirewall struct {
-	// Hash of the compiled firewall, and the pool that it was compiled from.
+	// Hash identifies the compiled firewall. UID and Generation identify the pool that it was compiled from.
 	Hash       string
 	UID        string
 	Generation uint64
 	At         time.Time
-	// firewall is what was set up, and Previous what this leader had set up before. Either may be nil.
-	firewall, Previous *provider.Firewall
+	// firewall is the firewall that was set up, or nil.
+	firewall *provider.Firewall
+	// Previous is the firewall that this leader had set up before, or nil.
+	Previous *provider.Firewall
 }
 
 // compiledFirewall is the group that a pool should have in one place. firewall and hash are filled on demand.
@@ -53,21 +55,22 @@ type compiledFirewall struct {
 
 // Groups is one list of a provider's firewall groups.
 type Groups struct {
-	// Known is set if the list is complete.
-	Known   bool
-	Started time.Time
+	// Complete is set if the list has all the provider's groups.
+	Complete bool
+	Started  time.Time
 	// Pools that have a group.
 	Pools []string
 }
 
-// firewallPace returns firewallRest and firewallDrift for a provider with so many pools. At three calls each, their changes take a tenth
-// of its budget at most, and their checks a twentieth.
-func firewallPace(c provider.Capabilities, pools int) (rest, drift time.Duration) {
+// firewallPace returns the intervals for updating and checking the groups of a provider with the given number of pools. Assuming three
+// API calls per pool, updates use at most a tenth of the provider's rate limit, and checks a twentieth. For example, 10 pools at 3600
+// calls per hour are updated at most every 5 minutes and checked every 10.
+func firewallPace(c provider.Capabilities, pools int) (updateInterval, checkInterval time.Duration) {
 	if c.CallsPerHour <= 0 {
-		return firewallRest, firewallDrift
+		return firewallUpdateInterval, firewallCheckInterval
 	}
 	cost := time.Duration(3*pools) * time.Hour / time.Duration(c.CallsPerHour)
-	return max(firewallRest, 10*cost), max(firewallDrift, 20*cost)
+	return max(firewallUpdateInterval, 10*cost), max(firewallCheckInterval, 20*cost)
 }
 
 // planFirewalls plans to create or update the firewall group of each pool in each of its places, and to delete unused groups.
@@ -91,17 +94,19 @@ func (p *planner) planFirewalls() {
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
 		for _, pool := range p.Groups[name].Pools {
-			if p.Groups[name].Known && p.groupUnused(name, pool) {
+			if p.Groups[name].Complete && p.groupUnused(name, pool) {
 				p.add(Action{Op: DeleteFirewall, Pool: pool, Provider: name})
 			}
 		}
 	}
 }
 
-// planFirewall plans one group of a provider that has so many.
+// planFirewall plans to set up one group if it is missing, out of date or due for a drift check. groups is the provider's number of
+// groups.
 func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, groups int) {
 	listing, network := p.Listings[c.Provider], p.Snapshot.Network(c.Network)
-	if !listing.Known || !listing.Grouped || pool.GetMetadata().GetDeleted() != nil || !p.usable(network) {
+	// Whether the provider has firewall groups at all is known only once it has listed its instances.
+	if !listing.Complete || !listing.HasFirewallGroups || pool.GetMetadata().GetDeleted() != nil || !p.networkUsable(network) {
 		return
 	}
 	name, uid, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetUid(), pool.GetMetadata().GetGeneration()
@@ -109,25 +114,25 @@ func (p *planner) planFirewall(pool *provisionrv1.Pool, c *compiledFirewall, gro
 		c.firewall = new(FirewallOf(p.Snapshot, pool, c.Provider, network))
 		c.hash = firewallHash(uid, *c.firewall)
 	}
-	done, ok := p.Firewalls[GroupKey{name, c.Place}]
-	rest, drift := firewallPace(listing.Capabilities, groups)
+	applied, ok := p.Firewalls[GroupKey{name, c.Place}]
+	updateInterval, checkInterval := firewallPace(listing.Capabilities, groups)
 	switch {
-	case !ok || !done.isOf(pool):
-	case done.Hash != c.hash && p.due(done.At.Add(rest)):
-	case p.due(done.At.Add(drift)):
+	case !ok || !applied.isCurrentFor(pool): // The group is missing, or the pool has changed.
+	case applied.Hash != c.hash && p.due(applied.At.Add(updateInterval)): // The rules have changed.
+	case p.due(applied.At.Add(checkInterval)): // Someone may have edited the group at the provider.
 	default:
 		return
 	}
 	p.add(Action{
 		Op: EnsureFirewall, Pool: name, Provider: c.Provider, Network: c.Network, Generation: generation, Firewall: c.firewall,
-		Ensured: &EnsuredFirewall{Hash: c.hash, UID: uid, Generation: generation, firewall: c.firewall, Previous: done.firewall},
+		Ensured: &EnsuredFirewall{Hash: c.hash, UID: uid, Generation: generation, firewall: c.firewall, Previous: applied.firewall},
 	})
 }
 
 // groupUnused reports whether a pool's group can be deleted: the pool has left the provider, and none of its machines can still appear there.
 func (p *planner) groupUnused(providerName, name string) bool {
 	listing := p.Listings[providerName]
-	if !listing.Known || OwnsGroup(p.Snapshot, providerName, name) {
+	if !listing.Complete || OwnsGroup(p.Snapshot, providerName, name) {
 		return false
 	}
 	for m := range p.Snapshot.MachinesOf(name) {
@@ -137,6 +142,7 @@ func (p *planner) groupUnused(providerName, name string) bool {
 			}
 			continue
 		}
+		// Keep the group until the machine has been gone for as long as the provider's lists may lag (SettleWindow).
 		if m.GetStatus().GetPhase() != gone || !p.due(m.GetStatus().GetSince().AsTime().Add(listing.Capabilities.SettleWindow)) {
 			return false
 		}
@@ -153,15 +159,15 @@ func OwnsGroup(s *state.Snapshot, providerName, name string) bool {
 // hasGroup reports whether a machine's place has its pool's current group, or needs none.
 func (p *planner) hasGroup(ps *poolState, m *provisionrv1.Machine) bool {
 	done, ok := p.Firewalls[GroupKey{ps.name, state.PlaceOf(m)}]
-	return !p.Listings[m.GetSpec().GetProvider()].Grouped || ok && done.isOf(ps.pool)
+	return !p.Listings[m.GetSpec().GetProvider()].HasFirewallGroups || ok && done.isCurrentFor(ps.pool)
 }
 
-// isOf reports whether a group was compiled from a pool's current generation.
-func (e EnsuredFirewall) isOf(pool *provisionrv1.Pool) bool {
+// isCurrentFor reports whether a group was compiled from a pool's current generation.
+func (e EnsuredFirewall) isCurrentFor(pool *provisionrv1.Pool) bool {
 	return e.UID == pool.GetMetadata().GetUid() && e.Generation == pool.GetMetadata().GetGeneration()
 }
 
-// FirewallOf returns [reach.GroupOf] in the provider's terms.
+// FirewallOf returns the firewall group, with its rules and labels, that a pool should have at a provider and in a network.
 func FirewallOf(s *state.Snapshot, pool *provisionrv1.Pool, providerName string, network *provisionrv1.Network) provider.Firewall {
 	g := reach.GroupOf(s, pool, providerName, network)
 	return provider.Firewall{

@@ -5,9 +5,13 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// awaitsLock reports whether the packages of a machine's target generation have yet to be resolved, and the machine could do that.
-// Until then it proves nothing, has no deadline to converge, and is not interrupted for the generation's sake.
+// awaitsLock reports whether machine m is waiting for its pool's package versions to be chosen.
+//
+// Each generation (version) of a pool's spec can have a package lock, which lists the exact packages to install. One of the pool's
+// machines resolves the lock after the spec is applied. Only a machine with that generation's platform waits for the lock. While it
+// waits, callers do not record the generation as proven on it, do not enforce its converge deadline, and do not interrupt it for that
+// generation.
 func (p *planner) awaitsLock(ps *poolState, m *provisionrv1.Machine) bool {
-	pool := ps.poolFor(p, m)
+	pool := ps.targetPool(p, m)
 	return p.Snapshot.LockPending(pool) && state.SamePlatform(pool.GetSpec(), m.GetSpec())
 }

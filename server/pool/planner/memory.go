@@ -18,23 +18,24 @@ type Memory struct {
 	LastReturn time.Time
 	// Published is when this leader last stored why a pool's rollout waits.
 	Published map[string]time.Time
-	// Ensured is the generation of each network that its provider has set up.
-	Ensured map[string]uint64
+	// EnsuredNetworks is the generation of each network that its provider has set up.
+	EnsuredNetworks map[string]uint64
 	// Firewalls are the firewall groups that have been set up.
 	Firewalls map[GroupKey]EnsuredFirewall
 	// Health is the latest result of each pool's checks.
 	Health map[string]rollout.Health
-	// Surveys and Sizings hold the latest job survey and scaling decision of each pool.
+	// Surveys has the latest job survey of each pool.
 	Surveys map[string]JobSurvey
+	// Sizings has the latest scaling decision of each pool.
 	Sizings map[string]Sizing
-	// Unexplained is since when complete lists have shown an instance that has no record, by PROVIDER/MACHINE.
+	// Unexplained is when a complete list first showed each instance that has no machine record. Keys have the form PROVIDER/MACHINE.
 	Unexplained map[string]time.Time
 	// Blocked holds the errors that keep machines from launching, by the [Action.Key] of the failing Ensure, EnsureFirewall or Begin.
 	Blocked map[string]string
 	// observed is when Presence was last updated.
 	observed time.Time
-	// around counts silent agents per pool, provider and network. It is built on demand, and dropped when the counts change.
-	around map[failureDomain]*agentCount
+	// agentCounts counts silent agents per pool, provider and network. It is built on demand, and dropped when the counts change.
+	agentCounts map[failureDomain]*agentCount
 }
 
 // MachineMemory is the part of [Memory] that concerns one machine. A zero time means that the event has not happened.
@@ -43,32 +44,35 @@ type MachineMemory struct {
 	DownSince time.Time
 	// BehindSince is since when the machine has differed from its desired state.
 	BehindSince time.Time
-	// InMaintenance is set while the machine is down on purpose, or may be. Released is when that last ended.
+	// InMaintenance is set while the machine is down on purpose, or may be.
 	InMaintenance bool
-	Released      time.Time
-	// RestartedFor is the newest generation for which the machine has had a turn or started a service.
+	// MaintenanceEnded is when the machine's last maintenance ended.
+	MaintenanceEnded time.Time
+	// RestartedFor is the newest generation for which the machine was allowed to interrupt its services, or has started one.
 	RestartedFor uint64
 	// SteadySince is since when it has had its target generation with every service up, until that generation is proven on it.
 	SteadySince time.Time
-	// Knocking is what its ports answered at Knocked, if its agent is silent.
-	Knocking *Knocking
-	Knocked  time.Time
-	// RoutesTried is when the routes of a replacement in another place were last tried. RouteFailure is what was wrong then, or nil.
-	RoutesTried  time.Time
+	// PortProbe is the result of probing the machine's ports while its agent is disconnected.
+	PortProbe *PortProbe
+	// ProbedAt is the time of PortProbe.
+	ProbedAt time.Time
+	// RoutesTried is when the routes of a replacement in another place were last tried.
+	RoutesTried time.Time
+	// RouteFailure is what was wrong with the routes at RoutesTried, or nil.
 	RouteFailure *provisionrv1.Failure
-	// Install is what the machine last said about the packages of its successor.
+	// Install is the result of the latest check that a replacement could install the pool's packages.
 	Install InstallCheck
-	// MayInterrupt is set while a machine has its turn or is coming up, and afterwards until it has reported on the current desired
-	// state. A change that is committed just before that time ends still reaches the agent with permission to interrupt. A new leader
-	// assumes that this may have happened to any machine.
+	// MayInterrupt is set if the agent may have permission to restart services. It has that permission while the machine is starting or
+	// has its turn in a rollout. The flag stays set until the agent has reported on the current desired state, because a change
+	// committed just before the permission ended still carries it. A new leader assumes that this may have happened to any machine.
 	MayInterrupt bool
 	// OwnLaunch is set if this leader committed every launch attempt, so that no call of another leader can be in flight.
-	// LaunchEnded is then when the last call that may have created an instance returned.
-	OwnLaunch   bool
+	OwnLaunch bool
+	// LaunchEnded is when the last call that may have created an instance returned. It is meaningful if OwnLaunch is set.
 	LaunchEnded time.Time
-	// Refused is the launch attempt that the provider refused without creating anything, or 0.
-	Refused uint32
-	// NotGrown is the error of the last Grow, if it was a refusal or one of several.
+	// RefusedAttempt is the launch attempt that the provider refused without creating anything, or 0.
+	RefusedAttempt uint32
+	// NotGrown is the error of the last Grow action, if the provider refused it or it has failed repeatedly.
 	NotGrown GrowthError
 	// SoldOut is set if the last Begin found no choice with capacity and quota.
 	SoldOut bool
@@ -79,7 +83,7 @@ type MachineMemory struct {
 // NewMemory returns an empty Memory.
 func NewMemory() Memory {
 	return Memory{
-		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, Ensured: map[string]uint64{},
+		Machines: map[string]*MachineMemory{}, Presence: map[string]Presence{}, EnsuredNetworks: map[string]uint64{},
 		Firewalls: map[GroupKey]EnsuredFirewall{}, Health: map[string]rollout.Health{}, Unexplained: map[string]time.Time{},
 		Blocked: map[string]string{}, Surveys: map[string]JobSurvey{}, Sizings: map[string]Sizing{}, Published: map[string]time.Time{},
 	}
@@ -93,8 +97,8 @@ func (mem *Memory) Machine(id string) *MachineMemory {
 	return mem.Machines[id]
 }
 
-// recall returns a copy of a machine's entry, or the zero value.
-func (mem *Memory) recall(id string) MachineMemory {
+// memoryOf returns a copy of a machine's entry, or the zero value.
+func (mem *Memory) memoryOf(id string) MachineMemory {
 	if known := mem.Machines[id]; known != nil {
 		return *known
 	}

@@ -14,13 +14,16 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// relocation is how far a slot has got in the [replace.Order] of its move.
+// relocation is the progress of a slot's move to another place (provider or network). A replacement is launched and prepared there
+// while the old machine, the holder, still serves. The holder then needs a turn, the rollout's permission to interrupt it, and the
+// replacement takes over in the given [replace.Order].
 type relocation struct {
-	// drained is set if the holder has drained under its name.
+	// drained is set if the holder has finished draining and still has the slot's name.
 	drained bool
-	// cleared is set if nothing but a turn keeps the replacement from its next step. Otherwise doing may say what it has yet to do.
+	// cleared is set if the replacement only waits for the holder's turn.
 	cleared bool
-	doing   string
+	// doing may describe the replacement's remaining work, unless cleared is set.
+	doing string
 }
 
 // awaitsReplacement reports whether a machine is a holder that stays until a replacement in another place takes over.
@@ -28,13 +31,15 @@ func (s *slot) awaitsReplacement(m *provisionrv1.Machine) bool {
 	return m == s.holder && s.Moves && s.outdated != ""
 }
 
-// planArrival plans a replacement in another place that is converging, and shows in its status what keeps it from taking over. Once it is
-// prepared it has no deadline, because its turn may be days away.
+// planArrival plans the next step of a replacement that is being configured at the destination, and records in its status why it cannot
+// take over yet. Once the replacement is prepared it has no deadline, because the holder's turn may be days away.
 func (p *planner) planArrival(ps *poolState, s *slot) {
 	m := s.replacement
 	if s.prepared = p.prepared(ps, m); !s.prepared {
+		// A connected replacement without a deadline was prepared before, and is only applying a later change. Leave it alone unless it
+		// is outdated or failing.
 		catchesUp := m.GetStatus().GetDeadline() == nil && p.Presence[m.GetMetadata().GetName()].Connected
-		if !catchesUp || p.outdated(ps, m) != "" || p.diagnoseReplacement(ps, m).failure != nil {
+		if !catchesUp || p.outdatedReason(ps, m) != "" || p.diagnoseReplacement(ps, m).failure != nil {
 			p.planStartup(ps, m)
 		}
 		return
@@ -43,20 +48,20 @@ func (p *planner) planArrival(ps *poolState, s *slot) {
 	if d.failure, s.prepared = p.routeObstacle(s); d.failure == nil {
 		d.failure = p.copyFailure(s)
 	}
-	p.showUntil(m, d, nil)
+	p.storeDiagnosisAndDeadline(m, d, nil)
 }
 
-// diagnoseReplacement returns what is wrong with a converging replacement, other than that it lacks the name.
+// diagnoseReplacement returns the diagnosis of a converging replacement, ignoring failures caused by not having the slot's name yet.
 func (p *planner) diagnoseReplacement(ps *poolState, m *provisionrv1.Machine) diagnosis {
 	objection, _ := p.judgeReplacement(ps, m)
 	if !p.converged(m) && poolview.SeverityOf(objection) != poolview.Final {
-		objection = nil // Proofs fail as a matter of course until then.
+		objection = nil // Proofs are expected to fail until the agent has converged.
 	}
 	return p.diagnose(ps, m, objection)
 }
 
-// servicesStopped reports whether the agent of a holder that stands by has stopped its services. Unless data depends on that, it is
-// waited for no longer than a drain.
+// servicesStopped reports whether a holder in standby has stopped its services. If no data is being copied, it also returns true once
+// rollout.leaveWithin has passed.
 func (p *planner) servicesStopped(ps *poolState, s *slot) bool {
 	status := s.holder.GetStatus()
 	if agent := status.GetAgent(); agent.GetConverged() && agent.GetDesiredHash() == p.DesiredHash(s.holder.GetMetadata().GetName()) {
@@ -65,8 +70,9 @@ func (p *planner) servicesStopped(ps *poolState, s *slot) bool {
 	return !s.copying() && p.due(status.GetStandby().AsTime().Add(leaveWithin(ps.pool.GetSpec().GetRollout())))
 }
 
-// stopsWithoutWaiting reports whether a holder that drains for a move need not wait for DNS caches. If no other machine can be in its shared
-// names before it has stopped, its clients have nowhere to go, and waiting would only leave those names empty for longer.
+// stopsWithoutWaiting reports whether a holder that drains for a move can skip waiting for DNS caches. For example, in a pool of one
+// whose replacement starts only after the holder has stopped, clients have no other address to use, so waiting would only prolong the
+// outage.
 func (p *planner) stopsWithoutWaiting(m *provisionrv1.Machine) bool {
 	if m.GetStatus().GetPhase() != draining {
 		return false
@@ -77,11 +83,14 @@ func (p *planner) stopsWithoutWaiting(m *provisionrv1.Machine) bool {
 	}
 	alone := pool.GetSpec().GetSize() == 1 && state.IsMember(pool, slot.GetIndex()) && len(pool.GetSpec().GetRoles()) == 0
 	stopsFirst := p.Snapshot.Machine(slot.GetHeir()).GetStatus().GetStandby() != nil
+	// A holder in standby is already stopping its services, so waiting would not help its clients either.
 	return alone && stopsFirst || m.GetStatus().GetStandby() != nil
 }
 
-// promoteMover plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
-func (ps *poolState) promoteMover(p *planner, s *slot) {
+// advanceMove plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
+func (ps *poolState) advanceMove(p *planner, s *slot) {
+	// A move takes several plans, each of which gets further down this function. Standby means that the holder has been told to keep
+	// its services stopped.
 	phase, standsBy := s.holder.GetStatus().GetPhase(), s.holder.GetStatus().GetStandby() != nil
 	if !s.prepared || phase == draining && !s.drained {
 		return
@@ -93,14 +102,15 @@ func (ps *poolState) promoteMover(p *planner, s *slot) {
 	if s.doing = p.copyObstacle(ps, s); s.doing != "" {
 		return
 	}
+	// The holder has drained, and its services must stop before the replacement takes over. Tell it to stop them.
 	if phase == draining && !standsBy && s.Order == replace.StopThenRename {
-		set := stay(s.holder)
+		set := keepPhase(s.holder)
 		set.StandBy = true
 		p.setPhase(set)
 		return
 	}
 	s.cleared = true
-	// A silent holder may still serve, and is left to repair.
+	// Only a drained holder hands over here. A holder with a disconnected agent may still serve, so planRepair decides about it.
 	if phase == draining {
 		p.handOver(s, s.outdated)
 	}
@@ -117,7 +127,7 @@ func (s *slot) moveTurn() rollout.Want {
 // beginMove starts the turn of a holder that awaits a replacement.
 func (p *planner) beginMove(s *slot, step rollout.Step) {
 	if step.Kind == rollout.HandOver {
-		a := handOver(s, step.Reason)
+		a := handOverAction(s, step.Reason)
 		a.InTurn = true
 		p.add(a)
 		return
@@ -127,9 +137,10 @@ func (p *planner) beginMove(s *slot, step rollout.Step) {
 	p.setPhase(set)
 }
 
-// makeMovers plans replacements for slots that move, in the order of their turns, while the pool has fewer than its surge. A holder that is
-// out of service would block the others' turns, so its replacement counts as a repair instead.
-func (ps *poolState) makeMovers(p *planner, slots []*slot, surge int) {
+// createMoveReplacements plans to create replacements for slots that move, in rollout order. surge is the number of extra machines that already
+// exist, and may grow to the slot's limit. Replacing a holder that is out of service is counted as a repair instead, because that
+// holder would block the turns of the others.
+func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int) {
 	r := ps.rollout
 	r.Health = p.Health[ps.name]
 	serves := func(s *slot) bool { return poolview.Works(s.holder) }
@@ -139,18 +150,23 @@ func (ps *poolState) makeMovers(p *planner, slots []*slot, surge int) {
 			repairs++
 		}
 	}
+	// Visit the slots twice, so that the machines selected by rollout.last move after all others.
 	for _, last := range []bool{false, true} {
 		for _, s := range slots {
 			wanted := state.Wanted(ps.pool, s.holder)
 			drains := s.holder.GetStatus().GetPhase() == draining
-			braked := r.Paused != "" || r.Halted != "" && r.Failed != s.holder.GetSpec().GetSlot()
+			// A halt does not stop the slot that caused it, whose recovery resumes the rollout.
+			rolloutStopped := r.Paused != "" || r.Halted != "" && r.FailedSlot != s.holder.GetSpec().GetSlot()
 			switch {
+			// The slot belongs to the other pass.
 			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
 			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
-				if !braked && drains { // The waves wait for a machine that leaves.
+				if !rolloutStopped && drains { // The next wave waits for this drain, so release the change here.
 					p.add(Action{Op: Release, Pool: ps.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
 				}
-			case braked && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
+			// Wait if the rollout is stopped, unless the holder is already draining. A serving holder also waits while no extra machine
+			// is allowed, and until rollout.last has selected its machines.
+			case rolloutStopped && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
 			case !serves(s) && !drains && repairs >= max(1, ps.safety.maxUnavailable): // Repairs wait for one that drains.
 			case !ps.hasRoom(p, s, wanted):
 				ps.crowded = cmp.Or(ps.crowded, s)
@@ -173,13 +189,14 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		}
 	}
 	if s.Recovers {
-		out.Failure = nil // What fails in a place that the generation has left says nothing about it.
+		out.Failure = nil // A failure at the old place is not the new generation's fault.
 	}
 	if !s.awaitsReplacement(s.holder) {
 		return
 	}
-	// It is at rest only to end a turn that it has for something else, such as a workflow's step.
-	out.Wanted, out.AtRest, out.Behind = state.Wanted(ps.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
+	// A holder that has yet to move is reported as idle (AtRest) only so that a turn for another purpose, such as a workflow step, can
+	// end.
+	out.Wanted, out.AtRest, out.BehindSince = state.Wanted(ps.pool, s.holder), out.AtRest && out.Turn != nil, time.Time{}
 	if out.Proven == out.Wanted {
 		out.Proven = 0 // It has recovered the slot's data with that generation.
 	}
@@ -188,12 +205,13 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		return
 	}
 	id, status, move := s.replacement.GetMetadata().GetName(), s.replacement.GetStatus(), out.Move
-	move.To, move.Failure, move.Failed = state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failures(s.replacement.GetSpec().GetPoolGeneration())
+	move.To, move.Failure, move.FailedReplacements =
+		state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
 	if f, diagnosed := p.failures[id]; diagnosed {
 		move.Failure = f
 	}
 	if !s.prepared {
-		move.Behind, move.Doing = p.replacementBehind(s, move.Failure), "its replacement is "+state.PhaseName(status.GetPhase())
+		move.BehindSince, move.Doing = p.replacementBehind(s, move.Failure), "its replacement is "+state.PhaseName(status.GetPhase())
 	}
 }
 
@@ -202,7 +220,7 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time {
 	replacement := s.replacement
 	if phase := replacement.GetStatus().GetPhase(); phase == converging || phase == unreachable {
-		since := p.recall(replacement.GetMetadata().GetName()).BehindSince
+		since := p.memoryOf(replacement.GetMetadata().GetName()).BehindSince
 		if f != nil {
 			since = times.Earliest(since, f.GetSince().AsTime())
 		}
@@ -210,6 +228,7 @@ func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time 
 	}
 	since := replacement.GetMetadata().GetCreated().AsTime()
 	for _, m := range s.machines {
+		// Evidence is the diagnostics of a failed boot, so m is an earlier, failed attempt with the same generation.
 		if m.GetStatus().GetEvidence() != nil && m.GetSpec().GetPoolGeneration() == replacement.GetSpec().GetPoolGeneration() {
 			since = times.Earliest(since, m.GetMetadata().GetCreated().AsTime())
 		}
@@ -217,24 +236,27 @@ func (p *planner) replacementBehind(s *slot, f *provisionrv1.Failure) time.Time 
 	return since
 }
 
-// blameRoom makes the first slot that can get no replacement for lack of room fail its move. That is not kept with the slot, which is not
-// planned again when there is room.
-func (ps *poolState) blameRoom(p *planner, slots []rollout.Slot) {
+// reportMoveWithoutRoom reports to the rollout that a move is stuck, for the first slot whose destination has no room for a replacement. The result
+// is not cached in the slot, because the slot is not planned again when room becomes available.
+func (ps *poolState) reportMoveWithoutRoom(p *planner, slots []rollout.Slot) {
 	if ps.crowded == nil {
 		return
 	}
-	pool := state.At(ps.poolFor(p, ps.crowded.holder), ps.crowded.To.GetProvider())
+	pool := state.At(ps.targetPool(p, ps.crowded.holder), ps.crowded.To.GetProvider())
 	if i := slices.IndexFunc(slots, func(s rollout.Slot) bool { return s.Index == ps.crowded.index }); i >= 0 {
-		slots[i].Move = &rollout.Move{To: poolview.Places(p.Snapshot.NamedPlaces(pool)), Behind: ps.rollout.Since, Doing: state.Sentence(p.Snapshot.Room(pool))}
+		slots[i].Move = &rollout.Move{
+			To: poolview.Places(p.Snapshot.NamedPlaces(pool)), BehindSince: ps.rollout.Since,
+			Doing: state.Sentence(p.Snapshot.CheckRoomForMachine(pool)),
+		}
 	}
 }
 
-// successorGeneration returns the generation that a machine which has not come up would be made again with.
+// successorGeneration returns the generation that the next machine would get if m, which has not finished starting, were discarded.
 func (ps *poolState) successorGeneration(p *planner, m *provisionrv1.Machine) uint64 {
 	switch s := ps.slots[m.GetSpec().GetIndex()]; {
 	case m == s.replacement && s.Moves:
 		return state.Wanted(ps.pool, s.holder)
-	case p.decided(ps, m).Recovers:
+	case p.replaceDecision(ps, m).Recovers:
 		return m.GetSpec().GetPoolGeneration()
 	}
 	return ps.generationOf(p, m.GetSpec().GetIndex())

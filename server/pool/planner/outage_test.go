@@ -11,16 +11,17 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestDeadMachineToReboot: to ask a dead machine to boot again does not put its repair off; one that agreed has its time.
+// Requesting a reboot of a dead machine does not postpone its repair. A machine that disconnects after the request gets time to reboot.
 func TestDeadMachineToReboot(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	for name, tt := range map[string]struct {
-		asked time.Duration
+		asked time.Duration // when the reboot was requested, relative to now
 		want  []string
 	}{
 		"asked when it was dead": {-time.Minute, []string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running"}},
 		"asked, then silent":     {-4 * time.Minute, nil},
 	} {
+		// The agent of web-1 disconnected three minutes ago, and the provider does not list the instance.
 		s := newRebootScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
 			m.Status.Since = timestamppb.New(now.Add(-150 * time.Second))
 			m.Status.Reboot = &provisionrv1.Reboot{BootId: "b1", Since: timestamppb.New(now.Add(tt.asked)), Deadline: timestamppb.New(now.Add(5 * time.Minute))}
@@ -31,7 +32,8 @@ func TestDeadMachineToReboot(t *testing.T) {
 	}
 }
 
-// Most machines of the provider and the network answer, so only the pool's own count can tell.
+// Two of five unreachable machines exceed maxUnavailable, so neither is replaced. They are a minority of the provider and the network,
+// so only the per-pool rule can detect this outage.
 func TestMoreSilenceThanTheBudgetIsAnOutage(t *testing.T) {
 	for silent, want := range map[uint32]bool{1: true, 2: false} {
 		s := newScene(5, nil)

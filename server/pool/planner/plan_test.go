@@ -22,7 +22,8 @@ var (
 	debian = &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}
 )
 
-// scene builds a view row by row. Machines are named after their slots: m-web-1.
+// scene builds the planner's input for a test: a pool named web at the provider "local", its machines, and the leader's observations.
+// Machines are identified by number: machine 1 is m-web-1, in slot web-1. The hash of every machine's current desired state is "h".
 type scene struct {
 	store *state.Store
 	tx    *state.Tx
@@ -33,7 +34,7 @@ func newScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	s := &scene{store: state.New()}
 	s.tx = s.store.Begin()
 	s.view = planner.View{
-		Listings:     map[string]planner.Listing{"local": {Known: true, Started: epoch, Instances: map[string]provider.Instance{}}},
+		Listings:     map[string]planner.Listing{"local": {Complete: true, Started: epoch, Instances: map[string]provider.Instance{}}},
 		Memory:       ensuredLocal(),
 		Unauthorized: map[string]string{},
 		Groups:       map[string]planner.Groups{},
@@ -66,7 +67,7 @@ func (s *scene) slot(index uint32, holder, replacement string) {
 	s.tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: "web", Index: index, Holder: holder, Heir: replacement})
 }
 
-// machine adds one in a phase since the epoch, ten minutes before it is planned.
+// machine adds a machine that has been in the given phase since the epoch. change, if not nil, edits it.
 func (s *scene) machine(index uint32, phase provisionrv1.Phase, change func(*provisionrv1.Machine)) *scene {
 	slot := fmt.Sprintf("web-%d", index)
 	m := &provisionrv1.Machine{
@@ -101,6 +102,7 @@ func (s *scene) machine(index uint32, phase provisionrv1.Phase, change func(*pro
 	return s
 }
 
+// proof adds the result of a DNS check that machine number observer has run on machine number machine. A machine also checks itself.
 func (s *scene) proof(observer, machine uint32, outcome provisionrv1.ProofState) *scene {
 	s.tx.Put(&provisionrv1.Proof{
 		Machine: fmt.Sprintf("m-web-%d", machine), Observer: fmt.Sprintf("m-web-%d", observer), Assumption: "dns", State: outcome, DesiredHash: "h",
@@ -127,7 +129,7 @@ func (s *scene) plan(t *testing.T, now time.Time) []string {
 	return out
 }
 
-// silent makes an agent silent since so long before now.
+// silent marks a machine's agent as disconnected since the given time.
 func (s *scene) silent(index uint32, since time.Time) *scene {
 	s.view.Presence[fmt.Sprintf("m-web-%d", index)] = planner.Presence{SilentSince: since}
 	return s
@@ -146,6 +148,7 @@ func (s *scene) down(index uint32) *scene {
 	return s.listed(epoch.Add(9*time.Minute + 45*time.Second))
 }
 
+// listed sets the time at which the provider's latest list of instances began.
 func (s *scene) listed(at time.Time) *scene {
 	l := s.view.Listings["local"]
 	l.Started = at
@@ -175,25 +178,28 @@ func TestPlan(t *testing.T) {
 	deleted := func(p *provisionrv1.Pool) { p.Metadata.Deleted = timestamppb.New(epoch) }
 	unlaunched := func(m *provisionrv1.Machine) { m.Status.Launch = nil; m.Status.ProviderId = "" }
 	unanswered := func(m *provisionrv1.Machine) { m.Status.ProviderId = "" }
-	second := func() *scene {
+	atSecondGeneration := func() *scene {
 		s := newScene(1, func(p *provisionrv1.Pool) { p.Metadata.Generation = 2 })
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelProven})
 		return s
 	}
-	said := func(hash string) func(*provisionrv1.Machine) {
+	withProvenHash := func(hash string) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Agent.ProvenHash = &hash }
 	}
+	// want is the exact plan, and nil means waiting. "begin" prepares a launch request, "launch" sends it, "move" changes a machine's
+	// phase, "steer" updates the rollout, and "say" records an event.
 	for name, test := range map[string]struct {
 		scene *scene
 		want  []string
 	}{
 		"free slots":        {newScene(2, nil).machine(1, ready, nil), []string{"create web-2"}},
-		"held slot":         {newScene(1, nil).machine(1, terminating, unanswered).listed(epoch), []string{"terminate m-web-1"}},
+		"occupied slot":     {newScene(1, nil).machine(1, terminating, unanswered).listed(epoch), []string{"terminate m-web-1"}},
 		"gone frees a slot": {newScene(1, nil).machine(1, gone, nil), []string{"create web-1"}},
 		"gone is forgotten": {newScene(0, nil).machine(1, gone, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(epoch.Add(-time.Hour)) }),
 			[]string{"forget m-web-1"}},
-		"pending begins":            {newScene(1, nil).machine(1, pending, nil), []string{"begin m-web-1"}},
-		"pending waits for network": {func() *scene { s := newScene(1, nil).machine(1, pending, nil); clear(s.view.Ensured); return s }(), []string{"ensure local"}},
+		"pending begins": {newScene(1, nil).machine(1, pending, nil), []string{"begin m-web-1"}},
+		"pending waits for network": {func() *scene { s := newScene(1, nil).machine(1, pending, nil); clear(s.view.EnsuredNetworks); return s }(),
+			[]string{"ensure local"}},
 		"pending waits for the provider": {func() *scene {
 			s := newScene(1, nil).machine(1, pending, nil)
 			s.view.Listings["local"] = planner.Listing{}
@@ -202,6 +208,7 @@ func TestPlan(t *testing.T) {
 		"launching is repeated": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }), []string{"launch m-web-1"}},
 		"launching too long": {newScene(1, nil).machine(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }),
 			[]string{"fail m-web-1 to failed: the provider did not launch it in time"}},
+		// Any contact from a booting machine advances its phase.
 		"beacon":  {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.BootStage = "started" }), []string{"move m-web-1 to joining: cloud-init has contacted a server"}},
 		"key":     {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.KeyFingerprint = "k" }), []string{"move m-web-1 to joining: cloud-init has contacted a server"}},
 		"session": {newScene(1, nil).machine(1, booting, func(m *provisionrv1.Machine) { m.Status.SessionSeen = true }), []string{"move m-web-1 to converging: the agent is applying the configuration"}},
@@ -211,13 +218,15 @@ func TestPlan(t *testing.T) {
 		"join deadline": {newScene(1, nil).machine(1, joining, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now); m.Status.BootStage = "x" }),
 			[]string{`fail m-web-1 to failed: the agent has not connected in time; the last sign of life was "x"`}},
 
+		// To become ready, a machine must apply its current desired state, pass its own checks, and be confirmed by one peer if it has
+		// any.
 		"ready alone":             {newScene(1, nil).machine(1, converging, nil).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
 		"not ready without proof": {newScene(1, nil).machine(1, converging, nil), nil},
 		"not ready with old hash": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }).proof(1, 1, proven), nil},
 		"not ready unconverged":   {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).proof(1, 1, proven), nil},
 		"not ready unprovable": {newScene(1, nil).machine(1, converging, nil).proof(1, 1, unprovable),
 			[]string{"move m-web-1 to converging: dns: cannot be proven: "}},
-		"said already": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Reason = "dns: cannot be proven: " }).
+		"reason is already stored": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) { m.Status.Reason = "dns: cannot be proven: " }).
 			proof(1, 1, unprovable), nil},
 		"ready where unprovable is allowed": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Verify = &provisionrv1.VerifyPolicy{Unprovable: []string{"dns"}} }).
 			machine(1, converging, nil).proof(1, 1, unprovable), []string{"move m-web-1 to ready: every assumption is proven"}},
@@ -232,17 +241,20 @@ func TestPlan(t *testing.T) {
 		"proof is back":                       {newScene(1, nil).machine(1, degraded, nil).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven again"}},
 		"ready stays while it converges anew": {newScene(1, nil).machine(1, ready, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }).proof(1, 1, proven), nil},
 
-		"the generation asks nothing":  {second().machine(1, ready, said("h")).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
-		"the generation is not proven": {second().machine(1, ready, said("before")).proof(1, 1, proven), nil},
-		"the generation is known to be proven": {second().machine(1, ready, func(m *provisionrv1.Machine) {
-			said("h")(m)
+		// A new generation is recorded as proven only by checks that ran on the current desired state.
+		"the generation changes nothing": {atSecondGeneration().machine(1, ready, withProvenHash("h")).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
+		"the generation is not proven":   {atSecondGeneration().machine(1, ready, withProvenHash("before")).proof(1, 1, proven), nil},
+		"the generation is known to be proven": {atSecondGeneration().machine(1, ready, func(m *provisionrv1.Machine) {
+			withProvenHash("h")(m)
 			m.Status.ProvenGeneration = 2
 		}).proof(1, 1, proven), []string{"steer web: generation 2 is proven"}},
-		"not ready with proofs from before": {second().machine(1, converging, said("before")).proof(1, 1, proven), nil},
-		"an older agent is given time": {second().machine(1, converging, func(m *provisionrv1.Machine) {
+		"not ready with proofs from before": {atSecondGeneration().machine(1, converging, withProvenHash("before")).proof(1, 1, proven), nil},
+		"an older agent is given time": {atSecondGeneration().machine(1, converging, func(m *provisionrv1.Machine) {
 			m.Status.Agent.Reported = timestamppb.New(now.Add(-time.Second))
 		}).proof(1, 1, proven), nil},
 
+		// A machine whose agent is disconnected is unreachable after 30 seconds. It is replaced after 120 seconds if a recent list
+		// lacks it, and after ten times silentAfter if it still runs.
 		"silent":           {newScene(1, nil).machine(1, ready, nil).silent(1, now.Add(-30*time.Second)), []string{"move m-web-1 to unreachable: the agent is silent"}},
 		"not yet silent":   {newScene(1, nil).machine(1, ready, nil).silent(1, now.Add(-29*time.Second)), nil},
 		"unknown presence": {func() *scene { s := newScene(1, nil).machine(1, ready, nil); clear(s.view.Presence); return s }(), nil},
@@ -263,13 +275,14 @@ func TestPlan(t *testing.T) {
 		"hard deadline": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.SilentAfter = durationpb.New(30 * time.Second) }).
 			machine(1, unreachable, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now) }).silent(1, now.Add(-5*time.Minute)),
 			[]string{"move m-web-1 to terminating: replaced: the agent has been silent for too long"}},
-		"brake on repair": {newScene(3, nil).machine(1, unreachable, onSpot).silent(1, epoch).down(1).
+		"budget limits repairs": {newScene(3, nil).machine(1, unreachable, onSpot).silent(1, epoch).down(1).
 			machine(2, unreachable, onSpot).silent(2, epoch).down(2).machine(3, ready, nil),
 			[]string{"move m-web-1 to terminating: replaced: the agent is silent and the instance is not running",
 				"say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
-		"brake while one is replaced": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),
+		"budget is used by a replacement": {newScene(2, nil).machine(1, unreachable, nil).silent(1, epoch).down(1).machine(2, terminating, unlaunched),
 			[]string{"move m-web-2 to gone: ", "say RepairHeld: more machines must be replaced than safety.maxUnavailable (1) allows at once: the others wait"}},
 
+		// A machine that has served before, or was adopted, may have data. A missed deadline therefore only degrades it.
 		"back, and late": {newScene(1, nil).machine(1, converging, func(m *provisionrv1.Machine) {
 			m.Status.ProvenGeneration, m.Status.Deadline = 1, timestamppb.New(now)
 		}), []string{"move m-web-1 to degraded: not ready within the converge deadline: nothing is proven yet"}},
@@ -282,6 +295,7 @@ func TestPlan(t *testing.T) {
 		"back, and outdated": {newScene(1, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).
 			machine(1, converging, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 }).proof(1, 1, proven), []string{"move m-web-1 to ready: every assumption is proven"}},
 
+		// A failed machine is replaced after a backoff of ten seconds.
 		"failed waits": {newScene(1, nil).machine(1, failed, func(m *provisionrv1.Machine) {
 			m.Status.Since = timestamppb.New(now.Add(-9 * time.Second))
 			m.Status.Evidence = &provisionrv1.BootEvidence{}
@@ -299,6 +313,7 @@ func TestPlan(t *testing.T) {
 		"rollout waits": {newScene(3, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, ready, nil).machine(2, ready, nil).
 			machine(3, converging, func(m *provisionrv1.Machine) { m.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }), nil},
 
+		// A machine is gone once it is missing from a list that began after the deletion, and after any launch call has timed out.
 		"terminate":                 {newScene(0, deleted).machine(1, terminating, nil), []string{"terminate m-web-1"}},
 		"terminate although absent": {newScene(0, deleted).machine(1, terminating, nil).down(1), []string{"terminate m-web-1"}},
 		"terminate, unknown list": {func() *scene {
@@ -324,9 +339,11 @@ func TestPlan(t *testing.T) {
 	}
 }
 
-// TestOrphansOfARestore: machines that were made after the snapshot are not lost before a person can restore a newer one.
-// Safeguard: After a restore below feature level 8, an instance without a record outlasts the usual grace period, and an event announces an hour.
+// Machines that were created after the snapshot must survive until an operator can restore a newer snapshot.
+//
+// Safeguard: After a restore below feature level 8, an unrecorded instance outlasts the usual grace period, and an event announces an hour.
 func TestOrphansOfARestore(t *testing.T) {
+	// A restore raises the cluster's incarnation, so 1 means never restored.
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
 		s := newScene(0, nil)
@@ -334,12 +351,11 @@ func TestOrphansOfARestore(t *testing.T) {
 		s.view.Listings["local"].Instances["m-orphan"] = provider.Instance{MachineID: "m-orphan", State: provider.Running}
 		s.view.Unexplained["local/m-orphan"] = epoch
 		if got := s.plan(t, epoch.Add(planner.OrphanGrace)); !slices.Equal(got, []string{want}) {
-			t.Errorf("incarnation %d: %q", incarnation, got)
+			t.Errorf("incarnation %d: got %q, want %q", incarnation, got, want)
 		}
 	}
 }
 
-// TestDeadlinesOfARestore: what was coming up when the snapshot was taken is not given up for a deadline of then.
 // Safeguard: After a restore, a machine that was starting does not fail for its old deadline.
 func TestDeadlinesOfARestore(t *testing.T) {
 	for _, phase := range []provisionrv1.Phase{provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_CONVERGING} {
@@ -350,17 +366,18 @@ func TestDeadlinesOfARestore(t *testing.T) {
 		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: 2})
 		want := "move m-web-1 to " + state.PhaseName(phase) + ": its record was restored from a snapshot"
 		if got := s.plan(t, epoch.Add(10*time.Minute)); !slices.Equal(got, []string{want}) {
-			t.Errorf("%s: %q", state.PhaseName(phase), got)
+			t.Errorf("%s: got %q, want %q", state.PhaseName(phase), got, want)
 		}
 	}
 }
 
+// terminated records when the provider accepted the deletion of a machine.
 func (s *scene) terminated(index uint32, at time.Time) *scene {
 	s.view.Machine(fmt.Sprintf("m-web-%d", index)).Terminated = at
 	return s
 }
 
-// TestPlanProperties checks what must hold of every plan, however odd the view.
+// TestPlanProperties checks the invariants in checkPlan on randomly generated views.
 func TestPlanProperties(t *testing.T) {
 	phases := []provisionrv1.Phase{
 		provisionrv1.Phase_PHASE_PENDING, provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING,
@@ -422,17 +439,19 @@ func TestPlanProperties(t *testing.T) {
 	})
 }
 
+// checkPlan verifies that a plan is deterministic, has no conflicting actions, does not act on a provider whose list is unknown, and
+// removes no more machines than limit (maxUnavailable) allows.
 func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int, phaseOf map[string]provisionrv1.Phase, indexOf map[string]uint32) {
 	actions, _ := planner.Plan(s.view, now)
 	again, _ := planner.Plan(s.view, now)
 	if !slices.EqualFunc(actions, again, func(a, b planner.Action) bool { return a.String() == b.String() }) {
 		t.Fatalf("two plans of one view differ: %v and %v", actions, again)
 	}
-	held := map[uint32]bool{}
+	occupied := map[uint32]bool{}
 	replacing, ready := 0, 0
 	for id, phase := range phaseOf {
 		if phase != provisionrv1.Phase_PHASE_GONE {
-			held[indexOf[id]] = true
+			occupied[indexOf[id]] = true
 		}
 		if int(indexOf[id]) > size {
 			continue
@@ -454,8 +473,8 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 		if !known && (a.Op == planner.Terminate || a.Op == planner.Reap || a.Op == planner.Begin || a.Op == planner.Ensure) {
 			t.Fatalf("%v although the provider is unknown", a)
 		}
-		if a.Op == planner.Create && (held[a.Index] || int(a.Index) > size) {
-			t.Fatalf("%v although the slot is held or not wanted", a)
+		if a.Op == planner.Create && (occupied[a.Index] || int(a.Index) > size) {
+			t.Fatalf("%v although the slot is occupied or not wanted", a)
 		}
 		if a.Op == planner.Reap && now.Sub(s.view.Unexplained["local/m-orphan"]) < planner.OrphanGrace {
 			t.Fatalf("%v within the grace period", a)
@@ -482,6 +501,6 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 // ensuredLocal is the memory of a leader that has set up the network local.
 func ensuredLocal() planner.Memory {
 	m := planner.NewMemory()
-	m.Ensured["local"] = 1
+	m.EnsuredNetworks["local"] = 1
 	return m
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// poolState is one pool as the planner keeps it, for as long as no more than the pool's size changes. It decides what the
-// pool's [poolview.Budget] is spent on.
+// poolState is the planner's cached state of one pool. It is reused between plans until anything but the pool's size changes. Its
+// methods decide which repairs and changes get the pool's disruption budget ([poolview.Budget]).
 type poolState struct {
 	name string
 	// pool is nil once only the records of its machines are left.
@@ -33,20 +33,26 @@ type poolState struct {
 	ordered []*slot
 	// members counts the slots on record that are members.
 	members int
-	// holders and replacements index the machines by id, and peers counts the live holders.
-	holders      map[string]*provisionrv1.Machine
+	// holders are the slots' current machines, by id.
+	holders map[string]*provisionrv1.Machine
+	// replacements is the set of ids of the slots' upcoming machines.
 	replacements map[string]bool
-	peers        int
-	// stale are the slots to be planned, and unsettled those that are not [planner.calm].
-	stale, unsettled []*slot
-	// needsAll is set if the decisions for the whole pool depend on calm slots too, as during a first wave.
+	// peers counts the holders that probe other machines.
+	peers int
+	// stale are the slots that must be planned again.
+	stale []*slot
+	// unsettled are the slots that pool-wide decisions cannot skip: see [planner.isIdle].
+	unsettled []*slot
+	// needsAll is set if the decisions for the whole pool depend on idle slots too, as during a first wave.
 	needsAll bool
-	// ending is set if that is only because the rollout [poolState.mayEnd].
+	// ending is set if needsAll is set only because the rollout may be about to finish: see [poolState.mayEnd].
 	ending bool
 	// active is set if the pool must be planned even if no slot is stale.
 	active bool
-	// wake is when the decisions for the whole pool change by themselves. No slot's plan does before slotsWake.
-	wake, slotsWake time.Time
+	// wake is when a timer next affects the pool-wide decisions.
+	wake time.Time
+	// slotsWake is a lower bound of the time at which a timer next affects any slot.
+	slotsWake time.Time
 
 	resizing
 	round
@@ -60,21 +66,27 @@ type round struct {
 	leaving int
 	// leavers are scaled-away machines that keep running until the remaining members are reconfigured.
 	leavers []*provisionrv1.Machine
-	// watched holds until when machines are watched, by id. firstWave and tried are made on demand.
-	watched          map[string]time.Time
-	firstWave, tried *bool
-	// upgrading is set while old agents are being upgraded, and none has failed to be.
+	// watchedUntil has the end of each canary machine's observation period, by ID.
+	watchedUntil map[string]time.Time
+	// firstWave caches whether the rollout is in its first wave.
+	firstWave *bool
+	// tried caches anyTried.
+	tried *bool
+	// upgrading is set while old agents are being upgraded and no upgrade has failed.
 	upgrading bool
-	// served caches hasServer, and lasting hasLastingServer.
-	served, lasting *bool
-	// room caches hasRoom. crowded is the first slot that cannot move for lack of it.
-	room    map[roomKey]bool
+	// served caches hasServingMachine.
+	served *bool
+	// lasting caches hasLastingServer.
+	lasting *bool
+	// room caches hasRoom.
+	room map[roomKey]bool
+	// crowded is the first slot that cannot move for lack of room.
 	crowded *slot
 	// lost holds the machines that are out of service and queued for replacement.
-	lost []candidate
+	lost []lostMachine
 }
 
-type candidate struct {
+type lostMachine struct {
 	machine *provisionrv1.Machine
 	why     string
 	since   time.Time
@@ -89,7 +101,7 @@ func newPoolState(s *state.Snapshot, name string) *poolState {
 		slots: map[uint32]*slot{}, holders: map[string]*provisionrv1.Machine{}, replacements: map[string]bool{},
 	}
 	ps.carry = s.LastCarry(name)
-	ps.needsAll = pool != nil && (underWay(ps.rollout) || pool.GetSpec().GetJobs() != nil)
+	ps.needsAll = pool != nil && (rolloutInProgress(ps.rollout) || pool.GetSpec().GetJobs() != nil)
 	for row := range s.SlotsOf(name) {
 		slot := ps.markIndex(row.GetIndex())
 		if slot.row, slot.readFrom = row, s; slot.member {
@@ -113,17 +125,17 @@ func (ps *poolState) anySlot(meets func(poolview.Slot) bool) bool {
 	return false
 }
 
-// change updates a slot of the view with what the state does not show yet.
-func (ps *poolState) change(index uint32, edit func(*poolview.Slot)) {
+// editSlotView edits a slot of ps.view, so that the rest of this plan sees a decision that is not committed yet.
+func (ps *poolState) editSlotView(index uint32, edit func(*poolview.Slot)) {
 	s := ps.view.Slot(index)
 	edit(&s)
 	ps.view.Set(s)
-	ps.slots[index].restless = true // The next plan takes the edit back.
+	ps.slots[index].staysStale = true // The next plan takes the edit back.
 }
 
 // countReplacement notes that a slot's machine is being exchanged.
 func (ps *poolState) countReplacement(index uint32) {
-	ps.change(index, func(s *poolview.Slot) { s.Replacing = true })
+	ps.editSlotView(index, func(s *poolview.Slot) { s.Replacing = true })
 }
 
 // poolAt returns the pool as it was at a generation.
@@ -137,41 +149,46 @@ func (ps *poolState) poolAt(p *planner, generation uint64) *provisionrv1.Pool {
 	return ps.past[generation]
 }
 
-// poolFor returns the pool at the machine's target generation.
-func (ps *poolState) poolFor(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
+// targetPool returns the pool at the machine's target generation.
+func (ps *poolState) targetPool(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
 	return ps.poolAt(p, state.Wanted(ps.pool, m))
 }
 
-// poolOn returns the pool at the machine's [state.Snapshot.GenerationOn].
-func (ps *poolState) poolOn(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
-	return ps.poolAt(p, p.Snapshot.GenerationOn(ps.poolFor(p, m), m))
+// activePool returns the pool at the generation against which the machine's proofs are evaluated, which may be older than its target. See
+// [state.Snapshot.GenerationOn].
+func (ps *poolState) activePool(p *planner, m *provisionrv1.Machine) *provisionrv1.Pool {
+	return ps.poolAt(p, p.Snapshot.GenerationOn(ps.targetPool(p, m), m))
 }
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
 func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
+	// Skip a slot that is scaled away, is waiting for its replacement in another place, or cannot be replaced yet.
 	if s := ps.slots[m.GetSpec().GetIndex()]; !s.member || s.awaitsReplacement(m) || s.mustStay() {
 		return
 	}
-	// A machine that serves is replaced in a turn. A stopped rollout grants none, and a person may be replacing it to mend just that.
+	// A serving machine is normally replaced by the rollout. The exception is a replacement that an operator requested while the
+	// rollout is halted or paused, because it may be meant to fix the cause.
 	stopped := ps.rollout.Halted != "" || ps.rollout.Paused != ""
 	if requested := m.GetStatus().GetReplace() != ""; poolview.Mismatched(m) && !(requested && stopped) {
 		return
 	}
-	if why := p.outdated(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.spared(m) && !p.awaitsInstallCheck(ps, m) {
-		ps.lost = append(ps.lost, candidate{m, why, m.GetStatus().GetSince().AsTime()})
+	// awaitsInstallCheck comes last because it also plans the check.
+	if why := p.outdatedReason(ps, m); why != "" && !ps.withholdsReplacement(m) && !p.inMaintenanceOrGrace(m) && !p.awaitsInstallCheck(ps, m) {
+		ps.lost = append(ps.lost, lostMachine{m, why, m.GetStatus().GetSince().AsTime()})
 	}
 }
 
-// spend plans as many replacements and changes as the budget allows, longest-lost machines first. A machine whose replacement is
+// spendBudget plans as many replacements and changes as the budget allows, longest-lost machines first. A machine whose replacement is
 // already coming up waits for it, unless it is unreachable: then it hands over immediately.
-func (ps *poolState) spend(p *planner) {
-	slices.SortStableFunc(ps.lost, func(x, y candidate) int {
+func (ps *poolState) spendBudget(p *planner) {
+	slices.SortStableFunc(ps.lost, func(x, y lostMachine) int {
 		return cmp.Or(x.since.Compare(y.since), cmp.Compare(x.machine.GetSpec().GetIndex(), y.machine.GetSpec().GetIndex()))
 	})
 	ps.planReplacements(p)
-	held := 0
+	postponed := 0
 	for _, c := range ps.provableFirst(ps.lost) {
 		s := ps.slots[c.machine.GetSpec().GetIndex()]
+		// A replacement is already starting, and needs no copy of this machine's disks.
 		if s.replacement != nil && s.replacementViable() && !s.copying() {
 			if c.machine.GetStatus().GetPhase() == unreachable {
 				p.handOver(s, c.why)
@@ -179,7 +196,7 @@ func (ps *poolState) spend(p *planner) {
 			continue
 		}
 		if !ps.view.Budget.MayReplace() {
-			held++
+			postponed++
 			continue
 		}
 		ps.countReplacement(c.machine.GetSpec().GetIndex())
@@ -189,7 +206,7 @@ func (ps *poolState) spend(p *planner) {
 		}
 		p.move(c.machine, to, "replaced: "+c.why, time.Time{})
 	}
-	if held > 0 {
+	if postponed > 0 {
 		p.warn("RepairHeld", ps.name, nil, fmt.Sprintf(
 			"more machines must be replaced than safety.maxUnavailable (%d) allows at once: the others wait", ps.safety.maxUnavailable))
 	}

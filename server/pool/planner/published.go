@@ -7,16 +7,23 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// judgeEndpoint returns what the proof of a published port means for a machine, with the objection unless that is proven. Any other
-// proof gives proven. A port counts only against a generation that the machine has yet to prove, and whose revision lists the port:
+// judgeEndpoint decides how a problem with a published port (an entry of spec.endpoints) affects machine m. proof is the agent's report
+// of the addresses on which the port listens. The result is one of:
 //
-//	it is on wrong addresses, on a new machine           refuted: the machine does not enter service
-//	it was open, and is now on wrong addresses           refuted: the rollout halts, and the machine leaves service
-//	it was not known to be open, and is on wrong ones    unmet: the rollout halts, and the machine stays
-//	it was open, and now nothing listens                 unmet, since it may open later; the rollout halts at its deadline
+//   - refuted, which keeps m out of service and halts a rollout. The port listens on the wrong addresses, such as only on loopback, and
+//     either m is new or the port was open before the change.
+//
+//   - unmet, which halts a rollout but leaves m in service. Either a port that was not known to be open listens on the wrong addresses,
+//     or nothing listens on a port that was open. In the second case the rollout halts only at its deadline, because the port may open
+//     later.
+//
+//   - proven, with a nil failure, in all other cases, including proofs that are not about ports.
+//
+// Only a change can fail in this way: m must not yet have been verified on this generation (version) of the pool, and the generation's
+// stored revision must list the port as enforced or open.
 func (p *planner) judgeEndpoint(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) (verdict, *provisionrv1.Failure) {
-	name, had := proof.GetAssumption(), m.GetStatus().GetProvenGeneration()
-	if !state.IsEndpoint(name) || proof.GetHolds() || had == pool.GetMetadata().GetGeneration() {
+	name, provenGeneration := proof.GetAssumption(), m.GetStatus().GetProvenGeneration()
+	if !state.IsEndpoint(name) || proof.GetHolds() || provenGeneration == pool.GetMetadata().GetGeneration() {
 		return proven, nil
 	}
 	revision := p.Snapshot.CurrentRevision(pool)
@@ -24,7 +31,9 @@ func (p *planner) judgeEndpoint(pool *provisionrv1.Pool, m *provisionrv1.Machine
 	if proof.GetFailure() != nil && slices.Contains(revision.GetEnforcedEndpoints(), name) {
 		f := state.ShallowCopy(proof.GetFailure())
 		f.Kind, f.Since = provisionrv1.FailureKind_FAILURE_KIND_PROOF, proof.GetAt()
-		if !state.Served(m) || wasOpen && state.Publishes(p.Snapshot.Revision(revision.GetPool(), had).GetSpec(), name) {
+		// Keep the machine out of service if it has never been ready (Served), or if the change broke a port that was open and that its
+		// last proven generation published too.
+		if !state.Served(m) || wasOpen && state.Publishes(p.Snapshot.Revision(revision.GetPool(), provenGeneration).GetSpec(), name) {
 			return refuted, f
 		}
 		return unmet, f

@@ -11,15 +11,18 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// CompareListing returns what a provider's list, which began after the latest restore, adds to the state. It returns nil if that is nothing.
+// CompareListing compares a provider's list of instances with a state that was restored from a snapshot. It returns a command that
+// records the instances that the state does not know and the machines that have disappeared, or nil if there is nothing new to record.
+// The list must have been started after the latest restore.
 func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.RecordListing {
-	if !l.Known || s.LastRestore() == nil || !restored.CanList(s, provider) {
+	if !l.Complete || s.LastRestore() == nil || !restored.CanList(s, provider) {
 		return nil
 	}
 	c := &raftlogv1.RecordListing{Restore: s.RestoreID(), Provider: provider, Gone: goneSinceSnapshot(s, provider, l)}
-	news := !s.ListedSinceRestore(provider) || len(c.Gone) > 0
+	changed := !s.ListedSinceRestore(provider) || len(c.Gone) > 0
 	for id, instance := range l.Instances {
 		known := s.UnknownInstance(id)
+		// Skip an instance that the state accounts for, or that is already recorded as unknown at another provider.
 		if !s.Unaccounted(id) || known != nil && known.GetProvider() != provider {
 			continue
 		}
@@ -27,42 +30,47 @@ func CompareListing(s *state.Snapshot, provider string, l Listing) *raftlogv1.Re
 		if instance.Address.IsValid() {
 			u.Address = instance.Address.Unmap().String()
 		}
-		c.Unknown, news = append(c.Unknown, u), news || known == nil || known.GetAddress() != u.Address
+		c.Unknown = append(c.Unknown, u)
+		changed = changed || known == nil || known.GetAddress() != u.Address
 	}
+	// An unknown instance that has disappeared from the list is a change too.
 	for _, u := range s.LastRestore().GetUnknown() {
 		_, listed := l.Instances[u.GetId()]
-		news = news || u.GetProvider() == provider && !listed
+		changed = changed || u.GetProvider() == provider && !listed
 	}
-	if !news {
+	if !changed {
 		return nil
 	}
 	slices.SortFunc(c.Unknown, func(a, b *provisionrv1.UnknownInstance) int { return cmp.Compare(a.GetId(), b.GetId()) })
 	return c
 }
 
-// goneSinceSnapshot returns the restored machines that a complete list lacks. Once the cluster has resumed, repairs deal with them.
+// goneSinceSnapshot returns the IDs of the machines that are in the restored state but missing from the provider's list. It returns nil
+// once the cluster has resumed after the restore, because ordinary repairs then handle missing machines.
 func goneSinceSnapshot(s *state.Snapshot, provider string, l Listing) (ids []string) {
 	if !s.Recovering() {
 		return nil
 	}
 	for m := range s.Machines() {
 		id, status, slot := m.GetMetadata().GetName(), m.GetStatus(), s.Slot(m.GetSpec().GetSlot())
+		// Compared means that the machine's agent has connected since the restore.
 		if _, listed := l.Instances[id]; listed || m.GetSpec().GetProvider() != provider || !LiveRecord(m) || s.Compared(m) {
 			continue
 		}
-		settled := status.GetProviderId() != "" && !l.Started.Before(status.GetLaunchedAt().AsTime().Add(l.Capabilities.SettleWindow))
-		// Its replacement would take over, and only that machine's receipt can show that it has all the data.
+		shouldBeListed := status.GetProviderId() != "" && !l.Started.Before(status.GetLaunchedAt().AsTime().Add(l.Capabilities.SettleWindow))
+		// Recording m as gone would give its slot to its replacement (the heir). That is safe only once the replacement's receipt, a
+		// signed record that its agent presents after a restore, shows that it has all the data.
 		hasReplacement := slot.GetHolder() == id && slot.GetHeir() != ""
-		if settled && !hasReplacement {
+		if shouldBeListed && !hasReplacement {
 			ids = append(ids, id)
 		}
 	}
 	return ids
 }
 
-// planAhead keeps a machine in service whose agent has returned with a newer configuration than the restored state has, and reports
-// whether it is one. Its proofs are about that configuration, so they cannot be judged by its pool's.
-func (p *planner) planAhead(m *provisionrv1.Machine) bool {
+// planAheadOfRestore reports whether m's agent has reconnected with a newer configuration than the restored state has, and keeps such a machine
+// in service. Its proofs concern the newer configuration, so they cannot be evaluated against the restored pool.
+func (p *planner) planAheadOfRestore(m *provisionrv1.Machine) bool {
 	if !p.Snapshot.Ahead(m) || !p.Presence[m.GetMetadata().GetName()].Connected {
 		return false
 	}

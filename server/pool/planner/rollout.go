@@ -17,14 +17,15 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// planRollout turns the steps that package rollout plans for the pool into actions.
+// planRollout runs package rollout on the pool and converts its steps to actions. That package decides which machines get the newest
+// generation next, and which machine gets a turn, the permission to interrupt its services.
 func (ps *poolState) planRollout(p *planner) {
 	input := ps.rolloutInput(p)
 	plan := input.Plan(p.now)
-	p.due(plan.Wake)
+	p.due(plan.Wake) // Schedules the next plan.
 	name, generation := ps.name, ps.pool.GetMetadata().GetGeneration()
-	if plan.Held != "" {
-		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Held)
+	if plan.Warning != "" {
+		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Warning)
 	}
 	ps.publishWait(p, plan.Wait)
 	steer := func(s *raftlogv1.SteerRollout) {
@@ -49,24 +50,26 @@ func (ps *poolState) planRollout(p *planner) {
 			steer(&raftlogv1.SteerRollout{Members: &s.Members})
 		case rollout.Done:
 			steer(&raftlogv1.SteerRollout{Done: true})
-		case rollout.Ask:
-			p.add(Action{Op: Examine, Pool: name})
+		case rollout.RunChecks:
+			p.add(Action{Op: RunChecks, Pool: name})
 		}
 	}
-	p.planStages(ps, input.Slots)
+	p.planTurnStages(ps, input.Slots)
 }
 
-// rewordAfter is the least time before a wait is published again only because its words have changed.
-const rewordAfter = 10 * time.Second
+// waitMessageInterval is the minimum interval between updates of a rollout's wait reason if only the message has changed.
+const waitMessageInterval = 10 * time.Second
 
-// publishWait plans to store why the pool's rollout is held back, so that every server can say so. wait may be nil.
+// publishWait plans to store why the pool's rollout is waiting, so that every server can report it. wait may be nil.
 func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 	name, before := ps.name, ps.pool.GetRollout().GetWait()
 	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
-	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(rewordAfter))) {
+	// Store nothing if the cluster's feature level is too old for it, if nothing has changed, or if only the message has changed and
+	// the last update is recent.
+	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(waitMessageInterval))) {
 		return
 	}
-	p.add(Action{Op: Publish, Pool: name, Steer: &raftlogv1.SteerRollout{
+	p.add(Action{Op: PublishWait, Pool: name, Steer: &raftlogv1.SteerRollout{
 		Pool: name, Generation: ps.pool.GetMetadata().GetGeneration(), Wait: cmp.Or(wait, &provisionrv1.RolloutWait{}),
 	}})
 }
@@ -74,6 +77,8 @@ func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 // interrupt starts a machine's turn: a replacement, a reboot or a change in place.
 func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	m := p.Snapshot.Machine(s.Machine)
+	// Leave alone a machine that has a newer configuration than the restored state (Ahead). A replacement waits for the machine's last
+	// backup, which awaitsBackupBeforeTurn also plans.
 	if p.Snapshot.Ahead(m) || s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m) {
 		return
 	}
@@ -89,9 +94,10 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	case rollout.Reboot:
 		a := Action{
 			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
-			Deadline: p.now.Add(RebootDeadline), Later: p.hasTurns,
+			Deadline: p.now.Add(RebootDeadline), AfterDrain: p.hasTurns,
 		}
-		if a.Later {
+		// The agent is asked to reboot only after the machine has drained, so the deadline must cover the drain too.
+		if a.AfterDrain {
 			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(ps.pool.GetSpec().GetRollout()))
 		}
 		p.add(a)
@@ -104,7 +110,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	c := ps.rollout
 	c.Leaving, c.Health = ps.leaving, p.Health[c.Name]
-	c.Done = c.Done || !p.hasTurns || !ps.needsAll // Some of the slots cannot show that a rollout has ended.
+	c.Done = c.Done || !p.hasTurns || !ps.needsAll // Completion cannot be decided from a subset of the slots.
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
 	c.Slots = slices.Grow(c.Slots[:0], len(ps.considered))
 	for _, s := range ps.considered {
@@ -112,16 +118,17 @@ func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 			continue
 		}
 		if s.stale {
-			p.planning(s, func() {
+			p.withinSlot(s, func() {
 				s.rollout = ps.rolloutSlot(p, ps.view.Slot(s.index), proven)
 				ps.describeMove(p, s, &s.rollout)
 			})
 		}
 		c.Slots = append(c.Slots, s.rollout)
 	}
-	ps.blameRoom(p, c.Slots)
+	ps.reportMoveWithoutRoom(p, c.Slots)
 	ps.rollout.Slots = c.Slots
 	for _, m := range ps.leavers {
+		// Report a scaled-away machine that has not finished draining.
 		if done, _ := p.drained(ps, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
 			c.Leaver = m.GetSpec().GetSlot()
 		}
@@ -129,22 +136,33 @@ func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	return c
 }
 
-// generationOf returns the generation for a slot's next machine. That is the settled one, unless the previous machine already had
-// the newest, or failed to come up with the settled one, which the newest may fix. A pause and a missing approval hold that attempt
-// too, unless the settled generation is itself unproven.
+// generationOf returns the generation with which a slot's next machine is created. That is normally the settled generation, which
+// applies to all machines outside the early waves. It is the newest one if the slot's previous machine already had it, or failed to
+// come up with the settled one.
+//
+// For example, while generation 5 is tried on web-1, a lost web-3 is recreated with generation 4. If that machine fails to boot, the
+// next one gets generation 5, which may be the fix. A pause or a missing approval prevents this attempt, unless generation 4 was never
+// proven.
 func (ps *poolState) generationOf(p *planner, index uint32) uint64 {
 	r := ps.rollout
-	fails := func(index uint32) bool { return ps.slots[index].failures(r.Settled) > 0 }
+	fails := func(index uint32) bool { return ps.slots[index].failedLaunches(r.Settled) > 0 }
+	// The empty cases choose the settled generation.
 	switch {
+	// The newest generation is already released to the whole pool.
 	case r.Settled == r.Generation:
+	// The settled generation would start the slot without its data, or put the data where the newest cannot use it.
 	case replace.NeedsNewest(p.Snapshot, ps.poolAt(p, r.Generation), ps.poolAt(p, r.Settled), index):
 		return r.Generation
+	// The newest generation has failed, so it must not spread.
 	case r.Halted != "":
+	// The slot already had the newest generation, or fails to launch with a settled generation that was never proven.
 	case ps.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
 		return r.Generation
+	// No launch with the settled generation has failed in this slot, or a pause forbids trying the newest.
 	case !fails(index), r.Paused != "":
 	case !r.NeedsApproval():
 		return r.Generation
+	// The rollout needs an approval to go beyond its first wave, but no machine has been in that wave yet.
 	case !ps.anyTried():
 		// The first of the failing slots stands in for the first wave.
 		if !ps.anySlot(func(s poolview.Slot) bool { return s.Index < index && s.Member && !s.Ready && fails(s.Index) }) {
@@ -162,7 +180,8 @@ func (ps *poolState) anyTried() bool {
 	return *ps.tried
 }
 
-// withholdsReplacement reports whether a pause or a halt keeps a machine that its pending change would replace, even while it fails.
+// withholdsReplacement reports whether a paused or halted rollout prevents m from being replaced for the pending change, even if m
+// fails.
 func (ps *poolState) withholdsReplacement(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetReplace() == "" && ps.rollout.Withholds(ps.view.Slot(m.GetSpec().GetIndex()))
 }
@@ -172,7 +191,8 @@ func (ps *poolState) allUpToDate(p *planner) bool {
 	return !slices.ContainsFunc(ps.rolloutInput(p).Slots, func(s rollout.Slot) bool { return !s.AtRest || s.Turn != nil })
 }
 
-// rolloutSlot adds what only the leader knows to a slot of the view. proven is the last generation that was proven on all machines.
+// rolloutSlot returns the description of a slot for package rollout. It combines view, which is derived from the stored state, with
+// this leader's observations. proven is the last generation that was proven on all machines.
 func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) rollout.Slot {
 	out, m := rollout.Slot{Slot: view}, view.Holder
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
@@ -181,13 +201,14 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 		out.Wanted, out.Proven, out.Turn, out.Failure, out.Down = ps.generationOf(p, view.Index), 0, nil, nil, false
 		return out
 	}
-	s, known, settled := ps.slots[view.Index], p.recall(id), p.settled(m)
+	s, known, converged := ps.slots[view.Index], p.memoryOf(id), p.connectedAndConverged(m)
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
-	out.Released, out.Unapproved = known.Released, cmp.Or(s.unapproved, s.uninstallable)
-	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watched[id]
+	out.MaintenanceEnded, out.ReplacementBlocked = known.MaintenanceEnded, cmp.Or(s.unapproved, s.uninstallable)
+	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watchedUntil[id]
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}
+	// Settles means that a workflow run has finished with the machine, whose turn may end once it is healthy.
 	if w, ok := p.works[id]; ok && w.Settles {
 		// Check results from before the workflow step ended are stale.
 		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
@@ -196,38 +217,42 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 		out.Proven = out.Wanted // This feature level does not record proven generations.
 	}
 	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
-	if !settled && (!p.hasTurns || out.IgnoresTurns) {
+	if !converged && (!p.hasTurns || out.IgnoresTurns) {
 		out.Ready = false // An agent that predates turns may interrupt its service whenever it converges.
 	}
 	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
 	var want rollout.Want
 	if out.Ready || status.GetPhase() == degraded {
-		want = ps.want(p, s)
+		want = ps.neededInterruption(p, s)
 	}
+	// p.busy marks the machines for which this plan already has an action. out.Busy, in contrast, is about a worker's job.
 	if !p.busy[id] {
 		out.Want = want
 	}
 	out.Busy = state.MayBeBusy(m) || p.awaitsSurvey(ps, m, out.Want.Kind)
-	pending := p.busy[id] || p.behind(ps, m) || out.Want.Kind != rollout.Nothing || status.GetReboot() != nil
+	pending := p.busy[id] || p.hasUnprovenGeneration(ps, m) || out.Want.Kind != rollout.Nothing || status.GetReboot() != nil
 	pending = pending || p.Snapshot.RunHold(m) != nil // The turn lasts until the undo that follows a failure.
-	// One that serves although it fails with a halted change must not keep the turn from a run for ever.
+	// If a halted change fails on a machine that still serves, its turn must end anyway, or it would block the workflow run for ever.
 	yields := p.works[id].Settles && ps.rollout.Halted != "" && out.Failure != nil
-	out.AtRest = view.Ready && (settled && !pending || yields)
-	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.didWhatItCan(m)
-	if s.outdated != "" && s.failures(out.Wanted) == 0 {
+	out.AtRest = view.Ready && (converged && !pending || yields)
+	// A machine that differs from its manifest but still serves (Mismatched) is never AtRest. Finished lets its turn end anyway.
+	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.finishedAttempt(m)
+	if s.outdated != "" && s.failedLaunches(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
-		out.Behind = p.recall(s.replacement.GetMetadata().GetName()).BehindSince
-	} else if !out.AtRest && want.Kind == rollout.Nothing { // Nor is waiting for a turn.
-		out.Behind = known.BehindSince
+		out.BehindSince = p.memoryOf(s.replacement.GetMetadata().GetName()).BehindSince
+	} else if !out.AtRest && want.Kind == rollout.Nothing { // Waiting for a turn is not a failure either.
+		out.BehindSince = known.BehindSince
 	}
 	return out
 }
 
-// watching reports whether a machine that has proven its target generation must stay so for a while before that is recorded: it belongs
-// to a first wave and has started a service, which may yet crash.
-func (ps *poolState) watching(p *planner, m *provisionrv1.Machine) bool {
+// stillWatched reports whether a canary machine is still under observation. A machine in the first wave of a rollout that has restarted
+// a service must stay healthy for a while before the generation is recorded as proven on it, because the service may yet crash.
+func (ps *poolState) stillWatched(p *planner, m *provisionrv1.Machine) bool {
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
-	known := p.recall(id)
+	known := p.memoryOf(id)
+	// There is nothing to watch if no service has restarted since the last proven generation, or if a user let the machine apply the
+	// change without a turn (AtOnce).
 	if known.RestartedFor <= m.GetStatus().GetProvenGeneration() || state.AtOnce(ps.pool, m) {
 		return false
 	}
@@ -244,36 +269,41 @@ func (ps *poolState) watching(p *planner, m *provisionrv1.Machine) bool {
 	if !*ps.firstWave || p.due(until) {
 		return false
 	}
-	ps.watched[id] = until
+	ps.watchedUntil[id] = until
 	return true
 }
 
-// want returns the interruption that a slot's machine needs, if any.
-func (ps *poolState) want(p *planner, s *slot) rollout.Want {
+// neededInterruption returns the interruption that a slot's machine needs, if any.
+func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	m := s.holder
 	status := m.GetStatus()
+	// A workflow wants to replace the machine, but a new machine could not install the pool's packages.
 	if s.uninstallable != nil && p.works[m.GetMetadata().GetName()].Action == "replace" {
 		return rollout.Want{}
 	}
-	if status.GetHold() != nil || ps.upgrading && ps.upgradesFirst(p, m) {
+	// The machine is on hold, or its agent must be upgraded before a workflow step can run.
+	if status.GetHold() != nil || ps.upgrading && ps.stepAwaitsAgentUpgrade(p, m) {
 		return rollout.Want{}
 	}
+	// An unfinished workflow step takes precedence over the pool's own changes.
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
-		want := wantOf(w, m)
+		want := interruptionForStep(w, m)
 		if want.Kind == rollout.Replace && p.awaitsLock(ps, m) {
 			return rollout.Want{}
 		}
-		// Only a report on the present state shows what the agent has put off.
-		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || ps.rollout.Failed == m.GetSpec().GetSlot()
-		want.PassesHalt = known && !rollout.HaltKeeps(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
+		// The agent's list of postponed restarts is reliable only if it has reported on the current desired state.
+		known := status.GetAgent().GetDesiredHash() == s.desiredHash(p.View) || ps.rollout.FailedSlot == m.GetSpec().GetSlot()
+		want.PassesHalt = known && !rollout.HaltBlocksWorkflow(p.Snapshot, m, state.MachineSteps(w.Run, w.Step))
 		return want
 	}
+	// A workflow run still has the machine's turn, or the machine serves and the new package versions are not resolved yet.
 	if p.Snapshot.RunHold(m) != nil || poolview.Works(m) && p.awaitsLock(ps, m) {
 		return rollout.Want{}
 	}
-	if r := ps.rollout; r.Halted != "" && r.Failed != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
+	if r := ps.rollout; r.Halted != "" && r.FailedSlot != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
 		return rollout.Want{} // A run's turn must not pass to the halted replacement.
 	}
+	// cleared means that a replacement in another place waits only for this machine's turn.
 	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
 		return s.moveTurn()
 	}
@@ -284,17 +314,18 @@ func (ps *poolState) want(p *planner, s *slot) rollout.Want {
 		}
 		return rollout.Want{Kind: rollout.Replace, Reason: s.Why}
 	}
+	// The agent has postponed disruptive changes, such as restarts, until it gets a turn.
 	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
 		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
 	}
-	if why := ps.mustReboot(p, m); why != "" {
+	if why := ps.rebootReason(p, m); why != "" {
 		return rollout.Want{Kind: rollout.Reboot, Reason: why}
 	}
 	return rollout.Want{}
 }
 
-// wantOf returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.
-func wantOf(w state.Work, m *provisionrv1.Machine) rollout.Want {
+// interruptionForStep returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.
+func interruptionForStep(w state.Work, m *provisionrv1.Machine) rollout.Want {
 	reason := fmt.Sprintf("step %s of run %s", w.Step.GetName(), w.Run.GetMetadata().GetName())
 	switch {
 	case w.Action == "reboot" && w.Machine.GetBootId() == m.GetStatus().GetAgent().GetBootId():

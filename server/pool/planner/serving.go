@@ -6,9 +6,10 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// diagnoseDegraded returns what is wrong with a machine that fails a proof, and whether it stays in service.
-func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, objection *provisionrv1.Failure) diagnosis {
-	d := p.diagnose(ps, m, objection)
+// diagnoseDegraded returns the problems of a degraded machine, and whether it stays in service. A machine is degraded if one of its
+// proofs fails. A proof is the result of a check, run by the machine's own agent or by a peer in its pool (the proof's observer).
+func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, proofFailure *provisionrv1.Failure) diagnosis {
+	d := p.diagnose(ps, m, proofFailure)
 	d.stillServes = p.stillServes(ps, m)
 	return d
 }
@@ -26,20 +27,24 @@ func (p *planner) stillServes(ps *poolState, m *provisionrv1.Machine) bool {
 
 // ownProofsShowService reports whether a machine was proven once, and its services and checks give no reason to keep clients from it.
 func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) bool {
+	// A degraded machine stays in service only if the cluster's feature level supports that, it has been ready before (Served), and it
+	// has not stopped its services for a move (Standby).
 	if p.Snapshot.FeatureLevel() < state.LevelServing || !state.Served(m) || m.GetStatus().GetStandby() != nil {
 		return false
 	}
-	id, pool := m.GetMetadata().GetName(), ps.poolOn(p, m)
+	id, pool := m.GetMetadata().GetName(), ps.activePool(p, m)
 	for proof := range p.Snapshot.Proofs(id) {
 		switch name := proof.GetAssumption(); {
 		case proof.GetObserver() == id && state.IsEndpoint(name):
 			if v, _ := p.judgeEndpoint(pool, m, proof); v == refuted {
 				return false
 			}
+		// Of the other proofs, only the machine's own proofs about its services and checks matter.
 		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
+		// Clients notice nothing, or the check was added or changed since the machine was last proven.
 		case showsService(proof), p.isNewCheck(pool, m, proof):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):
-			// Not knowing takes no machine out of service, and brings none back.
+			// A check that cannot be run neither removes a machine from service nor returns it.
 		default:
 			return false
 		}
@@ -47,12 +52,13 @@ func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) b
 	return true
 }
 
-// showsService reports whether a proof holds, or fails in a way that clients do not notice.
+// showsService reports whether a proof passes, or fails in a way that clients do not notice.
 func showsService(proof *provisionrv1.Proof) bool {
 	return proof.GetStillServes() || poolview.Objection(proof, nil) == nil
 }
 
-// cutOffFromPeers reports whether no peer reaches a machine's allowed port, and a peer that is itself reachable says so.
+// cutOffFromPeers reports whether m is isolated: no peer can connect to it through its firewall, and at least one peer that fails to
+// connect is itself reachable. The empty cases ignore failures with a harmless explanation, such as a firewall change in progress.
 func (p *planner) cutOffFromPeers(ps *poolState, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
 	if p.reachedByPeer(id) {
@@ -62,10 +68,12 @@ func (p *planner) cutOffFromPeers(ps *poolState, m *provisionrv1.Machine) bool {
 		if !p.isProbeByLivePeer(proof) || proof.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED {
 			continue
 		}
-		ps.slots[m.GetSpec().GetIndex()].restless = true // The answer depends on the proofs about another machine.
-		switch o := (opinion{proof.GetObserver(), poolview.Objection(proof, nil)}); {
-		case p.expectsOtherRules(proof, m), p.predatesRules(m, o.bad), p.missedAgent(id, o.bad):
+		ps.slots[m.GetSpec().GetIndex()].staysStale = true // The answer depends on the proofs about another machine.
+		switch o := (peerReport{proof.GetObserver(), poolview.Objection(proof, nil)}); {
+		case p.expectsOtherRules(proof, m), p.predatesRules(m, o.failure), p.missedAgent(id, o.failure):
+		// The peer may only be overloaded, which does not take a serving machine out of service.
 		case poolview.Serves(m) && p.mayBeOverloaded(o):
+		// Others can reach the peer, so the fault is m's.
 		case p.reachedByPeer(o.observer):
 			return true
 		}
@@ -83,11 +91,11 @@ func (p *planner) reachedByPeer(id string) bool {
 }
 
 func (p *planner) isProbeByLivePeer(proof *provisionrv1.Proof) bool {
-	return proof.GetAssumption() == "peer.firewall" && p.live(p.current.holders[proof.GetObserver()])
+	return proof.GetAssumption() == "peer.firewall" && p.probesPeers(p.current.holders[proof.GetObserver()])
 }
 
-// didWhatItCan reports whether an agent has run its current desired state and repeated its proofs since, even if a step failed.
-func (p *planner) didWhatItCan(m *provisionrv1.Machine) bool {
+// finishedAttempt reports whether an agent has run its current desired state and repeated its proofs since, even if a step failed.
+func (p *planner) finishedAttempt(m *provisionrv1.Machine) bool {
 	id, agent := m.GetMetadata().GetName(), m.GetStatus().GetAgent()
 	hash := p.DesiredHash(id)
 	return p.Presence[id].Connected && agent.GetDesiredHash() == hash && agent.GetProvenHash() == hash

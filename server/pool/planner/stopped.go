@@ -18,7 +18,9 @@ const (
 	warnOfStartsFor = time.Hour
 )
 
-// instanceState returns what the provider says of a machine that it does not list as running, or "" for any other machine.
+// instanceState distinguishes the two ways in which a machine can be down at its provider. It returns InstanceStopped if the provider
+// lists the instance as not running, InstanceUnlisted if the instance is missing from the list, and "" if the machine is not known to
+// be down.
 func (p *planner) instanceState(m *provisionrv1.Machine) string {
 	if !p.stopped(m) {
 		return ""
@@ -32,7 +34,7 @@ func (p *planner) instanceState(m *provisionrv1.Machine) string {
 // endedAsPlanned reports whether a machine that is not running was expected to end.
 func (p *planner) endedAsPlanned(ps *poolState, m *provisionrv1.Machine) bool {
 	if at := m.GetStatus().GetNotice().GetAt(); at != nil {
-		p.due(at.AsTime())
+		p.due(at.AsTime()) // Schedules another plan for the announced time.
 	}
 	return loss.PlannedEnd(ps.pool, m, p.instanceState(m), p.now) != loss.None
 }
@@ -42,10 +44,11 @@ func (p *planner) simulationEnded(m *provisionrv1.Machine) bool {
 	return p.instanceState(m) == findings.InstanceUnlisted && spec.ProviderKind(p.Snapshot.Provider(m.GetSpec().GetProvider())) == "sim"
 }
 
-// surelyDown reports whether more than its agent's silence shows that a machine is down, so that a lost server need not delay its repair.
+// surelyDown reports whether the provider or a port probe confirms that a machine is down. Its repair then need not wait for an
+// unresponsive server to which the agent might be connected.
 func (p *planner) surelyDown(m *provisionrv1.Machine) bool {
 	if p.instanceState(m) == findings.InstanceUnlisted {
-		return p.simulationEnded(m) || p.knockingSinceStop(m).unanswered()
+		return p.simulationEnded(m) || p.probeSinceStop(m).unanswered()
 	}
 	return p.stopped(m)
 }
@@ -55,30 +58,32 @@ func (p *planner) awaitsStart(ps *poolState, m *provisionrv1.Machine) bool {
 	return p.instanceState(m) == findings.InstanceStopped && state.StartsStopped(ps.pool) && state.Served(m) && !p.endedAsPlanned(ps, m)
 }
 
-// repairOfStopped returns the repair of a silent machine that its provider does not list as running.
+// repairOfStopped decides what happens to a machine whose agent is disconnected ("silent") and that its provider does not list as
+// running. If the machine is only switched off and its pool allows it, the machine is started, which preserves its disks, and is
+// replaced only if starting keeps failing. Other machines are replaced at the returned time.
 func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair {
-	r := repair{at: p.patienceEnds(ps, m)}
+	r := repair{at: p.repairDueAt(ps, m)}
 	if hold := m.GetStatus().GetHold(); hold != nil {
-		r.held = findings.HoldLine(m.GetSpec().GetSlot(), hold)
+		r.blockedBy = findings.HoldLine(m.GetSpec().GetSlot(), hold)
 		return r
 	}
 	if p.endedAsPlanned(ps, m) {
 		return r
 	}
-	r.held = p.holdOfStopped(ps, m)
+	r.blockedBy = p.stoppedRepairWaitReason(ps, m)
 	if !p.awaitsStart(ps, m) {
 		r.at = p.withWarningTime(ps, m, r.at)
 		return r
 	}
-	// Starting harms nothing, so an outage does not hold it back: after a power cut, all machines need it.
+	// An outage does not postpone starting, because starting is harmless, and after a power cut all machines need it.
 	r.starts = p.Listings[m.GetSpec().GetProvider()].Capabilities.Start && !p.Snapshot.Paused(ps.pool)
 	r.starts = r.starts && !p.portsAnswer(ps, m) // It may be running on another host, from the same disks.
 	r.at = later(r.at, p.startDeadline(ps, m))
 	return r
 }
 
-// holdOfStopped returns why a stopped or unlisted machine is not replaced, or "".
-func (p *planner) holdOfStopped(ps *poolState, m *provisionrv1.Machine) string {
+// stoppedRepairWaitReason returns why a stopped or unlisted machine is not replaced, or "".
+func (p *planner) stoppedRepairWaitReason(ps *poolState, m *provisionrv1.Machine) string {
 	if run := p.Snapshot.RunWorkingOn(m); run != "" && p.instanceState(m) == findings.InstanceStopped {
 		return fmt.Sprintf("run %s has not finished with it; `provisionr workflow cancel %s` ends that run", run, run)
 	}
@@ -88,16 +93,18 @@ func (p *planner) holdOfStopped(ps *poolState, m *provisionrv1.Machine) string {
 	if p.portsAnswer(ps, m) {
 		return fmt.Sprintf("its address still answers; `provisionr delete machine %s` replaces it anyway", m.GetMetadata().GetName())
 	}
-	return p.repairHold(ps, m, false)
+	return p.repairWaitReason(ps, m, false)
 }
 
-// withWarningTime returns when a machine that is not going to be started is replaced. That is at the given time, unless it has passed
-// without being announced, as during a pause. Then the machine gets another silentAfter.
+// withWarningTime returns when to replace a machine that will not be started. That is normally at. If at has passed without being shown
+// to users, for example during a pause, the machine gets another silentAfter so that they can react.
 func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at time.Time) time.Time {
 	announced, latest := m.GetStatus().GetDeadline(), p.now.Add(ps.safety.silentAfter)
 	switch {
+	// A cluster at an older feature level gets no extra warning time.
 	case !p.storesFailures:
 		return at
+	// Users have already been shown a time that is at most silentAfter away. Do not act before it.
 	case m.GetStatus().GetPhase() == unreachable && announced != nil && !announced.AsTime().After(latest):
 		return later(at, announced.AsTime())
 	case at.After(p.now):
@@ -106,16 +113,18 @@ func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at tim
 	return latest
 }
 
-// startDeadline returns until when a stopped machine may be started. It rests on the machine's record, so it outlasts a leader.
+// startDeadline returns when attempts to start a stopped machine are given up. It is based on the machine's record, so it survives a
+// change of leader.
 func (p *planner) startDeadline(ps *poolState, m *provisionrv1.Machine) time.Time {
 	status, within := m.GetStatus(), ps.safety.startWithin()
+	// No deadline has been announced yet, so the whole period is still ahead.
 	if status.GetPhase() != unreachable || status.GetDeadline() == nil {
 		return p.now.Add(within)
 	}
 	if first := status.GetStart().GetTryingSince(); first != nil {
 		return first.AsTime().Add(within)
 	}
-	return later(status.GetDeadline().AsTime(), p.recall(m.GetMetadata().GetName()).DownSince.Add(within))
+	return later(status.GetDeadline().AsTime(), p.memoryOf(m.GetMetadata().GetName()).DownSince.Add(within))
 }
 
 // planStart plans the next attempt to start a machine if it is due, and reports whether starting has failed for good: an attempt was
@@ -125,9 +134,12 @@ func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (f
 	asked, answered := last.GetSince().AsTime(), last.GetAccepted() || last.GetError() != ""
 	next := asked.Add(Backoff(int(last.GetNumber()), ps.safety.unreachableAfter(), ps.safety.bootDeadline/2))
 	switch {
-	case r.held != "":
+	// The replacement is blocked, so the attempts continue without a deadline.
+	case r.blockedBy != "":
+	// The last attempt was before the deadline. Make another at the deadline at the latest.
 	case asked.Before(r.at):
 		next = times.Earliest(next, r.at)
+	// The provider has responded to an attempt that was made at or after the deadline.
 	case answered:
 		// Even a call that failed may have started the machine, and lists take a while to show that.
 		shownBy := asked.Add(ps.safety.silentAfter + listing.Capabilities.SettleWindow)
@@ -137,10 +149,11 @@ func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (f
 		// If the replacement has to wait for other machines, the attempts go on.
 		failed, next = listing.Started.After(shownBy), shownBy.Add(ps.safety.bootDeadline)
 	}
-	// The status shows the stop first, so that people and runs learn of it.
+	// Wait until the stop is recorded in the machine's status, so that operators and workflows can see it.
 	if !findings.Stopped(m) || !p.due(next) {
 		return failed
 	}
+	// Try again only if the list that shows the machine as stopped is newer than the last attempt.
 	if listing.Started.After(asked) {
 		p.add(Action{Op: Start, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Since: last.GetSince()})
 	}
@@ -160,18 +173,19 @@ func (p *planner) awaitsReportOfBoot(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	wasOff := findings.Stopped(m) || status.GetStart().GetTryingSince() != nil || status.GetRestart().GetAccepted()
 	stale := status.GetAgent().GetReported().AsTime().Before(status.GetSince().AsTime())
-	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].Returned.Add(provingTime))
+	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].ReachableAgainAt.Add(provingTime))
 }
 
-// describeStopped says what happens to a stopped or unlisted machine. loss says what a replacement costs, and pause how to prevent it.
+// describeStopped returns a message that says what will happen to a stopped or unlisted machine. loss describes the data that a
+// replacement destroys, and pause how to prevent that.
 func (p *planner) describeStopped(ps *poolState, m *provisionrv1.Machine, r repair, loss, pause string) string {
 	switch at := state.Moment(r.at); {
-	case r.held != "" && r.starts:
-		return "it is being started, and is not replaced for now: " + r.held
-	case r.held != "" && p.awaitsStart(ps, m):
-		return "it is neither started nor replaced for now: " + r.held
-	case r.held != "":
-		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.held, loss)
+	case r.blockedBy != "" && r.starts:
+		return "it is being started, and is not replaced for now: " + r.blockedBy
+	case r.blockedBy != "" && p.awaitsStart(ps, m):
+		return "it is neither started nor replaced for now: " + r.blockedBy
+	case r.blockedBy != "":
+		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.blockedBy, loss)
 	case r.starts:
 		return fmt.Sprintf("it is being started; if it still does not start at %s, it is replaced and %s; %s", at, loss, pause)
 	case p.awaitsStart(ps, m):

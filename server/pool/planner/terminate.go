@@ -11,29 +11,35 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// terminate repeats the Terminate call until the machine is absent from a complete list. That list must have started after the call,
-// and after the last moment at which a launch could still take effect.
+// terminate repeats the Terminate call until the machine is absent from a complete list of instances, and then marks it gone. The list
+// must have started after the call, and after the last moment at which a launch could still take effect.
+//
+// For example, if a launch call timed out at 3:00 and the provider's lists may lag by a minute, only a list that started at 3:01 or
+// later proves that the call created no instance.
 func (p *planner) terminate(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
+	// No launch was ever committed, so there can be no instance.
 	if status.GetLaunch() == nil {
 		p.move(m, gone, status.GetReason(), time.Time{})
 		return
 	}
 	listing := p.Listings[m.GetSpec().GetProvider()]
-	if !listing.Known {
+	if !listing.Complete {
 		p.showProviderOutage(m)
 		return
 	}
-	if p.hasRequests(m) {
+	if p.awaitsBalancerDrain(m) {
 		return
 	}
-	done := p.recall(id).Terminated
+	terminatedAt := p.memoryOf(id).Terminated
 	_, listed := listing.Instances[id]
-	if done.IsZero() || listed && listing.Started.After(done) {
+	// Call Terminate if no call has succeeded yet, or if a list that began after the last call still shows the instance.
+	if terminatedAt.IsZero() || listed && listing.Started.After(terminatedAt) {
 		p.add(Action{Op: Terminate, Machine: id, Provider: m.GetSpec().GetProvider(), ProviderID: status.GetProviderId()})
 		return
 	}
-	if listed || !listing.Started.After(done) {
+	// The list predates the call and proves nothing. A later plan continues with a newer list.
+	if listed || !listing.Started.After(terminatedAt) {
 		return
 	}
 	last := p.lastLaunch(m)
@@ -47,48 +53,54 @@ func (p *planner) terminate(m *provisionrv1.Machine) {
 	p.setPhase(set)
 }
 
-// lastLaunch returns the latest time at which a launch call could still take effect, or zero if none can. Even after a committed
-// answer, a former leader may have calls for earlier attempts in flight. No call starts after the machine has left the launching
-// phase, and none outlasts LaunchTimeout.
+// lastLaunch returns the latest time at which a launch call for m could still create an instance, or zero if none can.
+//
+// If this leader made all the attempts (OwnLaunch), it knows when they ended. Otherwise a former leader may have calls in flight, even
+// after a later attempt has succeeded. Two facts bound those calls: none starts after the machine has left the launching phase, and
+// none outlasts LaunchTimeout.
 func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	status := m.GetStatus()
-	known := p.recall(m.GetMetadata().GetName())
-	switch answered := status.GetProviderId() != ""; {
-	case answered && known.OwnLaunch:
+	known := p.memoryOf(m.GetMetadata().GetName())
+	switch hasInstanceID := status.GetProviderId() != ""; {
+	// This leader saw the launch succeed, and no other server made a call.
+	case hasInstanceID && known.OwnLaunch:
 		return time.Time{}
-	case answered && status.GetAttempt() <= 1:
-		// Reads may not show a new instance yet, and only the server that launched it can make up for that.
+	case hasInstanceID && status.GetAttempt() <= 1:
+		// The provider's API is eventually consistent, and only the server that launched the instance can compensate for that.
 		return status.GetLaunchedAt().AsTime()
 	case known.OwnLaunch:
 		return known.LaunchEnded
-	case answered:
+	case hasInstanceID:
 		// The calls of earlier attempts began before the last one was committed.
 		return status.GetLaunchedAt().AsTime().Add(LaunchTimeout)
 	}
+	// No instance is recorded, and a former leader may have begun a call until the machine entered its current phase.
 	return status.GetSince().AsTime().Add(LaunchTimeout)
 }
 
 // planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
 func (p *planner) planOrphans() {
-	grace, whose := OrphanGrace, "that is not on record"
+	grace, description := OrphanGrace, "that is not on record"
 	if p.Snapshot.Cluster().GetIncarnation() > 1 && p.Snapshot.LastRestore() == nil { // Servers of an earlier release have restored it.
-		grace, whose = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
+		grace, description = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
 	}
 	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
 		name, id, _ := strings.Cut(key, "/")
 		instance, listed := p.Listings[name].Instances[id]
-		if !p.Listings[name].Known || !listed || LiveRecord(p.Snapshot.Machine(id)) || p.Snapshot.KeepsInstance(id) {
+		// Skip an instance that is not known to exist or that has a record after all. An instance that a restored state lacks is kept
+		// until an operator deletes it.
+		if !p.Listings[name].Complete || !listed || LiveRecord(p.Snapshot.Machine(id)) || p.Snapshot.KeepsInstance(id) {
 			continue
 		}
 		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
 		if p.Snapshot.Cluster().GetPaused() != "" {
-			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is kept while the cluster is paused")
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+description+": it is kept while the cluster is paused")
 			continue
 		}
 		// A machine that was declared lost gets no grace period: its replacement may already be running.
 		givenUp := p.Snapshot.Machine(id).GetStatus().GetLost() || p.Snapshot.UnknownInstance(id).GetDeleted()
 		if !givenUp && !p.due(p.Unexplained[key].Add(grace)) {
-			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+whose+": it is terminated after "+grace.String())
+			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+description+": it is terminated after "+grace.String())
 			continue
 		}
 		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})

@@ -10,17 +10,17 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 )
 
-// clone returns a memory whose entries for machines are its own.
+// clone returns a copy of mem that does not share its per-machine entries.
 func (mem Memory) clone() Memory {
-	mem.Machines, mem.Presence, mem.around = maps.Clone(mem.Machines), maps.Clone(mem.Presence), nil
+	mem.Machines, mem.Presence, mem.agentCounts = maps.Clone(mem.Machines), maps.Clone(mem.Presence), nil
 	for id, known := range mem.Machines {
 		mem.Machines[id] = new(*known)
 	}
 	return mem
 }
 
-// PlanChecked is [Tracker.Plan], compared with a plan over all machines. If they differ, which is a defect, it drops all that was kept,
-// plans again, and names what differed.
+// PlanChecked runs the incremental [Tracker.Plan] and compares the result with a full plan. A difference is a bug in the caching:
+// PlanChecked then invalidates all caches, plans again, and returns the subjects that differed.
 func (t *Tracker) PlanChecked(v View, now time.Time) (out Outcome, differ []string) {
 	before := t.Memory.clone()
 	out = t.Plan(v, now)
@@ -32,19 +32,23 @@ func (t *Tracker) PlanChecked(v View, now time.Time) (out Outcome, differ []stri
 	return out, differ
 }
 
-// audit repeats a plan over all machines, from the memory as it was before, and reports what differs. Only the subject is fit for a log.
+// audit computes a full plan from mem, the memory as it was before the incremental plan, and calls report for each difference from got.
+// Only the subject is suitable for logging.
 func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report func(subject, detail string)) {
 	mem.forgetMachines(v.Snapshot)
 	pools := readAll(v.Snapshot)
+	// CarryProofs actions come first and have no counterpart in a full plan. Check each separately, and leave its pool out of the
+	// comparison.
 	for len(got.Actions) > 0 && got.Actions[0].Op == CarryProofs {
 		carry := got.Actions[0]
 		t.auditCarry(v, mem.clone(), now, carry, report)
 		got.Actions, pools = got.Actions[1:], slices.DeleteFunc(pools, func(ps *poolState) bool { return ps.name == carry.Pool })
 	}
 	actions, wake := t.planAfresh(v, &mem, now, pools)
-	if got, want := spellOut(got.Actions), spellOut(actions); !slices.Equal(got, want) {
+	if got, want := formatActions(got.Actions), formatActions(actions); !slices.Equal(got, want) {
 		report("actions", fmt.Sprintf("the plan has\n%s\nand a whole plan has\n%s", strings.Join(got, "\n"), strings.Join(want, "\n")))
 	}
+	// Waking earlier than the full plan is allowed. Waking later is a bug.
 	if !times.Earliest(got.Wake, wake).Equal(got.Wake) {
 		report("wake", fmt.Sprintf("the plan wakes at %s, and a whole plan at %s", got.Wake, wake))
 	}
@@ -52,20 +56,21 @@ func (t *Tracker) audit(v View, mem Memory, now time.Time, got Outcome, report f
 		report("presence", fmt.Sprintf("%d machines and %v are known, want %d and %v", len(t.Machines), t.Presence, len(mem.Machines), mem.Presence))
 	}
 	for id, want := range mem.Machines {
-		if got := t.recall(id); got != *want {
+		if got := t.memoryOf(id); got != *want {
 			report("memory of "+id, fmt.Sprintf("the memory of %s is %+v, want %+v", id, got, *want))
 		}
 	}
 }
 
-// planAfresh observes and plans pools without anything that was kept of earlier plans.
+// planAfresh updates mem and plans the pools without using any cache.
 func (t *Tracker) planAfresh(v View, mem *Memory, now time.Time, pools []*poolState) ([]Action, time.Time) {
 	mem.observe(v, pools, t.agents, now)
 	v.Memory = *mem
 	return newPlanner(v, now, map[string][]*compiledFirewall{}).plan(pools)
 }
 
-// auditCarry reports the machines that a [CarryProofs] covers although a plan of its whole pool would not record them as proven.
+// auditCarry checks a [CarryProofs] action, the shortcut that marks all machines unaffected by a resize as verified ("proven") for the
+// pool's new generation. It reports each machine that the shortcut covers but a full plan would not mark.
 func (t *Tracker) auditCarry(v View, mem Memory, now time.Time, carry Action, report func(subject, detail string)) {
 	actions, _ := t.planAfresh(v, &mem, now, []*poolState{readWhole(v.Snapshot, carry.Pool)})
 	proves := map[string]bool{}
@@ -81,8 +86,8 @@ func (t *Tracker) auditCarry(v View, mem Memory, now time.Time, carry Action, re
 	}
 }
 
-// spellOut returns all fields of each action.
-func spellOut(actions []Action) (lines []string) {
+// formatActions formats each action with all its fields, for comparison.
+func formatActions(actions []Action) (lines []string) {
 	type fields Action
 	for _, a := range actions {
 		if a.Ensured != nil {

@@ -2,50 +2,55 @@ package planner
 
 import "github.com/provisionr/provisionr/server/state"
 
-// comparedList is what remains of comparing a provider's list with the records.
+// comparedList is the result of comparing a provider's list of instances with the machine records. It lets the next comparison skip
+// unchanged machines.
 type comparedList struct {
-	mark state.Mark
-	// open holds the IDs of the machines that did not run, or had several instances, and of the instances that had no record.
-	open map[string]bool
+	mark state.Mark // the version of the state that was compared
+	// recheck is the set of IDs to compare again: machines that were not running or had several instances, and instances without a record.
+	recheck map[string]bool
 }
 
-// ObserveListing takes the list of a provider that follows another. It reads no record of a machine that runs as it did before.
+// ObserveListing compares l, a provider's new list of instances, with the previous list and with the machine records. It marks the
+// machines that differ as touched, so that the next incremental plan examines them, and tracks orphans, which are instances without a
+// record. For speed, it skips running machines whose instance and record are unchanged.
 func (t *Tracker) ObserveListing(s *state.Snapshot, providerName string, before, l Listing) {
-	if before.Known != l.Known || before.Capabilities != l.Capabilities {
-		t.snapshot = nil
+	if before.Complete != l.Complete || before.Capabilities != l.Capabilities {
+		t.snapshot = nil // Invalidates all cached plans.
 		delete(t.lists, providerName)
 	}
-	if !l.Known {
+	if !l.Complete {
 		return
 	}
-	open, orphans := map[string]bool{}, len(t.Unexplained) > 0
+	recheck, orphans := map[string]bool{}, len(t.Unexplained) > 0
 	for id := range t.lists[providerName].toCompare(s, before, l) {
 		m := s.Machine(id)
+		// The ID has no live record at this provider, so a listed instance may be an orphan.
 		if m.GetSpec().GetProvider() != providerName || m.GetStatus().GetPhase() == gone {
 			if _, listed := l.Instances[id]; listed {
-				open[id], orphans = true, true
+				recheck[id], orphans = true, true
 			}
 			continue
 		}
-		// A machine that starts may wait for just this list to confirm that it is down.
+		// A starting machine is declared failed only on a recent list, so plan it again even if this list shows nothing new.
 		down := !l.running(id) && m.GetStatus().GetPhase() >= booting && m.GetStatus().GetPhase() <= converging
 		if t.Machine(id).trackDown(m, l) || down || !l.sameAs(before, id) {
 			t.touched[id] = true
 		}
 		if !l.running(id) || len(l.Duplicates[id]) > 0 {
-			open[id] = true
+			recheck[id] = true
 		}
 	}
-	t.lists[providerName] = comparedList{s.Mark(), open}
+	t.lists[providerName] = comparedList{s.Mark(), recheck}
 	if orphans {
 		t.trackOrphans(s, providerName, l)
 	}
 }
 
-// toCompare returns the IDs that were left open, and those whose record or instance may have changed since. It uses c up.
+// toCompare returns c.recheck plus the IDs whose record or instance may have changed. It modifies c's map, so c must not be used again.
 func (c comparedList) toCompare(s *state.Snapshot, before, l Listing) map[string]bool {
-	ids := c.open
+	ids := c.recheck
 	writes, known := s.Diff(c.mark)
+	// The writes since the last comparison are unknown, or this is the first comparison: compare everything.
 	if !known || ids == nil {
 		ids, before = map[string]bool{}, Listing{}
 		for m := range s.Machines() {
@@ -53,6 +58,7 @@ func (c comparedList) toCompare(s *state.Snapshot, before, l Listing) map[string
 		}
 	}
 	for _, w := range writes {
+		// A Progress write changes only the agent's status or the proven generation, which do not affect the comparison.
 		if w.Table == state.TableMachines && !w.Progress {
 			ids[w.Name()] = true
 		}
@@ -65,6 +71,7 @@ func (c comparedList) toCompare(s *state.Snapshot, before, l Listing) map[string
 			ids[id] = true
 		}
 	}
+	// No instance has disappeared from the list.
 	if unchanged == len(before.Instances) {
 		return ids
 	}

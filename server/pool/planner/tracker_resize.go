@@ -15,9 +15,14 @@ import (
 // carryWithin bounds how long a resized pool waits for its [CarryProofs]. After that, each of its machines is planned.
 const carryWithin = 5 * time.Second
 
-// resizing is what a [Tracker] needs to keep its plans of a pool through a resize.
+// resizing is the state that lets the incremental planner, [Tracker], keep its cache of a pool through a resize.
+//
+// A resize creates a new generation (version) of the pool's spec, and every machine must be recorded as having passed that generation's
+// checks, or "proven" it. When a pool grows from 1000 to 1001 machines, however, most desired states stay the same. A single "carry"
+// ([CarryProofs]) extends those machines' proofs to the new generation. Only the remaining slots are marked stale, which means that
+// they are planned again.
 type resizing struct {
-	// rewritten is set if the pool or one of its revisions was written after the poolState took the pool's record.
+	// rewritten is set if the pool or one of its revisions was written after the pool's record was cached.
 	rewritten bool
 	// carry is the pool's [state.Snapshot.LastCarry] as of that record.
 	carry *state.Carry
@@ -27,7 +32,7 @@ type resizing struct {
 	attempted uint64
 }
 
-// followPool takes a write to a pool or to one of its revisions.
+// followPool updates the caches after a write to a pool or to one of its revisions.
 func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
 	row := cmp.Or(w.Row(after), w.Row(before))
 	if row == nil {
@@ -35,10 +40,11 @@ func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
 	}
 	name := state.PoolOf(row)
 	ps := t.pools[name]
-	if is, ok := w.Row(after).(*provisionrv1.Pool); ok && ps.takeWait(is) {
+	if is, ok := w.Row(after).(*provisionrv1.Pool); ok && ps.updateIfOnlyWaitChanged(is) {
 		return
 	}
 	clear(t.firewalls)
+	// There is no cached record to refresh, or the write may affect idle slots. A nil entry makes the next plan read the whole pool.
 	if ps == nil || ps.pool == nil || w.Table == state.TableRevisions && revisionMatters(w, before, after) {
 		t.pools[name] = nil
 		return
@@ -46,7 +52,8 @@ func (t *Tracker) followPool(w state.Write, before, after *state.Snapshot) {
 	ps.rewritten = true
 }
 
-// revisionMatters reports whether a write to a revision may change the plan of a calm slot.
+// revisionMatters reports whether a write to a revision (the stored spec of one generation) may invalidate the cached plan of an idle
+// slot.
 func revisionMatters(w state.Write, before, after *state.Snapshot) bool {
 	was, _ := w.Row(before).(*provisionrv1.Revision)
 	is, _ := w.Row(after).(*provisionrv1.Revision)
@@ -68,11 +75,12 @@ func (ps *poolState) outOfDate(s *state.Snapshot) bool {
 // keepsConfiguration reports whether the pool has at most been resized in a snapshot, with no rollout under way before or after that.
 func (ps *poolState) keepsConfiguration(s *state.Snapshot) bool {
 	is := s.Pool(ps.name)
+	// The shortcut needs both rollout records and servers that all support CarryProofs. It is not used for pools that run jobs.
 	if ps.pool.GetRollout() == nil || is.GetRollout() == nil || is.GetSpec().GetJobs() != nil || s.FeatureLevel() < state.LevelCarried {
 		return false
 	}
-	rests := func(r rollout.Pool) bool { return !underWay(r) && len(r.Unproven) == 0 && r.Unresolved == nil }
-	return rests(ps.rollout) && state.OnlyResized(ps.pool, is) && rests(rollout.Of(s, is))
+	idle := func(r rollout.Pool) bool { return !rolloutInProgress(r) && len(r.Unproven) == 0 && r.Unresolved == nil }
+	return idle(ps.rollout) && state.OnlyResized(ps.pool, is) && idle(rollout.Of(s, is))
 }
 
 // planCarry returns the action that records a resize as proven on the machines that it does not affect. It reports false if there are
@@ -83,14 +91,16 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	last := p.Snapshot.LastCarry(ps.name)
 	ps.waitsUntil = cmp.Or(ps.waitsUntil, p.now.Add(carryWithin))
 	switch {
+	// There is no new generation, or its carry has already been attempted or committed.
 	case generation == from, generation == ps.attempted, last != nil && last.Generation == generation:
 		return Action{}, false
+	// The wait has timed out, or the state was restored from a snapshot and the cluster must not act yet.
 	case !ps.waitsUntil.After(p.now), p.Snapshot.Recovering():
 		return Action{}, false
 	case ps.peers <= 1: // A machine that has proven itself alone needs a peer's proof as soon as there is a peer.
 		return Action{}, false
 	}
-	// A stale slot's machine may have stopped being a witness.
+	// A stale slot's machine may have stopped probing its peers, so the proofs that it reported cannot be carried.
 	inDoubt := map[string]bool{}
 	for _, s := range ps.stale {
 		for proof := range p.Snapshot.ProofsBy(s.witness.id) {
@@ -99,10 +109,11 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	}
 	a, carried := Action{Op: CarryProofs, Pool: ps.name, ResizedFrom: from, Generation: generation, Reason: allProven}, 0
 	for _, s := range ps.ordered {
-		if s.restsIn(pool) && !inDoubt[s.row.GetHolder()] && p.stillProven(pool, s.holder) {
+		if s.idleAndProvenIn(pool) && !inDoubt[s.row.GetHolder()] && p.stillProven(pool, s.holder) {
 			carried++
 			continue
 		}
+		// The action lists the exceptions: the machines whose proofs are not carried.
 		for m := range p.Snapshot.MachinesAt(ps.name, s.index) {
 			if m.GetStatus().GetPhase() != gone {
 				a.Machines = append(a.Machines, m.GetMetadata().GetName())
@@ -112,8 +123,8 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	return a, carried > 0 && len(a.Machines) <= state.MaxProvenTogether
 }
 
-// restsIn reports whether a slot is calm, has a proven machine, and remains a member of a resized pool.
-func (s *slot) restsIn(pool *provisionrv1.Pool) bool {
+// idleAndProvenIn reports whether a slot has no pending work, has a machine whose proofs pass, and is still part of the resized pool.
+func (s *slot) idleAndProvenIn(pool *provisionrv1.Pool) bool {
 	return !s.stale && !s.unsettled && s.holder != nil && s.proven && len(s.Growths) == 0 && state.IsMember(pool, s.index)
 }
 
@@ -121,27 +132,33 @@ func (s *slot) restsIn(pool *provisionrv1.Pool) bool {
 // desired state has changed, as it does for a neighbour of a new slot and for a machine that reads the size or the members.
 func (p *planner) stillProven(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	id := m.GetMetadata().GetName()
-	objects := func(e *provisionrv1.PoolEndpoint) bool {
+	endpointFails := func(e *provisionrv1.PoolEndpoint) bool {
 		v, _ := p.judgeEndpoint(pool, m, p.Snapshot.Proof(id, state.EndpointAssumption(e), id))
 		return v != proven
 	}
-	return p.converged(m) && !slices.ContainsFunc(pool.GetSpec().GetEndpoints(), objects)
+	return p.converged(m) && !slices.ContainsFunc(pool.GetSpec().GetEndpoints(), endpointFails)
 }
 
-// takeRecord takes the record of a pool that [poolState.keepsConfiguration]. Slots keep their plans if they are at rest and have
-// proven its generation. All others become stale.
-func (ps *poolState) takeRecord(snapshot *state.Snapshot) {
+// refreshPool refreshes the cached record of a pool for which [poolState.keepsConfiguration] is true. Idle slots that have proven the
+// new generation keep their cached plans. All others become stale.
+func (ps *poolState) refreshPool(snapshot *state.Snapshot) {
 	pool, buffer, carry := snapshot.Pool(ps.name), ps.rollout.Slots, snapshot.LastCarry(ps.name)
 	resized := pool.GetMetadata().GetGeneration() != ps.rollout.Generation || carry != ps.carry
-	ps.pool, ps.safety, ps.rollout, ps.resizing = pool, safetyOf(pool), rollout.Of(snapshot, pool), resizing{carry: carry}
-	ps.rollout.Slots, ps.active, ps.needsAll, ps.ending = buffer, true, false, false
+	ps.pool = pool
+	ps.safety = safetyOf(pool)
+	ps.rollout = rollout.Of(snapshot, pool)
+	ps.rollout.Slots = buffer
+	ps.resizing = resizing{carry: carry}
+	ps.active = true
+	ps.needsAll, ps.ending = false, false
 	ps.view.SetRecord(pool)
 	clear(ps.past)
 	clear(ps.agentLevels)
 	ps.members = 0
 	for _, s := range ps.ordered {
-		if s.unsettled || s.rollout.Restarted || resized && !s.restsIn(pool) {
-			ps.mark(s)
+		// Plan a slot again if it has pending work, if it restarted a service in the rollout, or if the carry could not cover it.
+		if s.unsettled || s.rollout.Restarted || resized && !s.idleAndProvenIn(pool) {
+			ps.markStale(s)
 		}
 		if s.member = state.IsMember(pool, s.index); s.member && s.row != nil {
 			ps.members++
@@ -152,16 +169,16 @@ func (ps *poolState) takeRecord(snapshot *state.Snapshot) {
 	}
 	for m := range snapshot.MachinesOf(ps.name) {
 		if s := ps.slots[m.GetSpec().GetIndex()]; !s.stale && m.GetMetadata().GetName() == s.row.GetHolder() {
-			ps.takeHolder(s, m)
+			ps.refreshHolder(s, m)
 		}
 	}
 }
 
-// takeHolder takes the machine of a slot at rest after a resize. At most its proven generation has changed.
-func (ps *poolState) takeHolder(s *slot, m *provisionrv1.Machine) {
+// refreshHolder refreshes the cached machine of an idle slot after a resize. Only its proven generation can have changed.
+func (ps *poolState) refreshHolder(s *slot, m *provisionrv1.Machine) {
 	generation := ps.rollout.Generation
 	if m.GetStatus().GetProvenGeneration() != generation {
-		ps.mark(s)
+		ps.markStale(s)
 		return
 	}
 	s.machines[slices.Index(s.machines, s.holder)] = m

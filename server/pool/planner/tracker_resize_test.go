@@ -22,7 +22,11 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// fleet runs the pool web step by step, with the real state machine, compiler and tracker, and with a client that asks for its status.
+// fleet is the fixture for tests of resizing. It runs the pool web step by step, with fake agents and the real state machine, compiler
+// of desired states and incremental planner (tracker).
+//
+// A resize creates a new generation (version) of the pool, which is "proven" once every machine has passed its checks on it. Machines
+// whose desired state is unchanged need not repeat their checks: a single CarryProofs action covers them all.
 type fleet struct {
 	*reconciletest.World
 	t        testing.TB
@@ -31,7 +35,8 @@ type fleet struct {
 	tracker  *planner.Tracker
 	now      time.Time
 	sessions map[string]bool
-	// reports says which agents report their new states. losesCarries drops those actions without a result.
+	// reports selects the agents that report their new states. losesCarries drops all CarryProofs actions, which extend existing proofs
+	// to a resized pool.
 	reports      func(index uint32) bool
 	losesCarries bool
 	// planned counts the plans of slots.
@@ -41,7 +46,7 @@ type fleet struct {
 func everyAgent(uint32) bool { return true }
 func noAgent(uint32) bool    { return false }
 
-// newFleet returns a pool that is proven. In tests, all further plans are audited.
+// newFleet returns a fleet whose pool is fully proven. In tests, every later incremental plan is compared with a full plan.
 func newFleet(t testing.TB, size uint32, changes ...func(*provisionrv1.PoolSpec)) *fleet {
 	f := &fleet{t: t, now: time.Now(), sessions: map[string]bool{}, reports: everyAgent}
 	f.World = reconciletest.New(t, reconciletest.Config{
@@ -218,6 +223,8 @@ func TestResizeWritesAndPlansTheSameAtAnySize(t *testing.T) {
 	}
 }
 
+// Each machine probes the next few machines, so adding web-26 changes the desired state of web-22. While web-22 does not report, the
+// resize must stay unproven.
 func TestNeighboursMustProveAResize(t *testing.T) {
 	f := newFleet(t, 25)
 	f.reports = func(index uint32) bool { return index != 22 }
@@ -225,7 +232,7 @@ func TestNeighboursMustProveAResize(t *testing.T) {
 	if f.run(); f.Read().Revision("web", 2).GetProven() {
 		t.Error("the resize is proven although web-22 has not proven the state with its new peer")
 	}
-	f.scale(27) // The second resize must not count for what the first still lacks.
+	f.scale(27) // The second resize must not hide the proof that is missing from the first.
 	f.run()
 	if got, want := f.behind(), []uint32{22}; !slices.Equal(got, want) {
 		t.Errorf("machines %v are behind, want %v", got, want)
@@ -246,6 +253,7 @@ func TestMachinesThatReadTheMembersMustProveAResize(t *testing.T) {
 	f.finish()
 }
 
+// If CarryProofs is never committed, the planner stops waiting for it after a few seconds, and records each machine separately.
 func TestResizeEndsAlthoughItsCarryIsLost(t *testing.T) {
 	f := newFleet(t, 25)
 	f.losesCarries = true

@@ -8,31 +8,44 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// looksAround reports whether the plan of a slot that has no action may change with something other than what a [Tracker] follows for
-// it: its own records, proofs, memory, session, instance and desired hash, its witnesses, and the times that it waits for. Such a slot
-// is restless: every plan includes it. This errs on the side of true, and only the states that most machines are in must be false.
-func (p *planner) looksAround(ps *poolState, s *slot) bool {
+// hasUntrackedInputs reports whether the plan of a slot (a position in a pool, such as web-2) must not be cached.
+//
+// The [Tracker] plans a slot again only when it sees one of these inputs change: the slot's records, proofs, memory, agent session,
+// instance, desired-state hash and timers, and the peers that probe it. Some decisions read more. For example, the repair of an
+// unreachable machine depends on how many other machines are unreachable. Each empty case below is such a situation, and returns true.
+//
+// Returning true is always safe. For speed, the result only needs to be false in the states that most machines are in.
+func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	for _, m := range s.machines {
 		status := m.GetStatus()
+		// Besides its current machine (the holder), the slot has another that is not gone. Or one of its machines was declared lost.
 		if status.GetPhase() != gone && m != s.holder || status.GetLost() {
 			return true
 		}
 		if status.GetEvidence() != nil && ps.rollout.Settled != ps.rollout.Generation {
-			return true // See generationOf.
+			return true // After a failed boot, the next machine's generation depends on other slots: see generationOf.
 		}
 	}
 	m := s.holder
 	if m == nil {
+		// A slot that has a stored record but no machine is planned every time.
 		return s.row != nil
 	}
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	seen, known := p.Presence[id]
-	switch pruned := p.recall(id).Pruned; {
+	switch pruned := p.memoryOf(id).Pruned; {
 	case !slices.Contains([]provisionrv1.Phase{booting, joining, converging, ready, degraded}, status.GetPhase()):
 	case known && !seen.Connected && (!seen.BacksOff || status.GetPhase() != ready):
-		// It depends on the silence of others. For a ready machine whose agent backs off, they can only extend the time that it waits for.
-	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed, !ps.watched[id].IsZero(), ps.harmOfOldAgent(p, m) != "":
+		// Outage detection depends on other agents. If a ready machine's agent is backing off, they can only postpone its timer, which
+		// is safe.
+
+	// An interruption is under way or pending: a reboot, an announced or unapproved replacement, the reclaiming of spot capacity,
+	// or an agent upgrade. Or the machine is being watched as a canary.
+	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed,
+		!ps.watchedUntil[id].IsZero(), ps.agentUpgradeReason(p, m) != "":
+	// The machine stays only because its successor could not install the pool's packages.
 	case s.uninstallable != nil:
+	// Duplicate instances were deleted (pruned), and no newer list has shown the result yet.
 	case !pruned.IsZero() && !p.Listings[m.GetSpec().GetProvider()].Started.After(pruned):
 	case TakesJobs(ps.pool, m) && s.rollout.Want.Kind != rollout.Nothing: // It waits for a survey.
 	default:
@@ -41,32 +54,37 @@ func (p *planner) looksAround(ps *poolState, s *slot) bool {
 	return true
 }
 
-// underWay reports whether a pool's rollout may wait for machines that have nothing to do, other than to end: see [poolState.mayEnd].
-func underWay(r rollout.Pool) bool {
+// rolloutInProgress reports whether a rollout is in a state in which its decisions can depend on idle machines. The decision that it has
+// finished is handled separately: see [poolState.mayEnd].
+func rolloutInProgress(r rollout.Pool) bool {
 	return r.Settled != r.Generation || r.Members != r.Size || r.Halted != "" || r.Policy.GetMembersAtOnce() > 0
 }
 
-// mayEnd reports whether a rollout may be done, which only all slots together can show.
+// mayEnd reports whether every member has the newest generation while the rollout is not yet recorded as done. The next plan must then
+// read all slots to decide whether the rollout has finished.
 func (ps *poolState) mayEnd() bool {
 	return ps.pool != nil && !ps.rollout.Done && ps.view.OnGeneration == ps.members
 }
 
-// calm reports whether a slot that is not restless adds nothing to the decisions for its pool, whatever its desired hash is. That holds
-// only unless [poolState.needsAll] is set.
-func (p *planner) calm(ps *poolState, s *slot) bool {
+// isIdle reports whether a slot is idle, so that the pool-wide decisions (disruption budget and rollout) can skip it even if its desired
+// state changes. Each empty case below is pending work, and returns false. The slot must have no untracked inputs. The result does not
+// apply while [poolState.needsAll] is set.
+func (p *planner) isIdle(ps *poolState, s *slot) bool {
 	if slices.ContainsFunc(s.machines, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetJob() != nil }) {
 		return false
 	}
 	if s.holder == nil {
 		return true
 	}
-	r, status, known := &s.rollout, s.holder.GetStatus(), p.recall(s.holder.GetMetadata().GetName())
+	r, status, known := &s.rollout, s.holder.GetStatus(), p.memoryOf(s.holder.GetMetadata().GetName())
 	switch {
 	case status.GetPhase() < converging && status.GetAgent() == nil:
 		return !r.Needed && r.Hold == nil && s.outdated == "" // Nothing depends on the slot yet.
-	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returns:
-	case !known.BehindSince.IsZero(), !p.due(known.Released.Add(poolview.Deadline(ps.rollout.Policy))):
-	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // See converged.
+	// The machine is behind, out of service or failing, needs something from the rollout, or is to be replaced.
+	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returnsToSpot:
+	// The machine differs from its desired state, or its last maintenance ended less than the rollout's deadline ago.
+	case !known.BehindSince.IsZero(), !p.due(known.MaintenanceEnded.Add(poolview.Deadline(ps.rollout.Policy))):
+	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // An older agent does not report when its proofs are complete.
 	case status.GetFacts().GetRebootRequired() != "" && ps.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":
 	default:
 		return true
@@ -74,7 +92,7 @@ func (p *planner) calm(ps *poolState, s *slot) bool {
 	return false
 }
 
-// desiredHash returns that of the slot's holder, or "" while the plan cannot depend on it.
+// desiredHash returns the hash of the desired state of the slot's machine, or "" if no agent has reported yet.
 func (s *slot) desiredHash(v View) string {
 	if s.holder.GetStatus().GetAgent() == nil {
 		return ""

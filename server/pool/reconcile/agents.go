@@ -25,27 +25,28 @@ const (
 	askTimeout = 15 * time.Second
 	// maxLeaveOutput bounds the output of a failed command in its event, in bytes.
 	maxLeaveOutput = 255
-	// maxKnocks bounds the machines whose ports are tried at a time.
-	maxKnocks = 32
+	// maxPortProbes limits the number of machines whose ports are probed concurrently.
+	maxPortProbes = 32
 )
 
-// Agents sends requests to agents through the member that has their session.
+// Agents sends a request to an agent through the server that the agent is connected to.
 type Agents interface {
 	// Ask fails with kind Canceled if the session ends before the answer, which a reboot can cause.
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
 // reboot commits a reboot if necessary, and then sends the request to the agent.
-func (c caller) reboot(ctx context.Context, a planner.Action) result {
+func (c executor) reboot(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout+askTimeout)
 	defer cancel()
 	if err := c.Leadership.VerifyLeader(ctx); err != nil {
 		return result{err: err}
 	}
 	m := c.Store.Read().Machine(a.Machine)
-	present := m.GetStatus().GetReboot()
+	recorded := m.GetStatus().GetReboot()
 	switch {
-	case present == nil && !a.Deadline.IsZero():
+	// The action asks for a new reboot, which has a deadline, and none is recorded yet.
+	case recorded == nil && !a.Deadline.IsZero():
 		c.Hook("reboot.before")
 		err := c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
 			Id: a.Machine, BootId: a.BootID, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline),
@@ -54,16 +55,19 @@ func (c caller) reboot(ctx context.Context, a planner.Action) result {
 			return result{err: err}
 		}
 		c.Hook("reboot.committed")
-		if a.Later {
+		// The machine must drain first. A later action sends the request to the agent.
+		if a.AfterDrain {
 			return result{}
 		}
-	case present.GetBootId() != a.BootID || m.GetStatus().GetAgent().GetBootId() != a.BootID:
+	// The plan is outdated: the record has no reboot for this boot, or the machine has already booted again.
+	case recorded.GetBootId() != a.BootID || m.GetStatus().GetAgent().GetBootId() != a.BootID:
 		return result{err: errMachineChanged}
 	}
 	askCtx, cancelAsk := context.WithTimeout(ctx, askTimeout)
 	defer cancelAsk()
 	_, err := c.Agents.Ask(askCtx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{Reason: a.Reason, BootId: a.BootID}}})
 	c.Hook("reboot.called")
+	// Canceled means that the session ended before the answer, which the reboot itself can cause.
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return result{err: err, event: &provisionrv1.Event{
 			Reason: "RebootDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: a.Machine, Slot: m.GetSpec().GetSlot(),
@@ -73,8 +77,9 @@ func (c caller) reboot(ctx context.Context, a planner.Action) result {
 	return result{}
 }
 
-// leave runs the beforeLeaving command and records the outcome as an event. A failure does not keep the machine.
-func (c caller) leave(ctx context.Context, a planner.Action) result {
+// leave runs the pool's beforeLeaving command on a draining machine and records the outcome as an event. The drain continues even if
+// the command fails.
+func (c executor) leave(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	policy, slot := s.Pool(a.Pool).GetSpec().GetRollout(), s.Machine(a.Machine).GetSpec().GetSlot()
 	if len(policy.GetBeforeLeaving()) == 0 {
@@ -92,7 +97,7 @@ func (c caller) leave(ctx context.Context, a planner.Action) result {
 
 // runBeforeLeaving returns why the command failed, or "". It runs as a task of the agent, so a broken session or a new leader neither
 // kills nor repeats it.
-func (c caller) runBeforeLeaving(ctx context.Context, a planner.Action, command []string) (failure string) {
+func (c executor) runBeforeLeaving(ctx context.Context, a planner.Action, command []string) (failure string) {
 	ctx, cancel := context.WithDeadline(ctx, a.Deadline)
 	defer cancel()
 	for {
@@ -100,6 +105,7 @@ func (c caller) runBeforeLeaving(ctx context.Context, a planner.Action, command 
 		task := &agentv1.Task{Id: state.LeavingKey(a.Machine, a.Since.AsTime()), Command: command, Timeout: remaining, Wait: remaining}
 		answer, err := c.Agents.Ask(ctx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: task}})
 		switch r := answer.GetTask(); {
+		// There is no result yet. Ask again with the same task ID, which does not run the command twice.
 		case err != nil, r.GetState() == runstate.Running:
 		case r.GetError() == "" && r.GetExit() != 0:
 			return fmt.Sprintf("exit %d: %s", r.GetExit(), text.Clip(text.LastLine(string(r.GetOutput())), maxLeaveOutput))
@@ -113,7 +119,7 @@ func (c caller) runBeforeLeaving(ctx context.Context, a planner.Action, command 
 }
 
 // upgradeAgent asks an agent to upgrade to the servers' agent binary.
-func (c caller) upgradeAgent(ctx context.Context, a planner.Action) result {
+func (c executor) upgradeAgent(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, planner.UpgradeGrace)
 	defer cancel()
 	m := c.Store.Read().Machine(a.Machine)
@@ -126,9 +132,9 @@ func (c caller) upgradeAgent(ctx context.Context, a planner.Action) result {
 	return result{}
 }
 
-// knock tries the ports of a silent machine.
-func (c caller) knock(ctx context.Context, a planner.Action) result {
-	k := &planner.Knocking{}
+// probePorts probes the ports of a machine whose agent is disconnected.
+func (c executor) probePorts(ctx context.Context, a planner.Action) result {
+	k := &planner.PortProbe{}
 	k.Open, k.Refused, k.ByPeer = c.Knock(ctx, a.Machine, a.Ports)
-	return result{knocking: k, err: ctx.Err()}
+	return result{portProbe: k, err: ctx.Err()}
 }

@@ -24,13 +24,14 @@ const (
 )
 
 // autoscale reads a pool's demand, decides its size, and commits the decision if it differs from the last.
-func (c caller) autoscale(ctx context.Context, a planner.Action) result {
+func (c executor) autoscale(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	in := scaling.Input{Policy: pool.GetSpec().GetScaling(), Size: pool.GetSpec().GetSize(), Paused: s.Paused(pool), Protected: state.Protected(pool)}
 	in.Ceiling = s.Ceiling(a.Pool)
 	for slot := range s.SlotsOf(a.Pool) {
 		switch m := s.Machine(slot.GetHolder()); {
+		// The slot is already being removed from the pool, so its job is not counted.
 		case !state.Stays(pool, slot.GetIndex()):
 		case m.GetStatus().GetJob().GetState() == state.JobBusy:
 			in.Busy++
@@ -54,13 +55,14 @@ func (c caller) autoscale(ctx context.Context, a planner.Action) result {
 			Pool: a.Pool, Uid: pool.GetMetadata().GetUid(), Generation: pool.GetMetadata().GetGeneration(), Size: d.Size, Status: d.Status,
 		}}})
 	}
+	// Warn only if the pool's record is unchanged. Otherwise the commit may merely have lost a race with that change.
 	if r.err != nil && c.Store.Read().Pool(a.Pool) == pool {
 		r.event = &provisionrv1.Event{Reason: "ScalingFailed", Warning: true, Pool: a.Pool, Message: fmt.Sprintf("cannot scale pool %s to %d: %v", a.Pool, d.Size, r.err)}
 	}
 	return r
 }
 
-func (c caller) fetchDemand(ctx context.Context, s *state.Snapshot, source *provisionrv1.Demand) (n float64, err error) {
+func (c executor) fetchDemand(ctx context.Context, s *state.Snapshot, source *provisionrv1.Demand) (n float64, err error) {
 	var secret []byte
 	if name := source.GetSecret(); name != "" {
 		if s.Secret(name) == nil || c.OpenSecret == nil {
@@ -76,7 +78,7 @@ func (c caller) fetchDemand(ctx context.Context, s *state.Snapshot, source *prov
 }
 
 // askDemand runs the demand command on a pool's working machines until it succeeds on one.
-func (c caller) askDemand(ctx context.Context, s *state.Snapshot, pool string, command []string) (float64, error) {
+func (c executor) askDemand(ctx context.Context, s *state.Snapshot, pool string, command []string) (float64, error) {
 	failure, tries := fmt.Errorf("pool %s has no ready machine to run the command", pool), 0
 	for m := range s.MachinesOf(pool) {
 		if !poolview.Works(m) {
@@ -85,6 +87,7 @@ func (c caller) askDemand(ctx context.Context, s *state.Snapshot, pool string, c
 		switch outcome, err := c.runCommand(ctx, m, command); {
 		case err != nil:
 			failure = fmt.Errorf("cannot run the command on %s: %w", m.GetSpec().GetSlot(), err)
+		// The outcome has the form of a check's result: Holds means that the command succeeded, and Found is its output.
 		case !outcome.GetHolds():
 			failure = fmt.Errorf("the command failed on %s: %s", m.GetSpec().GetSlot(), outcome.GetFound())
 		default:

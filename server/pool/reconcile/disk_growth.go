@@ -13,20 +13,21 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// growTimeout bounds one attempt to enlarge a disk. The next one goes on waiting for what it began.
+// growTimeout limits one attempt to enlarge a disk. The next attempt resumes waiting for the same operation.
 const growTimeout = 2 * time.Minute
 
-// grow enlarges a machine's kept disk and commits its size. It needs no record of the intent, because the pool has that, and a new leader
-// can repeat the call.
-func (c caller) grow(ctx context.Context, a planner.Action) error {
+// grow enlarges a kept disk (one that outlives its machine) and commits the new size. It does not commit its intent first, because the
+// pool's spec already has the wanted size and a new leader can repeat the call.
+func (c executor) grow(ctx context.Context, a planner.Action) error {
 	call, cancel := context.WithTimeout(ctx, growTimeout)
 	defer cancel()
-	p, err := c.prepare(call, a.Provider)
+	p, err := c.providerAsLeader(call, a.Provider)
 	if err != nil {
 		return err
 	}
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
+	// The plan is outdated if the current state does not call for this enlargement.
 	if m == nil || !slices.Contains(replace.Of(s, m, time.Now()).Growths, a.Growth) {
 		return errMachineChanged
 	}
@@ -52,14 +53,15 @@ func (c caller) grow(ctx context.Context, a planner.Action) error {
 	}}})
 }
 
-// recordGrowth remembers why a disk does not grow. As in recordObstacle, a transient error does not replace an earlier one.
+// recordGrowth stores the outcome of an attempt to enlarge a disk, so that the planner can show a failure in the machine's status. A
+// definite error is stored at once. A transient error is stored only after repeated failures, and does not overwrite an earlier error.
 func (t *term) recordGrowth(a planner.Action, err error) {
 	known := t.Machine(a.Machine)
 	switch {
 	case err == nil:
 		known.NotGrown = planner.GrowthError{}
 	case errors.Is(err, context.Canceled):
-	case lasting(err), known.NotGrown.Growth != a.Growth && t.retries[retryKey(a)].failures >= showAfterFailures:
+	case isDefiniteError(err), known.NotGrown.Growth != a.Growth && t.retries[retryKey(a)].failures >= showAfterFailures:
 		known.NotGrown = planner.GrowthError{Growth: a.Growth, Why: err.Error()}
 	}
 }

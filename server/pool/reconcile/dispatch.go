@@ -8,24 +8,29 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 )
 
-// dispatch starts every action that is not in flight, backing off or over a concurrency limit. Of the last kind it queues those that
-// may wait; the rest are planned again later. It returns wake, or the time of the next retry if that is earlier.
+// dispatch starts every action that is not already running, backing off or over a concurrency limit. An action that is over a limit is
+// queued if [mayWait] allows it, and is otherwise left to a later plan. dispatch returns wake, or the time of the next retry if that is
+// earlier.
 func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time.Time) time.Time {
 	now := time.Now()
+	// First count the launches that are already in progress, because admit limits their number for each provider.
 	for _, a := range actions {
 		if a.Op == planner.Launch || a.Op == planner.Begin && t.inFlight[a.Key()].action.Op == planner.Begin {
-			t.queue.countAhead(a)
+			t.queue.markAwaitingLaunch(a)
 		}
 	}
 	planned, queued := make(map[string]bool, len(actions)), map[string]bool{}
 	for _, a := range actions {
 		key := a.Key()
 		planned[retryKey(a)] = true
-		admitted := t.admit(a) // One that backs off keeps its place, so that few machines try what is sold out.
+		admitted := t.admit(a) // Count launches in backoff too, so that only a few machines retry sold-out capacity.
+		// Actions with the same key run one at a time, and an earlier one is already queued.
 		if queued[key] {
 			continue
 		}
 		if w, busy := t.inFlight[key]; busy {
+			// Cancel a launch that the plan has replaced with another action, or a beforeLeaving command (Leave) that the new action
+			// cuts short.
 			unwanted := w.action.Op == planner.Launch && a.Op != planner.Launch
 			if unwanted || w.action.Op == planner.Leave && a.EndsLeave {
 				w.cancel() // The next action has to wait for it.
@@ -36,26 +41,29 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			wake = times.Earliest(wake, at)
 			continue
 		}
+		// Too many actions that cannot be queued are running. Leave this one to a fresh plan.
 		if !mayWait(a) && t.unqueued >= maxInFlight {
 			t.queue.needsPlan = true
 			continue
 		}
-		if a.Op == planner.Say {
-			if at, ok := t.recorded[key]; ok && now.Before(at.Add(repeatEventAfter)) {
+		// Successive plans return the same event while its cause lasts, so suppress repeats for repeatEventAfter.
+		if a.Op == planner.RecordEvent {
+			if at, ok := t.eventRecordedAt[key]; ok && now.Before(at.Add(repeatEventAfter)) {
 				continue
 			}
-			if len(t.recorded) >= maxSuppressed {
-				clear(t.recorded)
+			if len(t.eventRecordedAt) >= maxSuppressed {
+				clear(t.eventRecordedAt)
 			}
-			t.recorded[key] = now
+			t.eventRecordedAt[key] = now
 		}
-		bound, pausedUntil := t.boundOf(a)
+		semaphore, pausedUntil := t.semaphoreFor(a)
 		if pausedUntil.After(now) {
 			wake = times.Earliest(wake, pausedUntil)
 			continue
 		}
 		switch {
-		case admitted && t.start(ctx, a, bound):
+		// The condition itself has started the action.
+		case admitted && t.start(ctx, a, semaphore):
 		case mayWait(a):
 			t.queue.add(a)
 			queued[key] = true
@@ -63,6 +71,7 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 			t.queue.needsPlan = true
 		}
 	}
+	// Forget the failures of actions that are not planned any more, once their backoff has expired.
 	for key, r := range t.retries {
 		if !planned[key] && !r.at.After(now) {
 			delete(t.retries, key)
@@ -71,10 +80,10 @@ func (t *term) dispatch(ctx context.Context, actions []planner.Action, wake time
 	return wake
 }
 
-// boundOf returns the semaphore that limits this kind of action, if any, and until when such calls to the provider are paused.
-func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
-	if a.Op == planner.Knock || a.Op == planner.ProveRoutes {
-		return t.knocks, time.Time{}
+// semaphoreFor returns the semaphore that limits this kind of action, if any, and until when such calls to the provider are paused.
+func (t *term) semaphoreFor(a planner.Action) (chan struct{}, time.Time) {
+	if a.Op == planner.ProbePorts || a.Op == planner.ProveRoutes {
+		return t.probes, time.Time{}
 	}
 	if a.Op == planner.BackUp {
 		return t.lastBackups, time.Time{}
@@ -98,15 +107,16 @@ func (t *term) boundOf(a planner.Action) (chan struct{}, time.Time) {
 	return nil, time.Time{}
 }
 
-// start runs an action in a worker. It reports false if bound, which may be nil, has no room.
-func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{}) bool {
+// start runs an action in a new goroutine, which sends the result to t.results. It returns false without starting the action if the
+// semaphore, which may be nil, or the provider's rate limit has no room.
+func (t *term) start(ctx context.Context, a planner.Action, semaphore chan struct{}) bool {
 	account := t.accounts[a.Provider]
-	if account != nil && !account.affords(bound) {
+	if account != nil && !account.rateLimitAllows(semaphore) {
 		return false
 	}
-	if bound != nil {
+	if semaphore != nil {
 		select {
-		case bound <- struct{}{}:
+		case semaphore <- struct{}{}:
 		default:
 			return false
 		}
@@ -117,15 +127,15 @@ func (t *term) start(ctx context.Context, a planner.Action, bound chan struct{})
 	termCtx := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	t.inFlight[a.Key()] = work{action: a, cancel: cancel}
-	call := caller{Loop: t.Loop, market: t.market}
+	call := executor{Loop: t.Loop, market: t.market}
 	if account != nil {
 		call.capabilities = account.listing.Capabilities
 	}
 	t.workers.Go(func() {
 		defer cancel()
 		r := call.execute(ctx, a)
-		if bound != nil {
-			<-bound
+		if semaphore != nil {
+			<-semaphore
 		}
 		r.action, r.at = a, time.Now()
 		select {

@@ -14,7 +14,8 @@ import (
 
 const bookworm = "debian-12-amd64"
 
-// withImage runs f with one ready machine of the image "june", and "july" published since.
+// withImage runs f with a pool whose one ready machine booted from the image "june". The pool is thus pinned to june, so that later
+// machines get it too. The vendor has since published "july".
 func withImage(t *testing.T, f func(w *world)) {
 	t.Helper()
 	inWorld(t, func(ctx context.Context, w *world) {
@@ -27,8 +28,8 @@ func withImage(t *testing.T, f func(w *world)) {
 	})
 }
 
-// grow scales the pool to two once cached offers have expired, and checks the images of both machines.
-func (w *world) grow(t *testing.T, want ...string) {
+// growAndCheckImages scales the pool to two once cached offers have expired, and checks the images of both machines.
+func (w *world) growAndCheckImages(t *testing.T, want ...string) {
 	t.Helper()
 	time.Sleep(3 * time.Hour)
 	w.Pool("web", 2)
@@ -45,7 +46,7 @@ func (w *world) grow(t *testing.T, want ...string) {
 // Safeguard: A vendor's new image changes neither the pinned image nor any machine.
 func TestNewerImageIsOnlyReported(t *testing.T) {
 	withImage(t, func(w *world) {
-		w.grow(t, "june", "june")
+		w.growAndCheckImages(t, "june", "june")
 		if n := w.events("NewerImage"); n != 1 {
 			t.Errorf("%d events, want 1", n)
 		}
@@ -60,13 +61,14 @@ func TestNewerImageIsOnlyReported(t *testing.T) {
 func TestImageThatIsGoneGivesWay(t *testing.T) {
 	withImage(t, func(w *world) {
 		w.cloud.SetBuilds(bookworm, "july")
-		w.grow(t, "june", "july")
+		w.growAndCheckImages(t, "june", "july")
 		if gone, failed := w.events("ImageGone"), w.events("MachineFailed"); gone != 1 || failed != 0 {
 			t.Errorf("%d events ImageGone and %d failed machines, want 1 and 0", gone, failed)
 		}
 	})
 }
 
+// A pool that an older release created has no pinned image. It must pin the image that its machines run, not the newest.
 func TestOlderPoolPinsWhatItsMachinesRun(t *testing.T) {
 	withImage(t, func(w *world) {
 		w.Edit(func(store *state.Store) {
@@ -78,13 +80,14 @@ func TestOlderPoolPinsWhatItsMachinesRun(t *testing.T) {
 			}
 			store.Publish()
 		})
-		w.grow(t, "june", "june")
+		w.growAndCheckImages(t, "june", "june")
 		if images := w.Read().Pool("web").GetImages(); len(images) != 1 || images[0].GetId() != "june" {
 			t.Errorf("the pool has pinned %v, want june", images)
 		}
 	})
 }
 
+// A pool that returns to an earlier OS release gets the image that it had pinned then, not the newest.
 func TestEarlierSelectorKeepsItsImage(t *testing.T) {
 	withImage(t, func(w *world) {
 		runs := func(image string) func(*state.Snapshot) bool {

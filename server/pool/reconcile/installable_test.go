@@ -11,12 +11,15 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
+// pinnedWithCPUs pins the package app to version 1 and sets the number of CPUs. Changing that number requires replacing the machines.
 func pinnedWithCPUs(cpus uint32) func(*provisionrv1.PoolSpec) {
 	return func(s *provisionrv1.PoolSpec) {
 		s.Packages, s.Hardware = []*provisionrv1.Package{{Name: "app", Version: "1"}}, &provisionrv1.Hardware{Cpus: cpus}
 	}
 }
 
+// No machine is replaced while its agent reports that a package cannot be installed, nor while the check then fails. The rollout
+// continues once the package is available.
 func TestRolloutWaitsUntilPackagesAreOnOffer(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Keep(ctx, nil)
@@ -39,6 +42,7 @@ func TestRolloutWaitsUntilPackagesAreOnOffer(t *testing.T) {
 	})
 }
 
+// If the check fails and no earlier check found a problem, as with an old agent, the replacement goes ahead.
 func TestAgentThatCannotCheckPackagesBlocksNothing(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Keep(ctx, nil)

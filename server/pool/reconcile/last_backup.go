@@ -24,15 +24,17 @@ import (
 const (
 	// maxLastBackups bounds the last backups that run at a time. Further machines wait.
 	maxLastBackups = 64
-	// backupSilence is how long an agent may give no answer before its attempt has failed.
+	// backupSilence is how long an agent may be unresponsive before its backup attempt is recorded as failed.
 	backupSilence = 2 * time.Minute
 )
 
-// backUp begins an attempt at a machine's last backup unless one is under way, waits for its result, and records that.
-func (c caller) backUp(ctx context.Context, a planner.Action) error {
+// backUp runs a machine's last backup, the one taken before it is deleted. It starts an attempt unless one is running, waits for the
+// result, and records it.
+func (c executor) backUp(ctx context.Context, a planner.Action) error {
 	record := func(r *raftlogv1.RecordLastBackup) error {
 		return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLastBackup{RecordLastBackup: r}})
 	}
+	// The planner sets a deadline only if a new attempt is to begin.
 	if !a.Deadline.IsZero() {
 		if err := record(&raftlogv1.RecordLastBackup{Id: a.Machine, Latest: a.Since, Deadline: timestamppb.New(a.Deadline)}); err != nil {
 			return err
@@ -51,7 +53,7 @@ func (c caller) backUp(ctx context.Context, a planner.Action) error {
 
 // runLastBackup returns why a machine's present attempt failed, or "". The backup is a task of the agent that is named after the attempt,
 // so a broken session or a new leader neither kills nor repeats it.
-func (c caller) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (failure string, err error) {
+func (c executor) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (failure string, err error) {
 	id, attempt := m.GetMetadata().GetName(), m.GetStatus().GetLastBackup()
 	ask := func(cancelTask bool) (*agentv1.TaskResult, error) {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -63,25 +65,27 @@ func (c caller) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (fai
 		}}})
 		return answer.GetTask(), err
 	}
-	for heard := time.Now(); ; {
-		now := c.Store.Read().Machine(id)
-		calledOff := !state.LastBackupRuns(now) || !proto.Equal(now.GetStatus().GetLastBackup(), attempt)
+	for lastAnswer := time.Now(); ; {
+		current := c.Store.Read().Machine(id)
+		canceled := !state.LastBackupRuns(current) || !proto.Equal(current.GetStatus().GetLastBackup(), attempt)
 		late := time.Now().After(attempt.GetDeadline().AsTime())
-		r, err := ask(calledOff || late)
+		r, err := ask(canceled || late)
 		switch ended := r != nil && r.GetState() != runstate.Running; {
 		case ctx.Err() != nil: // The next leader collects the result.
 			return "", ctx.Err()
-		case calledOff:
+		case canceled:
 			return "", errMachineChanged
+		// Success is accepted even after the deadline. In the Unknown state, the exit code proves nothing.
 		case ended && r.GetState() != runstate.Unknown && r.GetError() == "" && r.GetExit() == 0:
 			return "", nil
 		case late:
 			return "it was not done within backups.timeout", nil
 		case ended:
 			return cmp.Or(r.GetError(), text.LastLine(string(r.GetOutput())), fmt.Sprintf("exit %d", r.GetExit())), nil
+		// The agent answered, and the backup is still running.
 		case err == nil:
-			heard = time.Now()
-		case time.Since(heard) > backupSilence:
+			lastAnswer = time.Now()
+		case time.Since(lastAnswer) > backupSilence:
 			return "the agent does not answer: " + err.Error(), nil
 		}
 		times.Sleep(ctx, time.Second)

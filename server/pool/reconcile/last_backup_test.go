@@ -23,7 +23,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// backupWorld has the providers a and b, and a pool db whose one machine makes backups. Each task of its agent takes 20 seconds.
+// backupWorld is the fixture for tests of the "last backup", which is taken before a machine is deleted. It has the providers a and b,
+// and a pool db of one machine. It also fakes that machine's agent, whose tasks each take 20 seconds.
 type backupWorld struct {
 	*world
 	t        *testing.T
@@ -119,7 +120,9 @@ func (b *backupWorld) untilStatusSays(want string) {
 	})
 }
 
-func (b *backupWorld) goesAfter(tasks ...string) {
+// wantGoneAfterTasks waits until the machine is gone and checks which tasks it ran. "last ready 1" is the last backup, run while the machine was
+// ready and the pool had one machine.
+func (b *backupWorld) wantGoneAfterTasks(tasks ...string) {
 	b.t.Helper()
 	b.Until("the machine is gone", func(*state.Snapshot) bool { return b.phase() == "gone" })
 	b.mu.Lock()
@@ -143,20 +146,26 @@ func TestLastBackup(t *testing.T) {
 		action func(*backupWorld)
 		want   []string
 	}{
-		"shrink":               {plain, (*backupWorld).shrink, []string{drained}},
-		"deleted pool":         {plain, (*backupWorld).deletePool, []string{inService}},
-		"replacement":          {plain, (*backupWorld).replace, []string{inService, drained}},
-		"early successor":      {restores, (*backupWorld).replace, []string{inService, besideSuccessor}},
-		"move":                 {restores, (*backupWorld).move, []string{inService, besideSuccessor}},
-		"move with a copy":     {withData, (*backupWorld).move, []string{"last ready 2"}},
+		// A machine without a successor is backed up once.
+		"shrink":       {plain, (*backupWorld).shrink, []string{drained}},
+		"deleted pool": {plain, (*backupWorld).deletePool, []string{inService}},
+		// A machine that is replaced is backed up twice: while it serves, so that a failure is harmless, and after its clients have
+		// left.
+		"replacement":     {plain, (*backupWorld).replace, []string{inService, drained}},
+		"early successor": {restores, (*backupWorld).replace, []string{inService, besideSuccessor}},
+		"move":            {restores, (*backupWorld).move, []string{inService, besideSuccessor}},
+		// The data passes to the successor, so the first backup is enough.
+		"move with a copy": {withData, (*backupWorld).move, []string{"last ready 2"}},
+		// A backup that stops services puts the machine on hold, so that the agent does not restart them.
 		"stopped services":     {stops, (*backupWorld).replace, []string{inService + " held", drained + " held"}},
 		"command when leaving": {retires, (*backupWorld).shrink, []string{drained, "retire draining 1"}},
-		"own disk":             {ownDisk, (*backupWorld).replace, nil},
+		// A backup to the machine's own disk would be deleted with the machine.
+		"own disk": {ownDisk, (*backupWorld).replace, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, c.pool, func(b *backupWorld) {
 				c.action(b)
-				b.goesAfter(c.want...)
+				b.wantGoneAfterTasks(c.want...)
 			})
 		})
 	}
@@ -167,7 +176,7 @@ func TestLastBackupOutlivesItsLeader(t *testing.T) {
 		b.shrink()
 		b.untilStatusSays("db-1 is making its last backup")
 		b.failOver()
-		b.goesAfter("last draining 1")
+		b.wantGoneAfterTasks("last draining 1")
 	})
 }
 
@@ -178,7 +187,7 @@ func TestFailedLastBackupKeepsTheMachineInService(t *testing.T) {
 		b.replace()
 		b.untilStatusSays("the repository is full")
 		b.failing.Store(false)
-		b.goesAfter("last ready 1", "last ready 1", "last draining 1")
+		b.wantGoneAfterTasks("last ready 1", "last ready 1", "last draining 1")
 	})
 }
 
@@ -187,15 +196,15 @@ func TestDeletingTheMachineGoesOnWithoutALateLastBackup(t *testing.T) {
 		b.deletePool()
 		b.untilStatusSays("backups.timeout; the servers keep trying, and `provisionr delete machine " + b.id)
 		b.Remove("machines", b.id)
-		b.goesAfter("last ready 1")
+		b.wantGoneAfterTasks("last ready 1")
 	})
 }
 
-func TestFailedLastBackupOfAKeptDiskHoldsNothingUp(t *testing.T) {
+func TestFailedLastBackupOfAKeptDiskDoesNotBlockReplacement(t *testing.T) {
 	withBackups(t, withData, func(b *backupWorld) {
 		b.failing.Store(true)
 		b.replace()
-		b.goesAfter("last ready 1")
+		b.wantGoneAfterTasks("last ready 1")
 		if n := b.events("LastBackupFailed"); n != 1 {
 			t.Errorf("%d warnings, want one", n)
 		}
@@ -208,6 +217,6 @@ func TestDeadMachineMakesNoLastBackup(t *testing.T) {
 		b.Connect(b.id, false)
 		b.Until("it is down", func(*state.Snapshot) bool { return b.phase() != "ready" })
 		b.deletePool()
-		b.goesAfter()
+		b.wantGoneAfterTasks()
 	})
 }

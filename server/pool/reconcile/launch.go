@@ -26,7 +26,7 @@ import (
 // it shares with the machines that start beside it.
 const emulatedBootFactor = 3
 
-// Tokens derives a machine's secrets; every member derives the same.
+// Tokens derives a machine's secrets. Every server derives the same values.
 type Tokens interface {
 	MachineToken(machineID string, attempt uint32) (string, error)
 	BeaconToken(machineID string, attempt uint32) (string, error)
@@ -89,12 +89,14 @@ func userData(request *provisionrv1.LaunchRequest, at *provisionrv1.Provider, to
 	return data, nil
 }
 
-// launch calls the provider with the committed request and commits its answer. The deadline begins before leadership is
-// verified: see MachineMemory.LaunchEnded and planner.lastLaunch, which rely on it.
-func (c caller) launch(ctx context.Context, a planner.Action) result {
+// launch sends a machine's committed launch request to the provider, and commits the response.
+//
+// The timeout must start before leadership is verified. A new leader relies on this: it assumes that every launch call of its
+// predecessor has ended within LaunchTimeout (see planner.lastLaunch).
+func (c executor) launch(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, planner.LaunchTimeout)
 	defer cancel()
-	p, err := c.prepare(ctx, a.Provider)
+	p, err := c.providerAsLeader(ctx, a.Provider)
 	if err != nil {
 		return result{err: err}
 	}
@@ -102,6 +104,7 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 	m := c.Store.Read().Machine(a.Machine)
 	deadline := m.GetStatus().GetDeadline()
 	wanted := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_LAUNCHING && m.GetStatus().GetAttempt() == a.Attempt
+	// The attempt is obsolete or has run out of time. The next plan decides what follows.
 	if !wanted || deadline == nil || !time.Now().Before(deadline.AsTime()) {
 		return result{}
 	}
@@ -126,12 +129,15 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 		return c.launchFailed(ctx, m, err)
 	}
 	set := planner.SetPhase(m, provisionrv1.Phase_PHASE_BOOTING, "the instance was created", time.Now().Add(timeToBoot))
+	// This provider creates nothing: an operator must adopt an existing machine, so there is no boot deadline.
 	if c.capabilities.Adopted {
 		set.Failure = planner.Obstacle(m, "provisionr machine adopt "+m.GetSpec().GetSlot(), time.Now())
 		set.Reason, set.Deadline, set.Failure.Next = findings.Line(set.Failure), nil, "nothing until a machine is adopted"
 	}
+	// In a managed network, Provisionr has assigned the address, and the instance must have it. Elsewhere the provider chooses it.
 	assigned := c.Store.Read().Network(m.GetSpec().GetNetwork()).GetSpec().GetManaged()
 	switch address := instance.Address.Unmap(); {
+	// The provider has not reported an address.
 	case !address.IsValid():
 	case assigned && address.String() != m.GetStatus().GetAddress():
 		set = planner.FailedPhase(m, fmt.Sprintf("the provider gave it the address %s instead of %s", address, m.GetStatus().GetAddress()), time.Now())
@@ -149,7 +155,7 @@ func (c caller) launch(ctx context.Context, a planner.Action) result {
 }
 
 // launchFailed fails the machine if the request is invalid. Other errors are retried until the deadline.
-func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
+func (c executor) launchFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	switch provider.KindOf(err) {
 	case provider.Invalid:
 		set := planner.FailedPhase(m, "the provider rejected the launch: "+err.Error(), time.Now())
@@ -157,20 +163,20 @@ func (c caller) launchFailed(ctx context.Context, m *provisionrv1.Machine, err e
 		return result{err: c.propose(context.WithoutCancel(ctx), phaseCommand(set)), refused: true, stale: m.GetSpec().GetPool()}
 	case provider.NoCapacity, provider.QuotaExceeded:
 		// There is no instance, so the next choice can be tried. Users are warned only when no choice is left.
-		c.market.cool(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
+		c.market.startCoolDown(m.GetSpec().GetProvider(), m.GetStatus().GetLaunch().GetChoice(), err)
 		return result{err: err, refused: true}
 	case provider.Unauthorized, provider.Held:
-		c.waitFor(context.WithoutCancel(ctx), m, describeError(err))
+		c.recordWaitReason(context.WithoutCancel(ctx), m, describeError(err))
 	}
 	return result{err: err, event: launchDelayed(m, describeError(err))}
 }
 
 // notRecorded shows in the machine's status why the state machine rejected the provider's answer.
-func (c caller) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
+func (c executor) notRecorded(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	switch errs.KindOf(err) {
 	case errs.Invalid, errs.Conflict, errs.Exists, errs.Exhausted:
 		why := "the instance was created but cannot be recorded: " + err.Error()
-		c.waitFor(ctx, m, why)
+		c.recordWaitReason(ctx, m, why)
 		return result{err: err, event: launchDelayed(m, why)}
 	}
 	return result{err: err}

@@ -20,9 +20,11 @@ import (
 // resolveTimeout bounds the wait for an offer.
 const resolveTimeout = time.Minute
 
-// begin resolves the machine's requirements at the provider and commits the launch request for its next attempt, with the first
-// choice that is not known to be sold out. It changes nothing at the provider.
-func (c caller) begin(ctx context.Context, a planner.Action) result {
+// begin prepares a machine's next launch attempt, without changing anything at the provider. It gets the provider's offer, a list of
+// choices (instance type and zone) that meet the machine's requirements. It takes the first choice that can attach the machine's kept
+// disks, which outlive machines, and is not known to be sold out. It then commits the launch request, which [executor.launch] later
+// sends.
+func (c executor) begin(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	p, err := c.provider(ctx, a.Provider)
@@ -32,6 +34,7 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	m := s.Machine(a.Machine)
 	pool := s.Pool(m.GetSpec().GetPool())
+	// The plan is outdated: the pool is gone, another attempt has begun, or an earlier attempt's instance has contacted the servers.
 	if pool == nil || m.GetStatus().GetAttempt()+1 != a.Attempt || planner.HasContacted(m) {
 		return result{err: errMachineChanged}
 	}
@@ -49,11 +52,13 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	var choice *provisionrv1.Choice
 	if err == nil {
 		choices := offer.GetChoices()
+		// To spread the pool over zones, the machine's number determines which zone is tried first.
 		if state.Spreads(m.GetSpec().GetPlacement()) {
-			choices = state.InTurn(choices, state.NumberAtProvider(s.PoolOf(m), m.GetSpec().GetIndex()))
+			choices = state.RotateZones(choices, state.NumberAtProvider(s.PoolOf(m), m.GetSpec().GetIndex()))
 		}
 		choice, err = c.market.chooseFor(a, choices)
 	}
+	// The machine was only meant to replace a running on-demand machine with spot capacity, so it need not wait for capacity.
 	if a.SpotOnly && soldOut(err) {
 		return c.giveUpReturn(ctx, m, err)
 	}
@@ -64,9 +69,11 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	if err != nil {
 		return result{err: err}
 	}
-	if stranded := state.Stranded(m.GetSpec().GetNetwork(), seed); stranded != nil && !c.capabilities.HostBound {
-		c.waitFor(context.WithoutCancel(ctx), m, state.Sentence(stranded))
-		return result{err: stranded}
+	// Do not launch a machine that could not reach any server. A provider whose machines run on a server's own host (HostBound) is
+	// exempt.
+	if unreachableErr := state.CheckServersReachable(m.GetSpec().GetNetwork(), seed); unreachableErr != nil && !c.capabilities.HostBound {
+		c.recordWaitReason(context.WithoutCancel(ctx), m, state.Sentence(unreachableErr))
+		return result{err: unreachableErr}
 	}
 	request, err := launchRequest(s, m, seed, choice)
 	if err != nil {
@@ -84,7 +91,7 @@ func (c caller) begin(ctx context.Context, a planner.Action) result {
 	return result{err: err}
 }
 
-// wishOf returns a machine's requirements, without a count.
+// wishOf returns the Wish, the requirements that a provider resolves to an offer, for machine m. Count is left unset.
 func wishOf(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Wish {
 	spec := m.GetSpec()
 	return &provisionrv1.Wish{
@@ -99,8 +106,9 @@ func soldOut(err error) bool {
 	return kind == provider.NoCapacity || kind == provider.QuotaExceeded
 }
 
-// resolve asks a provider for an offer for all machines of the wish's pool that are still to be launched there. They are counted only here,
-// because most launches share a cached offer. A pool that falls back asks for one, so that it uses what is left of a quota.
+// resolve requests an offer for all machines of the wish's pool that are still to be launched at the provider. They are counted only
+// here, because most launches use a cached offer. A pool with fallback providers requests one machine, so that it can use the rest of a
+// quota.
 func resolve(ctx context.Context, p provider.Provider, s *state.Snapshot, name string, wish *provisionrv1.Wish) (*provisionrv1.Offer, error) {
 	wish = proto.CloneOf(wish)
 	for m := range s.MachinesIn(wish.GetPool(), state.Place{Provider: name, Network: wish.GetNetwork().GetMetadata().GetName()}) {
@@ -115,14 +123,14 @@ func resolve(ctx context.Context, p provider.Provider, s *state.Snapshot, name s
 }
 
 // beginFailed fails the machine if its requirements can never be met. Otherwise the machine waits and shows the reason.
-func (c caller) beginFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
+func (c executor) beginFailed(ctx context.Context, m *provisionrv1.Machine, err error) result {
 	ctx = context.WithoutCancel(ctx)
 	switch provider.KindOf(err) {
 	case provider.Invalid:
 		set := planner.FailedPhase(m, "the provider cannot supply it: "+err.Error(), time.Now())
 		return result{err: c.propose(ctx, phaseCommand(set))}
 	case provider.NoCapacity, provider.QuotaExceeded, provider.Unauthorized:
-		c.waitFor(ctx, m, describeError(err))
+		c.recordWaitReason(ctx, m, describeError(err))
 		return result{err: err, event: launchDelayed(m, describeError(err))}
 	}
 	return result{err: err}
@@ -139,13 +147,13 @@ func kindName(err error) string { return strings.ReplaceAll(string(provider.Kind
 
 func describeError(err error) string { return kindName(err) + ": " + err.Error() }
 
-// waitFor shows in the machine's status why it is waiting. This is best effort.
-func (c caller) waitFor(ctx context.Context, m *provisionrv1.Machine, what string) {
-	now := c.Store.Read().Machine(m.GetMetadata().GetName())
-	if now.GetStatus().GetPhase() != m.GetStatus().GetPhase() || now.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
+// recordWaitReason shows in the machine's status why it is waiting. This is best effort.
+func (c executor) recordWaitReason(ctx context.Context, m *provisionrv1.Machine, what string) {
+	current := c.Store.Read().Machine(m.GetMetadata().GetName())
+	if current.GetStatus().GetPhase() != m.GetStatus().GetPhase() || current.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
 		return
 	}
-	set := planner.BlockedPhase(now, what, time.Now(), c.storesFailures())
+	set := planner.BlockedPhase(current, what, time.Now(), c.storesFailures())
 	if set == nil {
 		return
 	}
@@ -162,11 +170,12 @@ func forKeptDisks(m *provisionrv1.Machine, set uint32, disks []*provisionrv1.Kep
 	}
 	choices, seen := offer.GetChoices(), map[uint32]bool{}
 	for _, d := range disks {
+		// The machine will not attach this disk: it belongs to another of the slot's disk sets, or the spec does not keep its number.
 		if d.GetSet() != set || !slices.Contains(kept, d.GetNumber()) {
 			continue
 		}
 		if seen[d.GetNumber()] {
-			continue // The launch refuses twins, and says what to do.
+			continue // The launch rejects duplicate disk numbers with a helpful error.
 		}
 		seen[d.GetNumber()] = true
 		near := inZoneOf(d, choices)
@@ -184,7 +193,8 @@ func forKeptDisks(m *provisionrv1.Machine, set uint32, disks []*provisionrv1.Kep
 				"add a type that can to hardware.types", d.GetNumber(), slot, d.GetId(), d.GetType(), valuesOf(near, (*provisionrv1.Choice).GetType))
 		}
 	}
-	// A disk that was left behind may be kept again, and no machine can have disks of two zones.
+	// Prefer the zone of the slot's unused disks too: the pool may attach them again later, and a machine cannot have disks in two
+	// zones.
 	for _, d := range disks {
 		if near := inZoneOf(d, choices); d.GetSet() == set && d.GetNumber() > 0 && len(near) > 0 {
 			choices = near

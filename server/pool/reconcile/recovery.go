@@ -19,16 +19,17 @@ import (
 // recoveryRetry is the pause after the record of a recovery could not be written.
 const recoveryRetry = time.Second
 
-// outlived reports whether a snapshot was restored, or the cluster has resumed, since a term began with the given record. Nothing that
-// the term has listed or timed is valid then.
-func outlived(began *provisionrv1.Cluster, s *state.Snapshot) bool {
+// termObsolete reports whether the control loop must discard its in-memory state (its term) and start afresh. That is the case if a
+// snapshot was restored, or the cluster has resumed after a restore. began is the cluster's record at the start of the term.
+func termObsolete(began *provisionrv1.Cluster, s *state.Snapshot) bool {
 	return began.GetIncarnation() != s.Cluster().GetIncarnation() || (began.GetRecovery() != nil) != s.Recovering()
 }
 
-// onlyObserves reports whether an action may run during a recovery: it keeps records and names true, and changes no machine.
+// onlyObserves reports whether an action may run during a recovery, because it only updates records and DNS and does not change a
+// machine.
 func onlyObserves(s *state.Snapshot, a planner.Action) bool {
 	switch a.Op {
-	case planner.Knock, planner.Notice, planner.Identify:
+	case planner.ProbePorts, planner.Notice, planner.Identify:
 		return true
 	case planner.Move:
 		m := s.Machine(a.Machine)
@@ -43,8 +44,9 @@ func onlyObserves(s *state.Snapshot, a planner.Action) bool {
 	return false
 }
 
-// tendRecovery keeps the recorded differences current, and resumes the cluster once none is left. It returns when to try again, or zero.
-func (t *term) tendRecovery(ctx context.Context, s *state.Snapshot) (wake time.Time) {
+// updateRecovery drives a recovery, the period after a restore from a snapshot in which the cluster does not act. It records how the
+// restored state differs from reality, and resumes the cluster once no difference is left. It returns when to retry, or zero.
+func (t *term) updateRecovery(ctx context.Context, s *state.Snapshot) (wake time.Time) {
 	ofMachines, compared := restored.Differences(s)
 	all := slices.Concat(ofMachines, restoredRuns(s), stillRevived(s))
 	if len(all) > 0 || !compared {
@@ -55,6 +57,8 @@ func (t *term) tendRecovery(ctx context.Context, s *state.Snapshot) (wake time.T
 		Incarnation: s.Cluster().GetIncarnation(), Compared: compared, Differences: listed, Omitted: uint32(len(all) - len(listed)),
 	}
 	command := &raftlogv1.Command{}
+	// Each call commits at most one command: first the current differences, and in a later call, if the comparison is complete and
+	// found none, the end of the recovery.
 	switch {
 	case !isRecorded(s.Cluster().GetRecovery(), record):
 		command.Kind = &raftlogv1.Command_RecordRecovery{RecordRecovery: record}
@@ -63,7 +67,7 @@ func (t *term) tendRecovery(ctx context.Context, s *state.Snapshot) (wake time.T
 	default:
 		return wake
 	}
-	if err := (caller{Loop: t.Loop}).propose(ctx, command); err != nil {
+	if err := (executor{Loop: t.Loop}).propose(ctx, command); err != nil {
 		t.Logger.Debug("cannot update the record of the recovery", "error", err)
 		return time.Now().Add(recoveryRetry)
 	}
@@ -82,6 +86,7 @@ func unfinishedRollouts(s *state.Snapshot) (all []*provisionrv1.RecoveryDifferen
 		var behind []string
 		for slot := range s.SlotsOf(name) {
 			m := s.Machine(slot.GetHolder())
+			// Ignore machines that never served, are leaving, or have a newer configuration than the restored state (Ahead).
 			if state.Served(m) && !findings.Leaves(m) && !s.Ahead(m) && m.GetStatus().GetProvenGeneration() != pool.GetMetadata().GetGeneration() {
 				behind = append(behind, slot.GetMetadata().GetName())
 			}
@@ -96,6 +101,8 @@ func unfinishedRollouts(s *state.Snapshot) (all []*provisionrv1.RecoveryDifferen
 	return all
 }
 
+// restoredRuns returns a difference for each workflow run that was unfinished in the snapshot, because it may have continued
+// afterwards.
 func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	for r := range s.ActiveRuns() {
 		if name := r.GetMetadata().GetName(); r.GetRestoredState() != "" {
@@ -108,9 +115,11 @@ func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	return all
 }
 
-// stillRevived returns the revived users and keys that nobody has dealt with since the restore, and all forgotten runs.
+// stillRevived returns the users, VPN peers and keys that the restore brought back and that no operator has since deleted, reapplied or
+// retired. Other entries, such as runs that the snapshot lacks, are always returned.
 func stillRevived(s *state.Snapshot) []*provisionrv1.RecoveryDifference {
 	deletedOrApplied := func(m *provisionrv1.Metadata) bool {
+		// Each restore begins a new incarnation, so a version of the current incarnation was written after the restore.
 		return m == nil || m.GetVersion().GetIncarnation() == s.Cluster().GetIncarnation()
 	}
 	return slices.DeleteFunc(slices.Clone(s.Cluster().GetRecovery().GetRevived()), func(d *provisionrv1.RecoveryDifference) bool {

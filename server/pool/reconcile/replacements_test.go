@@ -12,7 +12,9 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// surgeTo applies a pool whose machines are replaced by replacements, and returns the condition that its rollout is done.
+// surgeTo applies the pool web with the given size and number of CPUs. Changing the CPUs replaces every machine, and maxSurge 1 makes
+// each new machine start beside the old one before it takes over (the event SlotHandedOver). surgeTo returns the condition that the
+// rollout is done.
 func (w *world) surgeTo(size, cpus uint32) func(*state.Snapshot) bool {
 	w.Pool("web", size, func(s *provisionrv1.PoolSpec) {
 		s.Hardware, s.Safety.MaxSurge = &provisionrv1.Hardware{Cpus: cpus}, new(uint32(1))
@@ -24,7 +26,7 @@ func (w *world) surgeTo(size, cpus uint32) func(*state.Snapshot) bool {
 }
 
 // Safeguard: A pause or halt also stops the replacements that maxSurge launches ahead.
-func TestStoppedRolloutHoldsReplacements(t *testing.T) {
+func TestStoppedRolloutPostponesReplacements(t *testing.T) {
 	for name, stop := range map[string]*raftlogv1.SteerRollout{
 		"paused":  {Pool: "web", Paused: new("by a user")},
 		"aborted": {Pool: "web", Halted: new("by a user")},
@@ -56,6 +58,7 @@ func TestStoppedRolloutHoldsReplacements(t *testing.T) {
 	}
 }
 
+// Time spent waiting for maxSurge is not counted towards rollout.deadline, so a healthy rollout may take longer than that.
 func TestOnlyAFailingReplacementHaltsARollout(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)

@@ -18,26 +18,28 @@ import (
 // maxExamined limits how many machines are queried concurrently.
 const maxExamined = 64
 
-// examine runs a pool's checks on its working machines. A machine that does not answer fails them all.
-func (c caller) examine(ctx context.Context, a planner.Action) result {
+// runChecks runs a pool's health checks on its working machines, so that the rollout can decide whether to interrupt the next machine.
+// A machine that does not answer fails all checks. The agents also run the rollout.last command, which selects the machines to change
+// last, such as a database's leader.
+func (c executor) runChecks(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	health := &rollout.Health{At: time.Now(), Last: map[string]bool{}}
 	var answers []*rollout.Answer
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	slots := make(chan struct{}, maxExamined)
+	semaphore := make(chan struct{}, maxExamined)
 	for slot := range s.SlotsOf(a.Pool) {
 		m := s.Machine(slot.GetHolder())
 		if !poolview.Works(m) {
 			continue
 		}
-		id, answer := m.GetMetadata().GetName(), &rollout.Answer{Machine: slot.GetMetadata().GetName(), Asked: state.Questions(s.ChecksOf(pool, m))}
+		id, answer := m.GetMetadata().GetName(), &rollout.Answer{Machine: slot.GetMetadata().GetName(), Asked: state.ChecksForAgent(s.ChecksOf(pool, m))}
 		answers = append(answers, answer)
-		slots <- struct{}{}
+		semaphore <- struct{}{}
 		all.Go(func() {
-			defer func() { <-slots }()
-			ctx, cancel := context.WithTimeout(ctx, state.Patience(answer.Asked))
+			defer func() { <-semaphore }()
+			ctx, cancel := context.WithTimeout(ctx, state.MaxCheckDuration(answer.Asked))
 			defer cancel()
 			reply, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
 				Checks: answer.Asked, Last: pool.GetSpec().GetRollout().GetLast(),
@@ -61,8 +63,10 @@ func (c caller) examine(ctx context.Context, a planner.Action) result {
 	return result{health: health}
 }
 
-// undo reverts a pool to its [state.Snapshot.RollbackTarget], as [state.Reverted] defines.
-func (c caller) undo(ctx context.Context, a planner.Action) error {
+// undo rolls a pool back after a failed rollout. It applies the spec of an earlier generation that was verified ("proven") on all
+// machines, and records an event that also lists the effects that a rollback cannot reverse. [state.Snapshot.RollbackTarget] chooses
+// the generation, and [state.Reverted] chooses the fields.
+func (c executor) undo(ctx context.Context, a planner.Action) error {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
 	proven := s.RollbackTarget(pool)

@@ -16,14 +16,15 @@ import (
 )
 
 const (
-	proofHolds      = provisionrv1.ProofState_PROOF_STATE_PROVEN
+	proofPasses     = provisionrv1.ProofState_PROOF_STATE_PROVEN
 	proofFails      = provisionrv1.ProofState_PROOF_STATE_FAILED
 	proofUnprovable = provisionrv1.ProofState_PROOF_STATE_UNPROVABLE
 )
 
 var threeSlots = []string{"web-1", "web-2", "web-3"}
 
-// mismatchedPool is a pool of three whose repository key has expired. apply changes the number of its files, which needs a restart.
+// mismatchedPool is a pool of three "mismatched" machines: they still serve, but are degraded because a repository key has expired.
+// apply changes the number of the pool's files, which needs a restart.
 type mismatchedPool struct {
 	*reconciletest.World
 	t     *testing.T
@@ -44,7 +45,7 @@ func withExpiredKey(t *testing.T, test func(mismatchedPool)) {
 
 func (p mismatchedPool) id(slot string) string { return p.Read().Slot(slot).GetHolder() }
 
-// report stores a proof of an observer about a subject.
+// report stores a proof: the result of a check, named assumption, that the machine observer has run on the machine subject.
 func (p mismatchedPool) report(observer, subject, assumption string, result provisionrv1.ProofState) {
 	proof := &provisionrv1.Proof{Machine: p.id(subject), Assumption: assumption, State: result}
 	report := &raftlogv1.ReportMachine{Id: p.id(observer), Proofs: []*provisionrv1.Proof{proof}}
@@ -53,7 +54,7 @@ func (p mismatchedPool) report(observer, subject, assumption string, result prov
 	}
 }
 
-// expectServing lets virtual time pass, and then compares the machines in the pool's names.
+// expectServing lets virtual time pass, and then checks which machines are in service, and so in the pool's shared DNS names.
 func (p mismatchedPool) expectServing(after time.Duration, want ...string) {
 	p.t.Helper()
 	time.Sleep(after)
@@ -73,6 +74,7 @@ func TestFailedProofCostsNoService(t *testing.T) {
 	})
 }
 
+// A failing health check takes a machine out of service, and a passing check returns it. A check that cannot be run changes nothing.
 func TestCheckDecidesWhetherADegradedMachineServes(t *testing.T) {
 	withExpiredKey(t, func(p mismatchedPool) {
 		p.report("web-1", "web-1", "check.page", proofUnprovable)
@@ -81,7 +83,7 @@ func TestCheckDecidesWhetherADegradedMachineServes(t *testing.T) {
 		p.expectServing(time.Second, "web-2", "web-3")
 		p.report("web-1", "web-1", "check.page", proofUnprovable)
 		p.expectServing(time.Second, "web-2", "web-3")
-		p.report("web-1", "web-1", "check.page", proofHolds)
+		p.report("web-1", "web-1", "check.page", proofPasses)
 		p.expectServing(time.Second, threeSlots...)
 	})
 }
@@ -96,12 +98,14 @@ func TestDegradedMachineKeepsItsNameWhileItsAgentIsSilent(t *testing.T) {
 	})
 }
 
+// While web-1 and web-2 cannot reach each other, either could be at fault, so both stay. Once web-3 reaches web-2, web-1 must be at
+// fault.
 func TestOnlyAReachablePeerTakesAMachineOutOfService(t *testing.T) {
 	withExpiredKey(t, func(p mismatchedPool) {
 		p.report("web-2", "web-1", "peer.firewall", proofFails)
 		p.report("web-1", "web-2", "peer.firewall", proofFails)
 		p.expectServing(time.Minute, threeSlots...)
-		p.report("web-3", "web-2", "peer.firewall", proofHolds)
+		p.report("web-3", "web-2", "peer.firewall", proofPasses)
 		p.expectServing(time.Minute, "web-2", "web-3")
 	})
 }
@@ -115,9 +119,9 @@ func TestChangeReachesMismatchedMachinesInWaves(t *testing.T) {
 			if s := p.Read(); slot == "web-1" && state.Wanted(s.Pool("web"), s.MachineNamed("web-3")) == 2 {
 				t.Error("web-3 got the change together with web-1, want it in a later wave")
 			}
-			p.report(slot, slot, "repositories", proofHolds)
+			p.report(slot, slot, "repositories", proofPasses)
 		}
-		if got, _ := decided(p.World); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
+		if got, _ := waitForOutcome(p.World); got.GetState() != provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN {
 			t.Errorf("the change ended with %q, want it proven", got.GetMessage())
 		}
 	})
@@ -134,6 +138,8 @@ func TestMismatchedMachineWaitsForTheBudget(t *testing.T) {
 	})
 }
 
+// A turn (permission to interrupt services) normally ends when the machine is ready. It must also end for a machine that stays
+// degraded.
 func TestTurnOfAMismatchedMachineEnds(t *testing.T) {
 	withExpiredKey(t, func(p mismatchedPool) {
 		if err := p.beginTurn("web-1"); err != nil {

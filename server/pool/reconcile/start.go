@@ -10,14 +10,15 @@ import (
 )
 
 // startMachine commits the intent to start a stopped machine, calls the provider, and commits its answer.
-func (c caller) startMachine(ctx context.Context, a planner.Action) error {
+func (c executor) startMachine(ctx context.Context, a planner.Action) error {
 	call, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	p, err := c.prepare(call, a.Provider)
+	p, err := c.providerAsLeader(call, a.Provider)
 	if err != nil {
 		return err
 	}
 	status := c.Store.Read().Machine(a.Machine).GetStatus()
+	// a.Since identifies the latest attempt that the planner saw. If there has been another since, this action is out of date.
 	if !status.GetStart().GetSince().AsTime().Equal(a.Since.AsTime()) {
 		return errMachineChanged
 	}

@@ -18,7 +18,8 @@ const (
 	maxPendingEvents = 64
 	// maxBegins limits the concurrent Begin actions for one provider.
 	maxBegins = 64
-	// maxInFlight bounds the actions in flight that need a fresh plan, and separately the commands of those that may wait.
+	// maxInFlight limits the running actions that cannot be queued (see mayWait). It separately limits the queueable actions that only
+	// commit a command.
 	maxInFlight = 256
 	// repeatEventAfter is how long a repeated event is suppressed.
 	repeatEventAfter = 10 * time.Minute
@@ -26,7 +27,8 @@ const (
 	maxSuppressed = 4096
 )
 
-// term is the loop's state for one period of leadership. Only the goroutine in run touches it; workers get copies.
+// term is the control loop's in-memory state for one period of Raft leadership. The loop repeatedly has the planner compute actions,
+// runs each in a worker goroutine, and records the results. Only the goroutine in run accesses a term; workers get copies.
 type term struct {
 	*Loop
 	*planner.Tracker
@@ -35,24 +37,28 @@ type term struct {
 	// results is read whenever the term does not plan; its senders give up when the term ends.
 	results chan result
 
-	// knocks limits the Knock and ProveRoutes actions in flight, and commits those that may wait and call no provider.
-	knocks, commits chan struct{}
+	// probes is a semaphore that limits ProbePorts and ProveRoutes actions.
+	probes chan struct{}
+	// commits is a semaphore that limits the queueable actions that call no provider.
+	commits chan struct{}
 	// lastBackups limits the BackUp actions in flight.
 	lastBackups chan struct{}
-	accounts    map[string]*account
+	accounts    map[string]*providerAccount
 	queue       *queue
 	inFlight    map[string]work
 	// unqueued counts the actions in flight that need a fresh plan. They have a limit of their own, so that the queue cannot starve them.
 	unqueued int
 	retries  map[string]retry
-	recorded map[string]time.Time
-	census   census
-	throttle throttle
-	// postponed is empty unless a server is behind.
+	// eventRecordedAt is when each event was last recorded, so that repetitions can be suppressed.
+	eventRecordedAt map[string]time.Time
+	census          census
+	throttle        throttle
+	// postponed contains the decisions that wait because a server is overloaded.
 	postponed postponed
-	// checks paces the comparisons with a whole plan, and checked is the state of the last one.
-	checks  times.Chore
-	checked state.Mark
+	// auditChore paces the comparisons of the incremental plan with a full plan.
+	auditChore times.Chore
+	// auditedState is the version of the state at the last comparison with a full plan.
+	auditedState state.Mark
 	// sessionsChanged is closed once the sessions may differ from those that were read last, and nil if they are to be read anyway.
 	sessionsChanged <-chan struct{}
 	// demands are those of the last plan, by provider.
@@ -79,18 +85,20 @@ func newTerm(l *Loop) *term {
 	tracker.Audit = l.Audit
 	return &term{
 		Loop: l, Tracker: tracker, market: newMarket(), results: make(chan result, 2*maxInFlight+16),
-		knocks: make(chan struct{}, maxKnocks), commits: make(chan struct{}, maxInFlight), lastBackups: make(chan struct{}, maxLastBackups),
-		accounts: map[string]*account{}, inFlight: map[string]work{}, retries: map[string]retry{}, recorded: map[string]time.Time{},
+		probes: make(chan struct{}, maxPortProbes), commits: make(chan struct{}, maxInFlight), lastBackups: make(chan struct{}, maxLastBackups),
+		accounts: map[string]*providerAccount{}, inFlight: map[string]work{}, retries: map[string]retry{}, eventRecordedAt: map[string]time.Time{},
 	}
 }
 
-// run returns nil once the term is [outlived], so that another begins.
+// run is the main loop: it plans, dispatches the actions, and waits for a change, a result or a timer. It returns nil if a restore has
+// made the term obsolete, so that the caller starts a new one.
 func (t *term) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer t.workers.Wait()
 	defer cancel()
 	t.Logger.Info("reconcile begins", "member", t.Member)
 	began := t.Store.Read().Cluster()
+	// Load balancers are left alone during the recovery from a restored snapshot. A new term starts when the recovery ends.
 	if began.GetRecovery() == nil {
 		t.workers.Go(func() { t.balance(ctx) })
 	}
@@ -105,7 +113,7 @@ func (t *term) run(ctx context.Context) error {
 		}
 		start := time.Now()
 		snapshot := t.Store.Read()
-		if outlived(began, snapshot) {
+		if termObsolete(began, snapshot) {
 			return nil
 		}
 		t.syncAccounts(ctx, snapshot)
@@ -113,22 +121,22 @@ func (t *term) run(ctx context.Context) error {
 		actions, wake := t.plan(snapshot, start)
 		if snapshot.Recovering() {
 			actions = slices.DeleteFunc(actions, func(a planner.Action) bool { return !onlyObserves(snapshot, a) })
-			wake = times.Earliest(wake, t.tendRecovery(ctx, snapshot))
+			wake = times.Earliest(wake, t.updateRecovery(ctx, snapshot))
 		}
 		sessions := t.sessionsChanged
 		for _, e := range t.pendingEvents {
-			actions = append(actions, planner.Action{Op: planner.Say, Event: e})
+			actions = append(actions, planner.Action{Op: planner.RecordEvent, Event: e})
 		}
 		t.pendingEvents = nil
 		t.queue = newQueue(snapshot, time.Now())
 		wake = t.dispatch(ctx, planner.Gather(snapshot, actions), wake)
-		settled, ok := t.pause(ctx, timer, t.throttle.restAfter(start, time.Now(), t.queue.needsPlan), wake)
+		gotResults, ok := t.pause(ctx, timer, t.throttle.restAfter(start, time.Now(), t.queue.needsPlan), wake)
 		if !ok {
 			return ctx.Err()
 		}
 		until := time.Hour
 		switch {
-		case settled:
+		case gotResults:
 			// Results arrived after the last plan, so plan again immediately.
 			until = 0
 		case !wake.IsZero():
@@ -152,14 +160,15 @@ func (t *term) run(ctx context.Context) error {
 
 // plan returns the actions to take now, and when to plan again at the latest.
 func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Time) {
-	wasBehind := t.Sessions.Behind() // A slow plan may outlast it.
+	wasBehind := t.Sessions.Behind() // Read first, because the overload may end during a slow plan.
 	fresh := t.sessionsChanged == nil || isClosed(t.sessionsChanged)
 	if fresh {
 		t.readSessions()
 	}
 	plan := t.planOrCheck(s, now)
-	// Not every change of the sessions is signalled at once, and reading them takes long in a large cluster.
-	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.Say }
+	// Rereading the agents' connections is slow in a large cluster, and not every change is signalled at once. So reread them only
+	// before a risky action, and plan again if they have changed.
+	risky := func(a planner.Action) bool { return !mayWait(a) && a.Op != planner.RecordEvent }
 	if !fresh && slices.ContainsFunc(plan.Actions, risky) && t.readSessions() {
 		t.Planned()
 		plan = t.Plan(t.view(s), now)
@@ -175,7 +184,7 @@ func (t *term) plan(s *state.Snapshot, now time.Time) ([]planner.Action, time.Ti
 	return plan.Actions, plan.Wake
 }
 
-// planOrCheck plans, and from time to time makes sure that no change was missed. A cluster at rest needs that only once.
+// planOrCheck returns an incremental plan, and periodically verifies it against a full plan. The same state is not verified twice.
 func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outcome) {
 	check := func() {
 		states := t.CheckDesired(s)
@@ -183,15 +192,16 @@ func (t *term) planOrCheck(s *state.Snapshot, now time.Time) (plan planner.Outco
 		if plan, differ = t.PlanChecked(t.view(s), now); len(states)+len(differ) > 0 {
 			t.Differs(append(differ, states...))
 		}
-		t.checked = s.Mark()
+		t.auditedState = s.Mark()
 	}
-	if t.Differs == nil || t.checked == s.Mark() || !t.checks.Do(check) {
+	// checks.Do runs check only if one is due, and check then sets plan. Otherwise plan without checking.
+	if t.Differs == nil || t.auditedState == s.Mark() || !t.auditChore.Do(check) {
 		plan = t.Plan(t.view(s), now)
 	}
 	return plan
 }
 
-// readSessions reports whether they differ from those that were read last.
+// readSessions reads which agents are connected, and reports whether that has changed.
 func (t *term) readSessions() bool {
 	t.sessionsChanged = t.Sessions.Changed()
 	return t.ObserveSessions(t.Sessions.Connected())
@@ -206,25 +216,26 @@ func isClosed(signal <-chan struct{}) bool {
 	}
 }
 
-// pause records results and drains the queue for the time of rest, and then while the queue advances: until wake, if that is not
-// zero, and for drainFor at most. It reports whether any results arrived; ok is false if the term has ended.
-func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (settled, ok bool) {
-	latest := times.Earliest(t.queue.planned.Add(drainFor), wake)
+// pause waits between two plans, while it records results and starts queued actions. It waits for rest, and longer while the queue
+// advances, but then not beyond wake (if set) or maxReplanDelay. It reports whether any results arrived; ok is false if the term has
+// ended.
+func (t *term) pause(ctx context.Context, timer *time.Timer, rest time.Duration, wake time.Time) (gotResults, ok bool) {
+	latest := times.Earliest(t.queue.plannedAt.Add(maxReplanDelay), wake)
 	timer.Reset(rest)
-	for rested := false; !rested || t.draining() && time.Now().Before(latest); {
+	for rested := false; !rested || t.queueAdvancing() && time.Now().Before(latest); {
 		select {
 		case <-ctx.Done():
-			return settled, false
+			return gotResults, false
 		case <-timer.C:
 			rested = true
 			timer.Reset(time.Until(latest))
 		case r := <-t.results:
 			t.recordResult(r)
-			t.drain(ctx)
-			settled = true
+			t.startQueued(ctx)
+			gotResults = true
 		}
 	}
-	return settled, true
+	return gotResults, true
 }
 
 func (t *term) view(s *state.Snapshot) planner.View {
@@ -240,8 +251,8 @@ func (t *term) view(s *state.Snapshot) planner.View {
 		}
 	}
 	return planner.View{
-		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, Unanswered: unanswered,
-		AgentProgram: t.AgentProgram, MayKnock: t.Knock != nil,
+		Snapshot: s, Listings: listings, Groups: groups, Unauthorized: unauthorized, ListFailures: unanswered,
+		AgentProgram: t.AgentProgram, CanProbePorts: t.Knock != nil,
 		DesiredHash: func(id string) string { return t.DesiredHash(s, id) },
 	}
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// whileBehind runs f with a ready pool of four and a server that is behind.
+// whileBehind runs f with a ready pool of four while a server is "behind": so overloaded that agents may not get through to it. The
+// leader must then postpone decisions that are based on timeouts.
 func whileBehind(t *testing.T, f func(*world)) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		w.Start(ctx, nil)
@@ -22,6 +23,7 @@ func whileBehind(t *testing.T, f func(*world)) {
 	})
 }
 
+// expectUnreachable waits for the given time, and then checks how many machines have been marked unreachable.
 func (w *world) expectUnreachable(t *testing.T, after time.Duration, want int) {
 	t.Helper()
 	if time.Sleep(after); w.events("MachineUnreachable") != want {
@@ -29,6 +31,7 @@ func (w *world) expectUnreachable(t *testing.T, after time.Duration, want int) {
 	}
 }
 
+// Two agents disconnect during the overload, and web-1 returns. When the overload ends, only web-2 is marked unreachable.
 func TestOnlyTheDeadAreUnreachableAfterAServerWasBehind(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		c := cutOff(w, "web-1", "web-2")
@@ -40,6 +43,7 @@ func TestOnlyTheDeadAreUnreachableAfterAServerWasBehind(t *testing.T) {
 	})
 }
 
+// A decision is postponed by ten minutes at most.
 func TestServerThatStaysBehindNoticesADeadMachine(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		cutOff(w, "web-1")
@@ -47,6 +51,7 @@ func TestServerThatStaysBehindNoticesADeadMachine(t *testing.T) {
 	})
 }
 
+// If the provider confirms that the instance is gone, the overload is not the cause, so the decision is not postponed.
 func TestServerThatIsBehindBelievesTheProvider(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		w.change("web-1", func(*providertest.Instance) (remove bool) { return true })
@@ -54,6 +59,7 @@ func TestServerThatIsBehindBelievesTheProvider(t *testing.T) {
 	})
 }
 
+// While it is unknown whether web-4 is down, no other machine may be interrupted.
 func TestNoTurnBeginsBesideAMachineInDoubt(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		c := cutOff(w, "web-4")
@@ -69,6 +75,7 @@ func TestNoTurnBeginsBesideAMachineInDoubt(t *testing.T) {
 	})
 }
 
+// The machine misses its boot deadline of ten minutes, but is not failed, because the delay may be the server's.
 func TestBootDeadlineWaitsForAServerThatIsBehind(t *testing.T) {
 	whileBehind(t, func(w *world) {
 		w.SetBoot(12 * time.Minute)
@@ -92,12 +99,14 @@ func TestRolloutDeadlineWaitsForAServerThatIsBehind(t *testing.T) {
 	})
 }
 
+// A machine has left its pool's DNS names because its peers cannot reach it. A later probe in which no peer could be asked would
+// normally bring it back, but is ignored during an overload.
 func TestServerThatIsBehindReturnsNoDeadMachineToItsNames(t *testing.T) {
-	inSilence(t, nil, func(s *silence) {
-		s.ports.Store(&planner.Knocking{ByPeer: true})
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		s.ports.Store(&planner.PortProbe{ByPeer: true})
 		s.Until("it has left its names", func(*state.Snapshot) bool { return !s.status().GetStillServes() })
 		s.SetBehind(true)
-		s.ports.Store(&planner.Knocking{})
+		s.ports.Store(&planner.PortProbe{})
 		if time.Sleep(time.Minute); s.status().GetStillServes() {
 			t.Error("it is back in its names, only because its peers were not heard in time")
 		}

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// lastsFor is how long a failure that may be a hiccup must last before it halts a rollout.
-	lastsFor = 45 * time.Second
+	// failureGrace is how long a possibly transient failure must last before it halts a rollout.
+	failureGrace = 45 * time.Second
 	// defaultWatch is Nomad's default min_healthy_time.
 	defaultWatch = 10 * time.Second
 
 	silent = provisionrv1.FailureKind_FAILURE_KIND_SILENT
 )
 
-// Watch returns how long a machine of a first wave must stay proven after it has started a service, before its generation counts as
-// proven on it.
+// Watch returns how long a canary (a machine of a rollout's first wave) is observed after it has started a service. It must stay
+// healthy for that long before the change is recorded as successful on it.
 func Watch(policy *provisionrv1.RolloutPolicy) time.Duration {
 	if d := policy.GetHealthyFor(); d != nil {
 		return min(d.AsDuration(), defaultWatch)
@@ -29,8 +29,12 @@ func Watch(policy *provisionrv1.RolloutPolicy) time.Duration {
 	return defaultWatch
 }
 
-// haltOnFailure halts or undoes a generation that fails on a machine, and reports whether it did. It resumes a halted rollout if that machine
-// has recovered.
+// haltOnFailure stops the rollout if the newest generation (version of the pool's spec) fails on a machine, and reports whether it did.
+// Depending on the pool's policy, the rollout is halted or undone. A halted rollout is resumed once that machine has recovered.
+//
+// A generation fails if a machine cannot "prove" it (apply it and pass all checks) in time, if a load balancer rejects the machine, or
+// if the machine goes down soon afterwards. A turn is a machine's permission to interrupt its services, and a silent machine is one
+// whose agent is disconnected.
 func (w *planner) haltOnFailure() bool {
 	if w.Halted != "" {
 		if w.recovered() {
@@ -45,8 +49,10 @@ func (w *planner) haltOnFailure() bool {
 	for _, s := range w.Slots {
 		why, failure := "", s.Failure
 		switch {
+		// The slot has never been in service, or has not been given the newest generation.
 		case !s.Served || s.Wanted != w.Generation:
-		case w.inMaintenance(s), findings.Audits(s.Failure), s.Unapproved != nil:
+		// The generation is not to blame: the machine is in maintenance or audit mode, or its replacement is not permitted yet.
+		case w.inMaintenance(s), findings.Audits(s.Failure), s.ReplacementBlocked != nil:
 		case s.Proven != w.Generation:
 			if why = w.failsToProve(s); why == "" && s.Move != nil {
 				why, failure = w.failsToMove(s), s.Move.Failure
@@ -54,6 +60,7 @@ func (w *planner) haltOnFailure() bool {
 		case w.balancerRejects(s):
 			why = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, poolview.Deadline(w.Policy), findings.Line(s.Unbalanced))
 			failure = s.Unbalanced
+		// The machine passed and then went down. A halt helps only while other machines have yet to finish the change.
 		case othersToCome && w.failsSoonAfter(s):
 			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
 		}
@@ -64,7 +71,8 @@ func (w *planner) haltOnFailure() bool {
 			why = fmt.Sprintf("secret %s changed, and %s", strings.Join(w.Secrets, " and secret "), why)
 		}
 		if failure.GetKind() == silent && w.triedAgain(s) {
-			// Without the failure, the halt outlasts the machine. A generation that kills machines would otherwise go on for ever.
+			// Omit the failure, so that repairing the machine does not resume the rollout. A generation that kills machines would
+			// otherwise be retried for ever.
 			why, failure = why+"; that was the second try, so the rollout does not try again by itself", nil
 		}
 		op := Halt
@@ -86,23 +94,33 @@ func (w *planner) balancerRejects(s Slot) bool {
 	return since.After(w.Committed) && w.due(later(since, w.Since).Add(poolview.Deadline(w.Policy)))
 }
 
-// inMaintenance reports whether a machine's state may be the work of a person or a run, which says nothing about the generation.
+// inMaintenance reports whether a machine's failure may have been caused by an operator or a workflow instead of the generation: the
+// machine is on hold, or was released less than the rollout's deadline ago. The latter does not apply if the rollout and the failure
+// both began later.
 func (w *planner) inMaintenance(s Slot) bool {
-	cameLater := w.Since.After(s.Released) && s.Failure.GetSince().AsTime().After(w.Since)
-	return s.Hold != nil || !cameLater && !w.due(s.Released.Add(poolview.Deadline(w.Policy)))
+	if s.Hold != nil {
+		return true
+	}
+	beganAfterMaintenance := w.Since.After(s.MaintenanceEnded) && s.Failure.GetSince().AsTime().After(w.Since)
+	return !beganAfterMaintenance && !w.due(s.MaintenanceEnded.Add(poolview.Deadline(w.Policy)))
 }
 
 // recovered reports whether the reason for the halt is gone: its slot has proven the generation, or is no longer silent.
 func (w *planner) recovered() bool {
-	i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Name == w.Failed })
+	i := slices.IndexFunc(w.Slots, func(s Slot) bool { return s.Name == w.FailedSlot })
+	// The slot that caused the halt is not in the pool any more. Resume only if the cause was a disconnected agent, which may be
+	// unrelated to the generation.
 	if i < 0 {
 		return w.FellSilent
 	}
 	s := w.Slots[i]
-	return s.AtRest && s.Proven == w.Generation && s.Unbalanced == nil || w.FellSilent && s.Ready && s.Turn == nil
+	provedGeneration := s.AtRest && s.Proven == w.Generation && s.Unbalanced == nil
+	reconnected := w.FellSilent && s.Ready && s.Turn == nil
+	return provedGeneration || reconnected
 }
 
-// triedAgain reports whether the rollout has been resumed, and a slot has got a new machine, or had its machine started, since it began.
+// triedAgain reports whether this is the slot's second attempt at the generation. That is the case if, since the generation was
+// committed, the rollout has been resumed and the slot's machine has been replaced or started.
 func (w *planner) triedAgain(s Slot) bool {
 	repaired := later(s.Holder.GetMetadata().GetCreated().AsTime(), s.Holder.GetStatus().GetStart().GetSince().AsTime())
 	return w.Since.After(w.Committed) && repaired.After(w.Committed)
@@ -110,7 +128,7 @@ func (w *planner) triedAgain(s Slot) bool {
 
 // failsToProve returns why a machine is not going to prove the newest generation, or "" while it still may.
 func (w *planner) failsToProve(s Slot) string {
-	if s.blamesGeneration() && poolview.SeverityOf(s.Failure) != poolview.Starting && w.lasts(s.Failure) {
+	if s.blamesGeneration() && poolview.SeverityOf(s.Failure) != poolview.Starting && w.isPersistent(s.Failure) {
 		return fmt.Sprintf("%s fails with it: %s", s.Name, findings.Line(s.Failure))
 	}
 	if !w.overdue(s) {
@@ -128,39 +146,46 @@ func (s Slot) blamesGeneration() bool {
 	switch s.Failure.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		return false
+	// A disconnected agent is attributed to the generation only while the machine has a turn.
 	case silent:
 		return s.Turn != nil
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
-		return true // An agent that cannot run a generation reports that under the one before.
+		return true // An agent that cannot run a generation reports the failure under the previous generation.
 	}
 	// Until the agent has applied the generation, which may take long, proofs describe a machine that is half changed.
 	return s.Failure.GetGeneration() == s.Wanted
 }
 
-// lasts reports whether a failure is more than a hiccup. One that is older than the rollout gets time even if it is final, because the
-// rollout may be its correction.
-func (w *planner) lasts(f *provisionrv1.Failure) bool {
+// isPersistent reports whether a failure is persistent enough to halt the rollout. For example, a crash loop that begins during the rollout
+// halts it immediately, and a failed step after failureGrace. A failure that predates the rollout always gets failureGrace, because the
+// rollout may fix it.
+func (w *planner) isPersistent(f *provisionrv1.Failure) bool {
 	since := f.GetSince().AsTime()
-	return poolview.SeverityOf(f) == poolview.Final && since.After(w.Since) || w.due(later(since, w.Since).Add(lastsFor))
+	newAndFinal := poolview.SeverityOf(f) == poolview.Final && since.After(w.Since)
+	return newAndFinal || w.due(later(since, w.Since).Add(failureGrace))
 }
 
 // overdue reports whether a machine has missed the deadline of its turn or, if it needs none, of its change.
 func (w *planner) overdue(s Slot) bool {
 	deadline := poolview.Deadline(w.Policy)
 	switch {
+	// No deadline applies while the package lock is unresolved, the machine is watched as a canary, or it is still leaving service.
 	case w.Unresolved != nil, !s.WatchedUntil.IsZero(), s.Turn.GetStage() == provisionrv1.Turn_STAGE_LEAVING:
 		return false
 	case s.Turn != nil && !s.AtRest:
 		return w.due(poolview.TurnEnds(s.Turn, w.Policy, w.Since))
 	}
-	return s.Want.Kind == Nothing && !s.Behind.IsZero() && w.due(later(s.Behind, w.Since).Add(deadline))
+	// A machine that waits for a turn (Want) is not late. Any other is timed from when it fell behind, or from the rollout's start if
+	// that is later.
+	return s.Want.Kind == Nothing && !s.BehindSince.IsZero() && w.due(later(s.BehindSince, w.Since).Add(deadline))
 }
 
-// failsSoonAfter reports whether a machine that has proven the newest generation went down so soon afterwards that the generation is
-// the likely cause. Once all machines may have it, that needs a restart: a resize is a generation too, and breaks nothing.
+// failsSoonAfter reports whether a machine went down so soon after proving the newest generation that the generation is the likely
+// cause. Once the generation is released to all machines, it is blamed only if it restarted a service, because a mere resize is a
+// generation too.
 func (w *planner) failsSoonAfter(s Slot) bool {
 	changed := s.Restarted || w.Settled != w.Generation
-	return changed && s.Down && s.blamesGeneration() && w.soonAfterProof(s) && w.lasts(s.Failure)
+	return changed && s.Down && s.blamesGeneration() && w.soonAfterProof(s) && w.isPersistent(s.Failure)
 }
 
 // soonAfterProof reports whether a machine's failure began within the deadline after it last proved a generation.

@@ -8,20 +8,24 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// awaitLock keeps a generation from the machines until its packages are resolved. If none of them has the operating system, the
-// architecture and the settings of apt to do that, a single slot gets it.
-func (w *planner) awaitLock(has, others []Slot) {
-	w.waits(forLock, "", "the packages of generation %d must be resolved first", w.Generation)
+// awaitLock delays the rollout of a generation (version of the pool's spec) until one of the pool's machines has resolved its package
+// lock, the list of exact package versions. released are the slots that already have the generation, and others the rest.
+//
+// Resolving needs a machine with the new operating system, architecture and apt settings. If there is none, as after a change from
+// Debian 12 to 13, the generation is released to a single slot, whose machine can then resolve the lock.
+func (w *planner) awaitLock(released, others []Slot) {
+	w.recordWait(forLock, "", "the packages of generation %d must be resolved first", w.Generation)
 	canResolve := func(s Slot) bool {
 		return s.Holder != nil && state.SamePlatform(w.Unresolved, s.Holder.GetSpec()) && !w.OtherAptSettings[s.Wanted]
 	}
-	if len(has) > 0 || w.Paused != "" || slices.ContainsFunc(w.Slots, canResolve) {
+	if len(released) > 0 || w.Paused != "" || slices.ContainsFunc(w.Slots, canResolve) {
 		return
 	}
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Machine == "" || s.Hold != nil })
 	w.sort(others)
+	// Prefer a machine whose agent is connected, then one that is out of service anyway, then one that is already a canary.
 	slices.SortStableFunc(others, func(a, b Slot) int {
-		return cmp.Or(trueLast(a.Silent, b.Silent), trueLast(a.Works(), b.Works()), trueLast(w.ahead(b), w.ahead(a)))
+		return cmp.Or(trueLast(a.Silent, b.Silent), trueLast(a.Works(), b.Works()), trueLast(w.inEarlyWave(b), w.inEarlyWave(a)))
 	})
 	if len(others) > 0 {
 		w.releaseTo([]string{others[0].Machine})
@@ -30,14 +34,14 @@ func (w *planner) awaitLock(has, others []Slot) {
 
 // firstWaveIncomplete reports whether a generation has only gone to the machine that resolved it, although its first wave is larger or
 // is the whole pool.
-func (w *planner) firstWaveIncomplete(has int) bool {
-	return w.Locked && has == 1 && (len(w.Slots) == 1 || waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) > 1)
+func (w *planner) firstWaveIncomplete(released int) bool {
+	return w.HasPackageLock && released == 1 && (len(w.Slots) == 1 || waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), 0) > 1)
 }
 
 // undoUnresolved undoes a generation whose packages cannot be resolved, if the pool asks for that, and reports whether it did. Other
 // pools need no halt: the generation goes no further, and continues by itself once it resolves.
 func (w *planner) undoUnresolved() bool {
-	if !w.Undo || w.Unresolved == nil || w.LockFailure == "" || !w.due(w.Since.Add(lastsFor)) {
+	if !w.Undo || w.Unresolved == nil || w.LockFailure == "" || !w.due(w.Since.Add(failureGrace)) {
 		return false
 	}
 	w.step(Step{Op: Undo, Reason: "its packages cannot be resolved: " + w.LockFailure})

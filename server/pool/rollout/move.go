@@ -10,19 +10,22 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// failedReplacements is how many replacements of one slot may fail to come up before that is taken to be the fault of their place.
+// failedReplacements is how many new machines of one slot must fail to boot before the destination is blamed and the move fails.
 const failedReplacements = 2
 
-// Move is the state of a slot whose machine stays until a replacement in another place can take over.
+// Move is the state of a slot that moves to another place (provider or network). Its machine keeps serving until a replacement there
+// can take over.
 type Move struct {
-	// To names that place. HasReplacement is set once the slot has a machine there.
-	To             string
+	// To names the place to which the slot moves.
+	To string
+	// HasReplacement is set once the slot has a machine in the new place.
 	HasReplacement bool
-	// Behind is since when replacements have been unable to take over, or zero if the slot has none or only waits.
-	Behind time.Time
-	// Failure is what is wrong with the replacement, or nil. Failed counts the slot's replacements that did not come up.
+	// BehindSince is since when replacements have been unable to take over, or zero if the slot has none or only waits.
+	BehindSince time.Time
+	// Failure is what is wrong with the replacement, or nil.
 	Failure *provisionrv1.Failure
-	Failed  int
+	// FailedReplacements counts the slot's replacements that did not come up.
+	FailedReplacements int
 	// Doing says what a healthy replacement has yet to do, or is "".
 	Doing string
 }
@@ -31,11 +34,12 @@ type Move struct {
 func (w *planner) failsToMove(s Slot) string {
 	m, fails := s.Move, false
 	switch m.Failure.GetKind() {
+	// The replacement has no failure or is only blocked, so just the deadline below applies.
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 	case provisionrv1.FailureKind_FAILURE_KIND_BOOT:
-		fails = m.Failed >= failedReplacements && m.Failure.GetSince().AsTime().After(w.Since)
+		fails = m.FailedReplacements >= failedReplacements && m.Failure.GetSince().AsTime().After(w.Since)
 	default:
-		fails = poolview.SeverityOf(m.Failure) != poolview.Starting && w.lasts(m.Failure)
+		fails = poolview.SeverityOf(m.Failure) != poolview.Starting && w.isPersistent(m.Failure)
 	}
 	cause := m.Doing
 	if m.Failure != nil {
@@ -44,24 +48,26 @@ func (w *planner) failsToMove(s Slot) string {
 	switch deadline := poolview.Deadline(w.Policy); {
 	case fails:
 		return fmt.Sprintf("%s cannot move to %s: %s", s.Name, m.To, cause)
-	case !m.Behind.IsZero() && w.due(later(m.Behind, w.Since).Add(deadline)):
+	case !m.BehindSince.IsZero() && w.due(later(m.BehindSince, w.Since).Add(deadline)):
 		return fmt.Sprintf("%s has not moved to %s within %s: %s", s.Name, m.To, deadline, cause)
 	}
 	return ""
 }
 
-// KnowsLast reports whether rollout.last, if there is one, has been asked since the rollout began.
+// KnowsLast reports whether the command rollout.last, which selects the machines to change last, has run since the rollout began, or is
+// not set.
 func (p Pool) KnowsLast() bool { return len(p.Policy.GetLast()) == 0 || p.Health.At.After(p.Since) }
 
-// askLast finds the order of a move before it begins, because the slot that gets a replacement is the one that goes next.
+// askLast runs rollout.last before a move begins, because the order in which slots get replacements is the order in which they move.
 func (w *planner) askLast() {
 	if !w.KnowsLast() && (w.Moves || slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Move != nil })) {
-		w.ask()
+		w.requestChecks()
 	}
 }
 
-// grantMoves grants the turns of ready machines whose replacements can take over. The slot that halted the rollout may have one, because its
-// recovery is what resumes it.
+// grantMoves grants turns (permissions to interrupt service) to moving machines whose replacements are ready to take over, as far as
+// the disruption budget allows. During a halt, only the slot that caused the halt gets a turn, because its recovery resumes the
+// rollout.
 func (w *planner) grantMoves(slots []Slot) {
 	if len(slots) == 0 {
 		return
@@ -74,7 +80,8 @@ func (w *planner) grantMoves(slots []Slot) {
 		budget := w.budget.For(s.Slot)
 		room := budget.MayInterrupt() || s.Want.Kind == HandOver && budget.MayHandOver()
 		switch {
-		case w.Halted != "" && w.Failed != s.Name:
+		case w.Halted != "" && w.FailedSlot != s.Name:
+		// Stop if this machine must go last (rollout.last) while others are still moving, or if no further turn may begin.
 		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(room):
 			return
 		default:
@@ -83,11 +90,11 @@ func (w *planner) grantMoves(slots []Slot) {
 	}
 }
 
-// explainMoves records what the first replacement that is at work has yet to do.
+// explainMoves records, as the reason for waiting, the remaining work of the first healthy replacement, such as copying data.
 func (w *planner) explainMoves() {
 	for _, s := range w.Slots {
-		if m := s.Move; m != nil && m.Behind.IsZero() && m.Doing != "" {
-			w.waits(forMachine, s.Name, "%s moves to %s: %s", s.Name, m.To, m.Doing)
+		if m := s.Move; m != nil && m.BehindSince.IsZero() && m.Doing != "" {
+			w.recordWait(forMachine, s.Name, "%s moves to %s: %s", s.Name, m.To, m.Doing)
 			return
 		}
 	}

@@ -10,43 +10,55 @@ import (
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
-// Pool is what a plan depends on.
+// Pool is the input of a rollout plan. A rollout releases a generation (a version of the pool's spec) in waves, and grants machines
+// turns (permission to interrupt their service) until all have proven it.
 type Pool struct {
 	Name string
-	// Generation is the newest generation. Settled is the newest one that has been released to all machines.
-	Generation, Settled uint64
+	// Generation is the newest generation.
+	Generation uint64
+	// Settled is the newest generation that has been released to all machines.
+	Settled uint64
 	// Since is when Generation was committed or last retried. Failures are timed from no earlier than this.
 	Since time.Time
-	// Size is the target number of machines, and Members the current step towards it.
-	Size, Members uint32
+	// Size is the target number of machines.
+	Size uint32
+	// Members is the number of slots that currently belong to the pool. It differs from Size while the pool is resized gradually.
+	Members uint32
 	// Leaving is how many machines exist beyond Members.
 	Leaving int
 	// MaxUnavailable is the size of the [poolview.Budget].
 	MaxUnavailable int
 	Policy         *provisionrv1.RolloutPolicy
-	// Halted is why the rollout has stopped, and Paused why no turns are granted. Both are normally empty.
-	Halted, Paused string
-	// Failed is the slot whose machine halted it. FellSilent is set if it did so by that, which may have nothing to do with the generation.
-	Failed     string
+	// Halted is why the rollout has stopped, or "".
+	Halted string
+	// Paused is why no turns are granted, or "".
+	Paused string
+	// FailedSlot names the slot whose machine halted the rollout.
+	FailedSlot string
+	// FellSilent is set if the halt was caused by a disconnected agent, which may be unrelated to the generation.
 	FellSilent bool
-	// Committed is when Generation was.
+	// Committed is when Generation was committed.
 	Committed time.Time
-	// Approved is set if a user resumed the generation after its first wave, and Done once it is proven on all machines.
-	Approved, Done bool
-	// EverProven is set if an earlier generation was.
+	// Approved is set if a user resumed the generation after its first wave.
+	Approved bool
+	// Done is set once the generation is proven on all machines.
+	Done bool
+	// EverProven is set if an earlier generation was proven on all machines.
 	EverProven bool
 	// Unproven holds the generations whose change has yet to be proven on all machines.
 	Unproven map[uint64]bool
-	// Moves is set if the newest generation names other places than the settled one.
+	// Moves is set if the newest generation has other providers or networks (places) than the settled generation.
 	Moves bool
-	// Secrets names those whose value the newest generation changes.
+	// Secrets lists the secrets whose value the newest generation changes.
 	Secrets []string
-	// Locked is set if the newest generation has a package lock. While that is pending, Unresolved is the generation's spec, and
-	// LockFailure says why the last attempt to resolve it failed.
-	Locked      bool
-	Unresolved  *provisionrv1.PoolSpec
+	// HasPackageLock is set if the newest generation has a package lock.
+	HasPackageLock bool
+	// Unresolved is the newest generation's spec while its package lock is pending, and otherwise nil.
+	Unresolved *provisionrv1.PoolSpec
+	// LockFailure says why the last attempt to resolve the pending package lock failed.
 	LockFailure string
-	// OtherAptSettings holds the generations whose machines cannot resolve it, because they configure apt differently.
+	// OtherAptSettings marks the generations whose machines cannot resolve the pending package lock, because they configure apt
+	// differently.
 	OtherAptSettings map[uint64]bool
 	// Undo is set if a failure rolls the generation back instead of halting it.
 	Undo bool
@@ -54,8 +66,9 @@ type Pool struct {
 	Slots []Slot
 	// Leaver names a scaled-away machine that has not drained yet, if any. The other members are reconfigured after it has.
 	Leaver string
-	// Asks is set if the pool has checks or a rollout.last command. Health holds their results.
-	Asks   bool
+	// HasChecks is set if the pool has checks or a rollout.last command.
+	HasChecks bool
+	// Health has the results of the checks and of the rollout.last command.
 	Health Health
 }
 
@@ -73,25 +86,29 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 	}
 	return Pool{
 		Name: name, Generation: generation, Settled: state.Wanted(p, nil), Since: r.GetSince().AsTime(), Size: spec.GetSize(), Members: state.Members(p),
-		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), Failed: r.GetFailed(),
+		MaxUnavailable: state.MaxUnavailable(p), Policy: spec.GetRollout(), Halted: r.GetHalted(), FailedSlot: r.GetFailed(),
 		FellSilent: r.GetFailure().GetKind() == silent, Committed: current.GetAt().AsTime(),
 		Paused: cmp.Or(s.Cluster().GetPaused(), r.GetPaused()), Approved: r.GetApproved() == generation,
 		Done: current.GetProven(), EverProven: proven != nil, Unproven: s.Unproven(name), Secrets: state.ChangedSecrets(proven, current),
-		Locked: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(), OtherAptSettings: otherApt,
-		Undo:  spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
-		Moves: !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
-		Asks:  len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
+		HasPackageLock: state.Locked(spec), Unresolved: unresolved, LockFailure: current.GetLockFailure(), OtherAptSettings: otherApt,
+		Undo:      spec.GetRollout().GetOnFailure() == "undo" && s.RollbackTarget(p) != nil,
+		Moves:     !slices.Equal(s.NamedPlaces(p), s.NamedPlaces(s.PoolAt(p, state.Wanted(p, nil)))),
+		HasChecks: len(spec.GetChecks())+len(spec.GetRollout().GetLast()) > 0,
 	}
 }
 
 // NeedsApproval reports whether the newest generation may not go beyond its first wave yet.
 func (p Pool) NeedsApproval() bool { return p.Policy.GetPause() && !p.Approved }
 
-// Withholds reports whether a pause or a halt keeps a failing machine from being repaired in a way that would apply its pending change.
+// Withholds reports whether a pause or a halt forbids giving a slot's machine its pending change. A repair of a failing machine must
+// then wait if it would apply the change.
 func (p Pool) Withholds(s poolview.Slot) bool {
-	// A pause lets a turn finish. In a halt, a turn may be that of a run, and is no leave to apply the change.
-	braked := p.Paused != "" && s.Turn == nil || p.Halted != "" && (s.Turn == nil || s.Name != p.Failed)
-	return braked && p.Unproven[s.Wanted] && s.Proven != s.Wanted
+	// A pause exempts every slot that already has a turn (permission to interrupt its services). A halt exempts a slot with a turn only if
+	// that slot caused the halt, because another slot's turn may have been granted for a workflow run, not for the change.
+	paused := p.Paused != "" && s.Turn == nil
+	halted := p.Halted != "" && (s.Turn == nil || s.Name != p.FailedSlot)
+	changePending := p.Unproven[s.Wanted] && s.Proven != s.Wanted
+	return (paused || halted) && changePending
 }
 
 // Slot is a slot of the pool's view, with what only the leader knows of it.
@@ -101,32 +118,33 @@ type Slot struct {
 	Machine string
 	// AtRest is set if the machine is ready and has proven its target generation, with nothing pending.
 	AtRest bool
-	// Finished is set if a mismatched machine has nothing pending. Its turn can end, although it is not at rest.
+	// Finished is set if a degraded but serving machine has nothing pending. Its turn can end, although AtRest is false.
 	Finished bool
 	// Reported is the time of the agent's latest report.
 	Reported time.Time
-	// Behind is when the machine fell behind its target generation, or zero.
-	Behind time.Time
-	// Released is when its last maintenance ended, or zero.
-	Released time.Time
-	// Restarted is set if it has started or restarted a service in this rollout. If it is being watched for that, WatchedUntil is set.
-	Restarted    bool
+	// BehindSince is when the machine fell behind its target generation, or zero.
+	BehindSince time.Time
+	// MaintenanceEnded is when the machine's last maintenance ended, or zero.
+	MaintenanceEnded time.Time
+	// Restarted is set if the machine has started or restarted a service in this rollout.
+	Restarted bool
+	// WatchedUntil is set if the machine is being watched after a start or restart. It is the end of the observation period.
 	WatchedUntil time.Time
 	Want         Want
 	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.
 	Busy bool
 	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	IgnoresTurns bool
-	// Unapproved is set if the machine is to be replaced, but nothing permits that or its successor could not install its packages. The
-	// rollout then waits without a deadline.
-	Unapproved *provisionrv1.Failure
+	// ReplacementBlocked is why a machine that is due for replacement must stay, or nil: either its deletion is not permitted, or its
+	// successor could not install its packages. The rollout then waits without a deadline.
+	ReplacementBlocked *provisionrv1.Failure
 	// Move is nil unless the machine waits for a replacement in another place.
 	Move *Move
-	// Remains describes a machine that the slot still has in another place than its holder's, or is "".
+	// Remains describes a machine that a move has left at another provider or network, or is "".
 	Remains string
 }
 
-// failing reports whether the slot has served, and its machine has an agent but something keeps it from being ready.
+// failing reports whether a slot that has been in service is not ready because of a failure, and is not on hold.
 func (s Slot) failing() bool {
 	return s.Served && s.Machine != "" && !s.Ready && s.Hold == nil && (s.Down || s.Failure != nil)
 }
@@ -134,11 +152,11 @@ func (s Slot) failing() bool {
 // away reports whether the machine is about to stop serving anyway, so that it can be given nothing to do.
 func (s Slot) away() bool { return s.Interrupting || s.Leaving }
 
-// Want is something that interrupts a machine's service.
+// Want is an interruption of service that a machine needs.
 type Want struct {
 	Kind   Kind
 	Reason string
-	// PassesHalt is set if a run wants it, unless [HaltKeeps] the machine.
+	// PassesHalt is set if the interruption is for a workflow run and may proceed while the rollout is halted: see [HaltBlocksWorkflow].
 	PassesHalt bool
 }
 
@@ -188,8 +206,8 @@ const (
 	Resize Op = "resize"
 	// Done records that the newest generation is proven on all machines.
 	Done Op = "done"
-	// Ask runs the checks again.
-	Ask Op = "ask"
+	// RunChecks runs the checks again.
+	RunChecks Op = "ask"
 )
 
 // Step is one thing to do. Repeating it is harmless.
@@ -208,10 +226,11 @@ type Step struct {
 // Plan is what to do next.
 type Plan struct {
 	Steps []Step
-	// Wait is why the rollout is held back. It is nil if the view of the pool says it all: machines are at work, or it is paused or halted.
+	// Wait is why the rollout is waiting. It is nil if the pool's status already explains that: machines are changing, or the rollout
+	// is paused or halted.
 	Wait *provisionrv1.RolloutWait
-	// Held is set if the rollout waits for something that may need an operator, such as a failing machine.
-	Held string
+	// Warning is set if the rollout waits for something that may need an operator, such as a failing machine.
+	Warning string
 	// Wake is when the plan changes by the passing of time alone; zero means never.
 	Wake time.Time
 }

@@ -7,16 +7,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// HaltKeeps reports whether a halt keeps a run's steps off a machine. It does so only where they would spread the halted change: an agent
-// uses any turn for the restarts that it has put off, and a replacement starts with the change. The machine that halted the rollout has
-// the change already, and the run may be what mends it.
-func HaltKeeps(s *state.Snapshot, m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) bool {
+// HaltBlocksWorkflow reports whether a workflow (an operation such as a rolling restart) must wait on machine m because the pool's rollout is
+// halted. It must wait only if its steps would apply the halted change to m.
+//
+// For example, a bad configuration has halted the rollout at web-1, and the agent of web-2 has postponed the restart that applies it.
+// Letting the workflow interrupt web-2 would trigger that restart, and a replacement of web-2 would start with the bad configuration.
+// web-1 is not blocked, because it already has the change and the workflow may fix it.
+func HaltBlocksWorkflow(s *state.Snapshot, m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) bool {
 	pool, status := s.Pool(m.GetSpec().GetPool()), m.GetStatus()
 	r, wanted := pool.GetRollout(), state.Wanted(pool, m)
+	// Nothing is blocked without a halt, or if m caused the halt, may already be interrupted, or has already completed its change.
 	if r.GetHalted() == "" || r.GetFailed() == m.GetSpec().GetSlot() || status.GetTurn() != nil || status.GetProvenGeneration() == wanted {
 		return false
 	}
-	putOff := len(status.GetAgent().GetInterrupts()) > 0
+	hasPostponedRestarts := len(status.GetAgent().GetInterrupts()) > 0
 	replaces := slices.ContainsFunc(steps, func(step *provisionrv1.MachineStep) bool { return step.GetAction() == "replace" })
-	return (putOff || replaces) && s.Unproven(m.GetSpec().GetPool())[wanted]
+	return (hasPostponedRestarts || replaces) && s.Unproven(m.GetSpec().GetPool())[wanted]
 }

@@ -12,19 +12,20 @@ import (
 	"github.com/provisionr/provisionr/server/pool/rollout"
 )
 
-// Input is what a decision depends on.
+// Input contains the facts from which [Decide] computes the size of an autoscaled pool, such as a pool of CI runners.
 type Input struct {
 	Policy *provisionrv1.Scaling
 	// Size is the pool's current size. Busy counts its machines that run a job, and Unknown those that might.
 	Size, Busy, Unknown uint32
-	// Demand is the number that the source gave, unless DemandErr is set.
+	// Demand is the amount of work, such as a queue's length, that the policy's URL or command reported. It is invalid if DemandErr is
+	// set.
 	Demand    float64
 	DemandErr error
 	// Paused is set while the pool's rollout is paused.
 	Paused bool
 	// Protected is set while the pool has safety.protect.
 	Protected bool
-	// Ceiling is the size beyond which the grants on the pool do not let it grow, or nil.
+	// Ceiling is the maximum size that the access grants on the pool allow (maxMachines), or nil.
 	Ceiling *uint32
 }
 
@@ -44,7 +45,8 @@ type Decision struct {
 	History History
 }
 
-// Decide returns the size that a pool should have now. It does not modify the history.
+// Decide returns the size that a pool should have now: the largest that it needed during the last shrinkAfter. For example, with
+// shrinkAfter 3m, a pool that needs 8 machines at 12:01 and 5 from 12:02 keeps 8 until 12:04. Decide does not modify history.
 func Decide(in Input, history History, now time.Time) Decision {
 	status, delay := in.need(now), in.Policy.GetShrinkAfter().AsDuration()
 	history = slices.Clone(history)
@@ -52,6 +54,7 @@ func Decide(in Input, history History, now time.Time) Decision {
 		// The leader is new, or someone else resized the pool.
 		history = History{{in.Size, now}}
 	}
+	// Drop the samples that cannot be the maximum again: those no larger than the current need, and the expired ones.
 	history = slices.DeleteFunc(history, func(s sample) bool { return s.size <= status.Needed || now.Sub(s.at) >= delay })
 	history = append(history, sample{status.Needed, now})
 	if len(history) > 1 {
@@ -92,6 +95,7 @@ func (in Input) need(now time.Time) *provisionrv1.ScalingStatus {
 		status.Needed = in.Policy.GetMax()
 		status.Reason += ", limited by scaling.max"
 	}
+	// A grant's limit stops growth, but does not shrink a pool that is already larger.
 	if in.Ceiling != nil && status.Needed > max(*in.Ceiling, in.Size) {
 		status.Needed = max(*in.Ceiling, in.Size)
 		status.Reason += ", limited by maxMachines in a grant"

@@ -16,13 +16,18 @@ type Growth struct {
 	Disk, Gib uint32
 }
 
-// resized returns the kept disks to which the pool gives another size than the machine was made with, if that needs no new machine.
+// resized returns the kept disks (disks that outlive their machine) whose size has changed in the pool's spec without requiring a new
+// machine. That is the case if the size was raised and the provider can enlarge disks in place, or if it was lowered, because a
+// replacement would get the same disk.
 func (d *decision) resized() (all []Growth) {
 	m := d.Old
-	made, wanted, launch := m.GetSpec().GetHardware().GetDisks(), d.Pool.GetSpec().GetHardware().GetDisks(), m.GetStatus().GetLaunch()
+	made := m.GetSpec().GetHardware().GetDisks()
+	wanted := d.Pool.GetSpec().GetHardware().GetDisks()
+	launch := m.GetStatus().GetLaunch()
 	for i, disk := range made[:min(len(made), len(wanted))] {
 		number, gib := uint32(i+1), wanted[i].GetSizeGib()
 		switch {
+		// The disk is not kept, its size is unchanged, or the servers cannot resize disks yet.
 		case !disk.GetKeep(), gib == disk.GetSizeGib(), d.s.FeatureLevel() < state.LevelGrowth:
 		case launch != nil && !slices.Contains(launch.GetKeptDisks(), number): // It does not belong to the slot yet.
 		case gib < disk.GetSizeGib(), spec.Traits(d.s.Provider(m.GetSpec().GetProvider())).GetGrowsDisks():
@@ -32,8 +37,8 @@ func (d *decision) resized() (all []Growth) {
 	return all
 }
 
-// resizedHardware returns the machine's hardware with the pool's sizes for its resized disks: a larger one is reached in place, and a
-// smaller one not by a new machine either.
+// resizedHardware returns the machine's hardware with the pool's sizes for its resized disks, so that they are not seen as a mismatch.
+// A disk is enlarged in place, and replacing the machine would not shrink it.
 func (d *decision) resizedHardware() *provisionrv1.Hardware {
 	hardware, all := d.Old.GetSpec().GetHardware(), d.resized()
 	if len(all) > 0 {

@@ -28,10 +28,15 @@ func must(t *testing.T, results ...error) {
 	}
 }
 
+// The machine's accounts db and web have the UIDs 101 and 102. They are renumbered to match the manifest and an inherited disk, whose
+// record matters only for UIDs that own files on it. An account that is in the way gets the highest free system UID: 999, or 998 if 999
+// owns files.
 func TestChoiceOfNumbers(t *testing.T) {
 	type numbers = accounts.Numbers
 	present := numbers{"db": 101, "web": 102}
 	for name, c := range map[string]struct {
+		// listed has the UIDs in the manifest, recorded the UIDs that the disk records, and files the UIDs that own files on the disk.
+		// want maps old UIDs to new ones.
 		listed, recorded numbers
 		files            []int
 		want             map[int]int
@@ -83,7 +88,7 @@ func TestInterruptedRenumberingIsFinished(t *testing.T) {
 		t.Fatal("the renumbering was not interrupted")
 	}
 	commands.Answer("sync", "")
-	// The reboot removes the mark, and loses one of the changes.
+	// Simulate a reboot, which removes the first-boot marker and loses one unsynced chown. Then apply again.
 	must(t, h.Remove(cloudinit.FirstBootPath), os.Chown(h.Root+"/var/db", 101, 101), m.Apply(t.Context()))
 
 	if got, _ := h.ReadFile(passwdPath); string(got) != strings.NewReplacer("101", "102", "102", "101").Replace(passwd) {
@@ -96,6 +101,7 @@ func TestInterruptedRenumberingIsFinished(t *testing.T) {
 	}
 }
 
+// The disk reserves UID 1000 for app, so another new account must skip it.
 func TestNewAccountsRespectTheDisk(t *testing.T) {
 	h, _, m := withSwappedDisk(t)
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
@@ -110,10 +116,10 @@ func TestNewAccountsRespectTheDisk(t *testing.T) {
 // Safeguard: The accounts of a machine that has served are never renumbered.
 func TestMachineInUseKeepsItsNumbers(t *testing.T) {
 	h, _, m := withSwappedDisk(t)
-	must(t, m.Baseline())
+	must(t, m.Baseline()) // Without the first-boot marker, the machine is considered to be in use.
 	err := m.Apply(t.Context())
 	if got, _ := h.ReadFile(passwdPath); !errs.Is(err, errs.Conflict) || string(got) != passwd {
-		t.Errorf("got error %v and the accounts\n%s", err, got)
+		t.Errorf("want a Conflict and unchanged accounts, got %v and\n%s", err, got)
 	}
 }
 
@@ -123,6 +129,6 @@ func TestFullRecordKeepsSystemAccounts(t *testing.T) {
 		ids.Users[fmt.Sprint("person", uid)] = uid
 	}
 	if record := encode(ids); len(record) > maxRecord || decode(record).Users["zookeeper"] != 999 {
-		t.Errorf("the record has %d bytes:\n%s", len(record), record)
+		t.Errorf("want a record within the limit that includes zookeeper, got %d bytes:\n%s", len(record), record)
 	}
 }

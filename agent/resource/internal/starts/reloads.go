@@ -9,18 +9,19 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// rewritten stands for the hash of a file that was written after the unit last read it.
+// rewritten is a sentinel hash for a file that was written after the unit last read it. It matches no content, and so forces a reload.
 const rewritten = "rewritten"
 
 func loadedPath(unit string) string { return conffile.StateDir + "/reloads/" + unit }
 
-// Loaded returns the hashes of the reloadOn files that a unit was last started or reloaded with.
+// Loaded returns the hashes, by path, of the files that a systemd unit was last started or reloaded with. It covers the files in the
+// service's reloadOn in the manifest. The agent reloads the unit when one of them has a different hash.
 func Loaded(h *host.Host, unit string) (files map[string]string, err error) {
 	err = conffile.LoadJSON(h, loadedPath(unit), maxStarts, &files)
 	return files, err
 }
 
-// PutLoaded replaces what Loaded returns.
+// PutLoaded records the hashes of the reloadOn files that a unit has loaded.
 func PutLoaded(h *host.Host, unit string, files map[string]string) error {
 	return conffile.SaveJSON(h, loadedPath(unit), files)
 }
@@ -29,7 +30,7 @@ func reloadedFor(want *agentv1.Service, file string) bool {
 	return want.Running && slices.Contains(want.ReloadOn, file)
 }
 
-// BeginReloads makes a reload due for the units that have loaded a file. Begin includes it.
+// BeginReloads marks the units that have loaded a file as needing a reload. [Pool.Begin] calls it.
 func (p *Pool) BeginReloads(file string) error {
 	for _, want := range p.services {
 		if !reloadedFor(want, file) {
@@ -71,7 +72,8 @@ func (p *Pool) ReloadsWithout(ctx context.Context, file string) (string, error) 
 	return Reload(units, file+" is not listed any more"), err
 }
 
-// Reload describes a reload of units, or returns "" if there are none. Plans tell it from an interruption by its first word.
+// Reload describes a reload of units, or returns "" if there are none. Plans rely on the prefix "reload" to distinguish it from an
+// interruption.
 func Reload(units []string, why string) string {
 	if len(units) == 0 {
 		return ""

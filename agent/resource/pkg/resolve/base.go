@@ -15,7 +15,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// previousIndex is the previous lock as a source for apt, which knows its format by the name.
+// previousIndex is the index of the previous package lock, which apt reads as an extra source. apt infers the format from the file's
+// name.
 const previousIndex = "previous/Packages"
 
 // listed returns the pool's entry for a package, or nil.
@@ -28,8 +29,9 @@ func (j *job) listed(name string) *agentv1.Package {
 	return nil
 }
 
-// wanted returns the packages that every machine of the pool has.
-func (j *job) wanted() (names []string) {
+// namesForAllMachines returns the packages that every machine of the pool has: the manifest's packages, and the packages that the agent
+// itself needs even in a container.
+func (j *job) namesForAllMachines() (names []string) {
 	for _, p := range j.pool.Packages {
 		if !p.Absent {
 			names = append(names, p.Name)
@@ -38,20 +40,22 @@ func (j *job) wanted() (names []string) {
 	return append(names, j.unlisted(implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs(), SharedKernel: true}, j.pool))...)
 }
 
-// needed adds to the wanted packages those that only some machines have: those with their own kernel, and those that copy a disk for a move.
-func (j *job) needed() []string {
+// namesForAnyMachine returns namesForAllMachines plus the packages that only some machines need: machines with their own kernel, and
+// machines that copy a disk to their replacement.
+func (j *job) namesForAnyMachine() []string {
 	some := implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs()}, j.pool)
 	if len(j.pool.Filesystems) > 0 {
 		some = append(some, "rsync")
 	}
-	return append(j.wanted(), j.unlisted(some)...)
+	return append(j.namesForAllMachines(), j.unlisted(some)...)
 }
 
 func (j *job) unlisted(names []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return j.listed(name) != nil })
 }
 
-// readPrevious fetches the index of the previous lock. It leaves out the files that the request no longer names.
+// readPrevious fills j.previous from the index of the pool's previous package lock (its list of exact package versions), which it
+// fetches from the servers. It skips the entries whose digest is not in the request's copy of that lock.
 func (j *job) readPrevious(ctx context.Context) error {
 	j.previous = set{}
 	lock := j.request.GetPrevious()
@@ -96,26 +100,31 @@ func (j *job) readInstalled() (set, error) {
 	return installed, debindex.Scan(status, func(stanza []byte) {
 		v, state := &version{Package: debindex.Parse(stanza), stanza: bytes.Clone(stanza)}, debindex.Field(stanza, "Status")
 		if v.isNative() && !strings.HasSuffix(state, " not-installed") && !strings.HasSuffix(state, " config-files") {
+			// An empty digest means that no .deb file is known for this version.
 			v.SHA256 = ""
 			installed[v.Name] = v
 		}
 	})
 }
 
-// writeBase writes the status that the machine would have under the previous lock. apt refuses to start from a status that has conflicts
-// or unmet dependencies, so the packages that cause them are left out.
+// writeBase computes j.base, the packages that the machine would have under the previous package lock, and writes them as the dpkg
+// status file from which apt's simulations start. apt rejects a status with conflicts or unmet dependencies, so the packages that cause
+// them are omitted.
 func (j *job) writeBase() error {
 	installed, err := j.readInstalled()
 	if err != nil {
 		return fmt.Errorf("cannot read the installed packages: %w", err)
 	}
+	// Start with the previously locked packages that are required or installed, as far as the pool still needs them.
 	inUse := maps.Clone(j.previous)
 	maps.DeleteFunc(inUse, func(name string, _ *version) bool {
 		return !j.lockedBefore(name).GetRequired() && installed[name] == nil
 	})
-	j.base = inUse.closure(j.needed())
-	further := slices.DeleteFunc(slices.Concat(j.needed(), slices.Collect(maps.Keys(installed))), j.base.has)
+	j.base = inUse.closure(j.namesForAnyMachine())
+	// Add the remaining needed and installed packages, preferably in their previously locked versions.
+	further := slices.DeleteFunc(slices.Concat(j.namesForAnyMachine(), slices.Collect(maps.Keys(installed))), j.base.has)
 	for _, v := range slices.Concat(j.previous.closure(further).sorted(), installed.sorted()) {
+		// Installed packages are compatible with each other, so conflicts are checked only if a previous lock's packages are mixed in.
 		if j.base[v.Name] == nil && (len(j.previous) == 0 || !j.base.excludes(v)) {
 			j.base[v.Name] = v
 		}
@@ -132,7 +141,8 @@ func (j *job) writeBase() error {
 	return os.WriteFile(j.path("status"), status, 0o644)
 }
 
-// isHeld reports whether apt must leave a package alone unless it is told a version. A hold that somebody set on the machine counts too.
+// isHeld reports whether a package gets an apt hold in the simulations, so that apt changes it only when given a version. An unlisted
+// package keeps an apt hold that it has on the machine.
 func (j *job) isHeld(name string, installed *version) bool {
 	if p := j.listed(name); p != nil {
 		return p.Hold || p.Version != "" || p.Repository != ""

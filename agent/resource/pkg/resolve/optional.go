@@ -11,17 +11,23 @@ import (
 // bootSource matches the source packages of kernels, firmware and boot loaders. They are large, and differ between images.
 var bootSource = regexp.MustCompile(`^(linux|grub2?|shim|firmware)(-|$)`)
 
-// lockedWith returns all packages of the lock: the chosen ones, and those that machines with other images may have.
-// A request that names packages, as all do for adopted machines, brings none of the machine's unrelated packages into the lock.
-func (j *job) lockedWith(chosen set) set {
-	locked, needed := maps.Clone(chosen), chosen.closure(j.needed())
+// lockContents returns all packages of a new package lock, the list of exact versions that a pool's machines install. The lock is
+// computed on one machine but must suit machines with other images too. So besides the packages chosen for this machine, it has
+// optional packages, whose versions apply only where they are installed.
+//
+// If the server's request names particular packages, as it always does for existing machines that were adopted into a pool, this
+// machine's unrelated packages are omitted.
+func (j *job) lockContents(chosen set) set {
+	locked, needed := maps.Clone(chosen), chosen.closure(j.namesForAnyMachine())
 	for name, v := range chosen {
 		switch {
-		case needed[name] != nil || j.changes(v) || j.previous[name] != nil:
+		// Always lock a package that the pool needs, that this resolution changes, or that the previous lock stored.
+		case needed[name] != nil || j.differsFromBase(v) || j.previous[name] != nil:
+		// The request names particular packages, and this one is unrelated to the pool's.
 		case len(j.request.GetNames()) > 0 && j.lockedBefore(name) == nil && !isTied(v, needed):
 			delete(locked, name)
 		case bootSource.MatchString(v.Source):
-			locked[name] = j.base[name] // It has no file.
+			locked[name] = j.base[name] // Record the installed version without storing its file.
 		}
 	}
 	j.addPrevious(locked)
@@ -29,8 +35,8 @@ func (j *job) lockedWith(chosen set) set {
 	return locked
 }
 
-// changes reports whether a version is not the one in the base.
-func (j *job) changes(v *version) bool {
+// differsFromBase reports whether a package is new or has another version than in j.base, the state that the resolution starts from.
+func (j *job) differsFromBase(v *version) bool {
 	return j.base[v.Name] == nil || j.base[v.Name].Version != v.Version
 }
 
@@ -43,8 +49,9 @@ func (j *job) mayAdd(v *version, locked set) bool {
 	return !slices.ContainsFunc(locked.unmet(v), needsOtherVersion) && !locked.excludes(v)
 }
 
-// addPrevious keeps the previous lock's other packages, with the security fixes that were requested. Packages that depend on one
-// another change together, because dependencies are added first.
+// addPrevious adds to locked the compatible packages of the previous lock that it lacks. For each it prefers a requested security fix,
+// then the previous version, and then a version that matches the locked packages. It handles dependencies first, so that packages that
+// depend on one another change together.
 func (j *job) addPrevious(locked set) {
 	seen := map[string]bool{}
 	var add func(old *version)
@@ -57,8 +64,9 @@ func (j *job) addPrevious(locked set) {
 			add(j.previous[group[0].Name])
 		}
 		offers := j.offers[old.Name]
-		fixes := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !v.index.isSecurity() || !j.takes(v) })
+		fixes := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !v.index.isSecurity() || !j.isRequestedUpgrade(v) })
 		tied := slices.DeleteFunc(slices.Clone(offers), func(v *version) bool { return !isTied(v, locked) })
+		// The first compatible version wins, because mayAdd refuses a name that is already locked.
 		for _, v := range slices.Concat(fixes, []*version{old}, tied) {
 			if j.mayAdd(v, locked) {
 				locked[v.Name] = v

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
-// stalledInput interrupts the command that reads it, and gives nothing until the test ends.
+// stalledInput is a standard input that interrupts the command that reads it, and then blocks until the test ends.
 type stalledInput struct {
 	interrupt func()
 	end       <-chan struct{}
@@ -23,6 +23,7 @@ func (s stalledInput) Read([]byte) (int, error) {
 	return 0, io.EOF
 }
 
+// Ctrl-C must end a command that is blocked reading standard input, with the shell's usual status 130 for SIGINT.
 func TestInterruptEndsTheWaitForInput(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "config.yaml")
 	t.Setenv("PROVISIONR_CONFIG", path)

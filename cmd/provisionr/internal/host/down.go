@@ -68,7 +68,7 @@ func globIn(dir string, pattern ...string) []string {
 // checkData rejects a directory that `provisionr dev` did not create.
 func checkData(data string) error {
 	entries, err := os.ReadDir(data)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(entries) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(entries) == 0) {
 		return nil
 	}
 	if err != nil {
@@ -104,7 +104,7 @@ func removeData(data string, s render.Streams) error {
 	return nil
 }
 
-// mountIn returns a mount point below dir, or "". The kernel lists them without links.
+// mountIn returns a mount point below dir, or "". It resolves symbolic links in dir, because the kernel lists resolved paths.
 func mountIn(mounts, dir string) string {
 	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
 		dir = resolved
@@ -167,11 +167,12 @@ func stopProcess(ctx context.Context, file, data string) error {
 		return nil
 	}
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	// This process has left its own ID in the lock file of a server whose data it has read.
+	// Skip this process, which wrote its own ID to a server's lock file if it has read that server's data.
 	if err != nil || pid == os.Getpid() || !runsCluster(pid, file, data) {
 		return nil
 	}
 	fd, err := linux.PidfdOpen(pid, 0)
+	// Check the process again, because its ID may have been reused before the pidfd was opened.
 	if errors.Is(err, unix.ESRCH) || !runsCluster(pid, file, data) {
 		return nil
 	}
@@ -207,17 +208,19 @@ func exitsWithin(ctx context.Context, pidfd int, timeout time.Duration) bool {
 // runsCluster reports whether a process serves the data directory, and has not merely reused the process ID.
 func runsCluster(pid int, file, data string) bool {
 	link, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
-	if err != nil || !strings.HasPrefix(filepath.Base(link), "provisionr") && !hasOpen(pid, file) {
+	if err != nil || (!strings.HasPrefix(filepath.Base(link), "provisionr") && !hasOpen(pid, file)) {
 		return false
 	}
+	// The parent process, `provisionr dev`, is recognized by its open pid file. Its servers have the data directory in their arguments.
 	if text, err := os.ReadFile(filepath.Join(data, pidFile)); err == nil && strings.TrimSpace(string(text)) == strconv.Itoa(pid) {
-		return pid != os.Getpid()
+		return pid != os.Getpid() && hasOpen(pid, filepath.Join(data, pidFile))
 	}
 	command, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && strings.Contains(string(command), data)
 }
 
-// hasOpen reports whether a process has a file open. One that runs a cluster has its pid file, whatever its program is called.
+// hasOpen reports whether a process has a file open. A server keeps its pid file open, which identifies it even if its binary was
+// renamed.
 func hasOpen(pid int, file string) bool {
 	wanted, err := os.Stat(file)
 	return err == nil && slices.ContainsFunc(globIn(fmt.Sprintf("/proc/%d/fd", pid), "*"), func(fd string) bool {

@@ -9,6 +9,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 )
 
+// A server's notification targets are the union of --notify, the environment variable and --notify-file. In the file, comments and
+// blank lines are ignored.
 func TestTargetsFromFlagsEnvironmentAndFiles(t *testing.T) {
 	t.Setenv(notifyVariable, "https://b.test https://c.test")
 	f := &serverFlags{notify: []string{"https://a.test"}, notifyFiles: []string{filepath.Join(t.TempDir(), "targets")}}
@@ -19,6 +21,6 @@ func TestTargetsFromFlagsEnvironmentAndFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if c, err := f.config(render.Streams{}); err != nil || strings.Join(c.Notify, " ") != "https://a.test https://b.test https://c.test https://d.test" {
-		t.Errorf("got %q, %v", c.Notify, err)
+		t.Errorf("got %q, %v; want the targets a, b, c and d in order", c.Notify, err)
 	}
 }

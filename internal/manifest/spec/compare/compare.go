@@ -33,7 +33,7 @@ type differ struct {
 
 // entry is a child of a mapping or list.
 type entry struct {
-	// step leads to it from its parent, and is unique among its siblings.
+	// step is its part of the field path, such as ".size" or "[nginx]". It is unique among its siblings.
 	step string
 	// name is that of a list item, if it has one.
 	name string
@@ -87,7 +87,8 @@ func (d *differ) compare(before, after *yaml.Node, path string) {
 		return
 	}
 	was, is := byStep(old), byStep(now)
-	if old != nil && now != nil && d.reordered(path, kept(old, is), kept(now, was), len(now)) {
+	// If the order of the items matters and has changed, report that as a change to the list of their names.
+	if old != nil && now != nil && d.reordered(path, commonSteps(old, is), commonSteps(now, was), len(now)) {
 		d.compareValues(itemNames(old), itemNames(now), path)
 	}
 	for _, e := range old {
@@ -116,8 +117,8 @@ func (d *differ) reordered(path string, old, now []string, size int) bool {
 	return !slices.Equal(old, now)
 }
 
-// kept returns the steps of the entries that are also in other.
-func kept(entries []entry, other map[string]*yaml.Node) (steps []string) {
+// commonSteps returns the steps of the entries that are also in other.
+func commonSteps(entries []entry, other map[string]*yaml.Node) (steps []string) {
 	for _, e := range entries {
 		if other[e.step] != nil {
 			steps = append(steps, e.step)
@@ -136,6 +137,7 @@ func itemNames(entries []entry) *yaml.Node {
 
 func (d *differ) compareValues(before, after *yaml.Node, path string) {
 	a, b := inline(before), inline(after)
+	// Different values can have the same inline text, such as ["a, b"] and ["a", "b"]. Compare and show those as JSON.
 	if a == b {
 		if a, b = quoted(before), quoted(after); a == b {
 			return

@@ -10,31 +10,34 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-const withoutData = "to start with empty disks instead, set rollout.moveData to drain"
+const emptyDisksHint = "to start with empty disks instead, set rollout.moveData to drain"
 
-// DataFollows refuses a spec with which the data on a pool's kept disks could not follow its machines.
+// DataFollows refuses a change from the stored pool, present, to pool if the data on the kept disks (disks that outlive their machines)
+// could not be carried over to the replacement machines. For example, a pool with kept disks cannot move to a provider that has no such
+// disks, unless it opts out of copying the data.
 func DataFollows(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	name, kept := pool.GetMetadata().GetName(), state.KeptDisks(present.GetSpec().GetHardware())
 	from, to := spec.Providers(present.GetSpec()), spec.Providers(pool.GetSpec())
-	copies := !slices.Equal(from, to) && len(kept) > 0 && !state.SkipsCopy(pool) && s.HasMachines(name)
+	copiesData := !slices.Equal(from, to) && len(kept) > 0 && !state.SkipsCopy(pool) && s.HasMachines(name)
 	for _, provider := range to {
-		if p := s.Provider(provider); copies && p != nil && !slices.Contains(from, provider) && !spec.Traits(p).GetDisks() {
+		if p := s.Provider(provider); copiesData && p != nil && !slices.Contains(from, provider) && !spec.Traits(p).GetDisks() {
 			return errs.New(errs.Conflict, "pool %s has kept disks, and provider %s cannot keep any", name, provider).
-				WithHint("choose another provider; %s", withoutData)
+				WithHint("choose another provider; %s", emptyDisksHint)
 		}
 	}
 	switch {
 	case s.FeatureLevel() >= state.LevelMounts:
 		return refuseAmbiguous(s, present, pool)
-	case copies:
+	case copiesData:
 		return refuseUnlisted(kept, pool)
 	}
 	return nil
 }
 
-// refuseAmbiguous refuses a spec that blocks the replacement of a machine, unless the present one does so too.
+// refuseAmbiguous refuses a spec that would block the replacement of a machine because it does not say where the machine's data should
+// go. It accepts the spec if the stored one has the same problem.
 func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
-	if len(state.KeptDisks(pool.GetSpec().GetHardware())) == 0 || state.SameForMachines(present.GetSpec(), pool.GetSpec()) {
+	if len(state.KeptDisks(pool.GetSpec().GetHardware())) == 0 || state.SpecsEqualForMachines(present.GetSpec(), pool.GetSpec()) {
 		return nil
 	}
 	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
@@ -51,7 +54,9 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 	return nil
 }
 
-// comingReplacements returns the old and the new machine, if it exists, of each replacement that a pool's new spec may meet in a slot.
+// comingReplacements returns each replacement of a machine to which the pool's new spec may apply, as the old machine and, if it
+// already exists, the new machine. A slot is a stable identity such as db-1. Its holder is its current machine, and its heir is a
+// replacement that is being prepared.
 func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slot *provisionrv1.Slot) []replace.Slot {
 	holder := s.Machine(slot.GetHolder())
 	all := []replace.Slot{{Old: holder}}
@@ -59,21 +64,24 @@ func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slo
 		return all
 	}
 	if next := replace.Successor(s, present, slot.GetIndex()); next != nil {
-		all = append(all, replace.Slot{Old: next}) // It may have the data by the time that the change arrives.
+		// The machine that the stored spec calls for may have taken over the data before the new spec reaches the slot.
+		all = append(all, replace.Slot{Old: next})
 	}
 	if replacement := s.Machine(slot.GetHeir()); replacement != nil && !replace.Superseded(s, pool, replacement) {
-		all = append(all, replace.Slot{Old: holder, New: replacement}) // A pool that falls back may name the providers of both.
+		// The heir still fits the new spec, for example because the pool lists its provider as a fallback.
+		all = append(all, replace.Slot{Old: holder, New: replacement})
 	}
 	return all
 }
 
-// refuseUnlisted is the rule below [state.LevelMounts].
+// refuseUnlisted refuses to move a kept disk to another provider unless the spec lists a file system on it. It applies below the
+// feature level [state.LevelMounts].
 func refuseUnlisted(kept []uint32, pool *provisionrv1.Pool) *errs.Error {
 	for _, n := range slices.Backward(state.KeptDisks(pool.GetSpec().GetHardware())) {
 		listed := slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetDisk() == n })
 		if name := pool.GetMetadata().GetName(); !listed && slices.Contains(kept, n) {
 			return errs.New(errs.Conflict, "pool %s cannot take kept disk %d to another provider: only file systems are copied", name, n).
-				WithHint("first list its file system under filesystems, with `disk: %d`; %s", n, withoutData)
+				WithHint("first list its file system under filesystems, with `disk: %d`; %s", n, emptyDisksHint)
 		}
 	}
 	return nil

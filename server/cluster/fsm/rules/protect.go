@@ -8,19 +8,20 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// Shrink refuses a smaller size that safety.keepAtLeast or safety.protect forbids. present is nil for a new pool.
+// Shrink refuses a smaller size that safety.keepAtLeast or safety.protect forbids. present is the stored pool, or nil for a new pool.
 func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	name, from, to := pool.GetMetadata().GetName(), present.GetSpec().GetSize(), pool.GetSpec().GetSize()
 	if to >= from {
 		return nil
 	}
-	// This comes first, so that nobody lifts the protection for a size that is refused anyway.
+	// Check keepAtLeast before protect. Otherwise a user would be told to lift the protection, only to have the size refused anyway.
 	if least := pool.GetSpec().GetSafety().GetKeepAtLeast(); to < least && !pool.GetFleet().GetExpired() {
 		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, to, least).
 			WithHint("%s", keepAtLeastHint(s))
 	}
 	if s.Cluster().GetRecovery().GetCompared() && keepsAllMachines(s, pool) {
-		return nil // The pool had shrunk after the restored snapshot, so there is nothing to protect.
+		// The cluster was restored from a snapshot in which the pool was larger. The surplus machines are already gone, so nothing is lost.
+		return nil
 	}
 	if state.Protected(pool) && !state.Protected(present) {
 		return errs.New(errs.Conflict, "cannot shrink pool %s from %d to %d in the change that sets safety.protect", name, from, to).
@@ -39,7 +40,8 @@ func keepsAllMachines(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 	return true
 }
 
-// keepAtLeastHint depends on the feature level, because the state stores the errors of requests.
+// keepAtLeastHint returns the hint for a size below safety.keepAtLeast. Its text depends on the cluster's feature level, because errors
+// are stored in the replicated state and servers of different releases must store the same text.
 func keepAtLeastHint(s *state.Snapshot) string {
 	if s.FeatureLevel() < state.LevelLosses {
 		return "fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast"

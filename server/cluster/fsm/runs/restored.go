@@ -12,10 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// restoredReason comes before the reason that a restored run had in the snapshot.
+// restoredReason is prefixed to the reason that a restored run had in the snapshot.
 const restoredReason = "it comes from a restored snapshot, and may have finished or been cancelled since; in the snapshot: "
 
-// PauseRestored pauses every unfinished run of a restored snapshot, and keeps the snapshot's events from triggering runs a second time.
+// PauseRestored is called when the cluster is restored from a snapshot. It pauses every unfinished workflow run, because the run may
+// have progressed or ended after the snapshot was taken, and an operator must decide whether to continue it. It also marks the
+// snapshot's events as seen, so that they do not trigger runs a second time.
 func (a *Applier) PauseRestored() {
 	for present := range a.ActiveRuns() {
 		r, err := a.editRun(present.GetMetadata().GetName())
@@ -23,11 +25,12 @@ func (a *Applier) PauseRestored() {
 			continue
 		}
 		r.RestoredState = r.GetState()
-		// A machine that waits in a paused run is not claimed, so the leader neither reboots nor replaces it for the run.
+		// A paused run does not reserve its waiting machines, so the leader neither reboots nor replaces them for the run.
 		editMachines(r, runstate.Running, func(m *provisionrv1.MachineRun) { m.State = runstate.Waiting })
 		a.setRunState(r, runstate.Paused, restoredReason+cmp.Or(r.GetReason(), r.GetState()))
 		a.Put(r)
 	}
+	// The incarnation rises with each restore, so events of a lower incarnation come from the snapshot.
 	var lastRestored uint64
 	for e := range a.Events(0) {
 		if e.GetVersion().GetIncarnation() < a.Position.GetIncarnation() {
@@ -39,7 +42,8 @@ func (a *Applier) PauseRestored() {
 	}
 }
 
-// ResumeAfterRecovery skips the scheduled times since the snapshot, and renews the deadlines of the runs that a person has already resumed.
+// ResumeAfterRecovery is called when a restored cluster resumes normal operation. It skips the scheduled starts that fell between the
+// snapshot and now, and restarts the timeouts of the runs that an operator has already resumed.
 func (a *Applier) ResumeAfterRecovery() {
 	for w := range a.Workflows() {
 		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.SeenTime = a.Now })
@@ -52,7 +56,7 @@ func (a *Applier) ResumeAfterRecovery() {
 	}
 }
 
-// releaseRestored makes a restored run an ordinary paused one.
+// releaseRestored turns a run that was paused by a restore into an ordinary paused run.
 func (a *Applier) releaseRestored(r *provisionrv1.WorkflowRun) {
 	r.RestoredState, r.Reason = "", strings.TrimPrefix(r.GetReason(), restoredReason)
 	a.renewDeadlines(r)
@@ -70,7 +74,7 @@ func (a *Applier) cancelRestored(r *provisionrv1.WorkflowRun, by string) {
 	a.Put(r)
 }
 
-// renewDeadlines gives the current step its full time again.
+// renewDeadlines restarts the timeouts of the current step.
 func (a *Applier) renewDeadlines(r *provisionrv1.WorkflowRun) {
 	step := state.CurrentStep(r)
 	if step == nil || step.GetEnded() != nil {
@@ -87,7 +91,8 @@ func (a *Applier) renewDeadlines(r *provisionrv1.WorkflowRun) {
 	editMachines(r, runstate.Settling, func(m *provisionrv1.MachineRun) { m.Ended, m.Deadline = a.Now, renewed(m.GetEnded(), m.GetDeadline()) })
 }
 
-// editMachines edits the machines of the current step that are in a state. The run must come from [Applier.editRun].
+// editMachines calls edit on a copy of each machine of the current step whose state is inState, and puts the copy in the step. The run
+// must come from [Applier.editRun].
 func editMachines(r *provisionrv1.WorkflowRun, inState string, edit func(*provisionrv1.MachineRun)) {
 	step := state.CurrentStep(r)
 	if step == nil {

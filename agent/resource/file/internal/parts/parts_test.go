@@ -16,6 +16,8 @@ func mustEdit(t *testing.T, content string, earlier []Change, wanted ...Part) (s
 	return edited, changes
 }
 
+// A part is a line or block that the agent manages within a file. Applying the parts to content must give want, applying them again
+// must change nothing, and removing them must restore content.
 func TestPartsComeOnceAndLeaveNoTrace(t *testing.T) {
 	for name, c := range map[string]struct {
 		content, want string
@@ -38,7 +40,7 @@ func TestPartsComeOnceAndLeaveNoTrace(t *testing.T) {
 			if got != c.want || again != c.want {
 				t.Errorf("got %q and then %q, want %q", got, again, c.want)
 			}
-			// The second is what a crash before the write leaves.
+			// Undo must also work on the unedited content, which a crash before the write leaves.
 			for _, from := range []string{got, c.content} {
 				if back, _ := mustEdit(t, from, changes); back != c.content {
 					t.Errorf("taken out of %q: got %q, want %q", from, back, c.content)

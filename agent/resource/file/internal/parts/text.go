@@ -11,13 +11,14 @@ import (
 
 var isMark = regexp.MustCompile(`^\S+ (BEGIN|END) provisionr( \S+)?$`)
 
+// text is a file split into lines. It may contain blocks that the agent manages, each between a BEGIN and an END line (the marks).
 type text struct {
 	lines []line
-	// end is that of new lines.
+	// end is the line ending for new lines.
 	end string
 }
 
-// line is split from its end, which the last one may lack.
+// line is a line's text and its ending, which the last line may lack.
 type line struct{ text, end string }
 
 func parse(content string) *text {
@@ -57,6 +58,7 @@ func (t *text) outsideBlocks() iter.Seq2[int, string] {
 	return func(yield func(int, string) bool) {
 		for i := 0; i < len(t.lines); i++ {
 			text := t.lines[i].text
+			// At a BEGIN mark, skip to the block's END mark. A mark without its partner is skipped alone.
 			if strings.Contains(text, " provisionr") && isMark.MatchString(text) {
 				i = max(i, t.index(strings.Replace(text, " BEGIN ", " END ", 1)))
 			} else if !yield(i, text) {
@@ -89,7 +91,8 @@ func (t *text) count(text string) (n int) {
 	return n
 }
 
-// span returns the lines of a block with its marks, which are none if it is missing. To guess at broken marks could cost others' lines.
+// span returns the range of a block's lines, including its marks, or an empty range if it is missing. Broken marks are an error,
+// because guessing could delete lines that are not part of the block.
 func (t *text) span(m marks) (from, to int, err error) {
 	begins, ends := t.count(m[0]), t.count(m[1])
 	if begins+ends == 0 {
@@ -102,8 +105,9 @@ func (t *text) span(m marks) (from, to int, err error) {
 	return from, last + 1, nil
 }
 
-func (t *text) describe(i int) *taken {
-	took := &taken{Text: t.lines[i].text, Index: i, Count: t.count(t.lines[i].text)}
+// describe records the text and position of line i before it is removed, so that undo can put it back.
+func (t *text) describe(i int) *removedLine {
+	took := &removedLine{Text: t.lines[i].text, Index: i, Count: t.count(t.lines[i].text)}
 	if i > 0 {
 		took.After = t.lines[i-1].text
 	}
@@ -113,26 +117,27 @@ func (t *text) describe(i int) *taken {
 // undo reverts a change, unless somebody has done so or has edited the line since.
 func (t *text) undo(c Change) error {
 	switch i := t.find(c.Put); {
-	case c.Marks != nil:
+	case c.Marks != nil: // A block was added.
 		from, to, err := t.span(*c.Marks)
 		t.replace(from, to)
 		return err
-	case c.Put == "":
+	case c.Put == "": // A line was removed.
+		// Put the line back only if the file still has fewer copies of it than before the removal.
 		if c.Took != nil && t.count(c.Took.Text) < c.Took.Count {
 			at := t.formerPlace(c.Took)
 			t.replace(at, at, c.Took.Text)
 		}
-	case i < 0:
-	case c.Took != nil:
+	case i < 0: // The line that was written is gone.
+	case c.Took != nil: // A line was replaced.
 		t.lines[i].text = c.Took.Text
-	default:
+	default: // A line was added.
 		t.replace(i, i+1)
 	}
 	return nil
 }
 
 // formerPlace returns the nearest place after a line's former neighbour, or else its former position.
-func (t *text) formerPlace(took *taken) int {
+func (t *text) formerPlace(took *removedLine) int {
 	var places []int
 	for i, text := range t.outsideBlocks() {
 		if text == took.After {

@@ -15,6 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newContextAdd returns the command `context add`. As in kubectl, a context is a named set of server addresses and credentials.
 func newContextAdd(o *session.Options) *cobra.Command {
 	var added contexts.Context
 	cmd := &cobra.Command{
@@ -33,7 +34,8 @@ of contexts, until the context is deleted.`,
 			if err != nil {
 				return err
 			}
-			if added.Name, added.Servers = args[0], o.Servers; added.Name == "" || file.Find(added.Name) != nil {
+			added.Name, added.Servers = args[0], o.Servers
+			if added.Name == "" || file.Find(added.Name) != nil {
 				return errs.New(errs.Conflict, "cannot add context %q: the name is empty or in use", added.Name).
 					WithHint("choose another name, or run `provisionr context delete` first")
 			}

@@ -18,10 +18,10 @@ import (
 
 var errMissing = errs.New(errs.NotFound, "cannot find it")
 
-// scaledAway is a cluster whose pools ldap and ldap-2 have backups and no machines.
-type scaledAway struct{ grpc.ClientConnInterface }
+// clusterWithoutMachines is a fake connection to a cluster whose pools ldap and ldap-2 have backups but no machines.
+type clusterWithoutMachines struct{ grpc.ClientConnInterface }
 
-func (scaledAway) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
+func (clusterWithoutMachines) Invoke(_ context.Context, _ string, request, reply any, _ ...grpc.CallOption) error {
 	switch r := request.(type) {
 	case *provisionrv1.GetPoolRequest:
 		if r.Name == "ldap" || r.Name == "ldap-2" {
@@ -35,7 +35,8 @@ func (scaledAway) Invoke(_ context.Context, _ string, request, reply any, _ ...g
 	return errMissing
 }
 
-// echoingRestic lists one snapshot whose ID is the repository and the filters. The slot ldap-9 has none.
+// echoingRestic is a fake restic that reveals how it was called: it lists one snapshot, whose ID consists of the repository and the
+// filter arguments. For the slot ldap-9 it lists no snapshots.
 const echoingRestic = `#!/bin/sh
 shift 4
 case "$*" in
@@ -44,26 +45,29 @@ case "$*" in
 esac
 `
 
+// When no machine can list its backups, listDirectly runs restic locally. It must work out whether a name means a whole pool, or one
+// slot (a machine's position in a pool, named POOL-N), and pass the matching repository and filters.
 func TestSlotIsListedWithoutItsMachine(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)
 	if err := os.WriteFile(filepath.Join(dir, "restic"), []byte(echoingRestic), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c, cluster := &session.Client{Client: &apiclient.Client{}}, scaledAway{}
+	c, cluster := &session.Client{Client: &apiclient.Client{}}, clusterWithoutMachines{}
 	c.Cluster, c.Pools = provisionrv1.NewClusterServiceClient(cluster), provisionrv1.NewPoolServiceClient(cluster)
 	c.Machines = provisionrv1.NewMachineServiceClient(cluster)
 	for name, want := range map[string]string{
-		"ldap-1":    "/ldap --tag=pool=ldap --host=ldap-1",
+		"ldap-1":    "/ldap --tag=pool=ldap --host=ldap-1", // Slot 1 of the pool ldap.
 		"ldap":      "/ldap --tag=pool=ldap",
-		"ldap-2":    "/ldap-2 --tag=pool=ldap-2",
-		"deleted-1": "/deleted-1 --tag=pool=deleted-1",
+		"ldap-2":    "/ldap-2 --tag=pool=ldap-2",       // A pool has this name, and wins over slot 2 of ldap.
+		"deleted-1": "/deleted-1 --tag=pool=deleted-1", // There is no pool "deleted", so the name is taken as a deleted pool.
 	} {
 		list, err := listDirectly(t.Context(), c, target.Name{Name: name}, errMissing)
 		if all := list.GetSnapshots(); len(all) != 1 || all[0].Id != want {
 			t.Errorf("%s: got %v, want %q: %v", name, all, want, err)
 		}
 	}
+	// A slot with neither a machine nor a snapshot is probably a typo, so the original error is returned.
 	if _, err := listDirectly(t.Context(), c, target.Name{Name: "ldap-9"}, errMissing); !errors.Is(err, errMissing) {
 		t.Errorf("a slot without snapshots: got %v, want %v", err, errMissing)
 	}

@@ -18,6 +18,8 @@ func NewProvider(o *session.Options) *cobra.Command {
 	return session.Group("provider", "Manage providers", newProviderCheck(o), newProviderLost(o), newProviderPolicy(o))
 }
 
+// newProviderLost returns the command `provider lost`. Unless --yes is set, it first makes a dry run to show which machines would be
+// given up.
 func newProviderLost(o *session.Options) *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
@@ -43,7 +45,8 @@ another provider. If the provider comes back, the lost machines are deleted imme
 				if len(r.GetMachines()) > 0 {
 					fmt.Fprintf(o.Streams.Err, "lost with it: %s\n", strings.Join(r.GetMachines(), ", "))
 				}
-				if err := session.Confirm(ctx, o.Streams, yes, fmt.Sprintf("give up %s, with their disks?", text.Count(len(r.GetMachines()), "machine"))); err != nil {
+				question := fmt.Sprintf("give up %s, with their disks?", text.Count(len(r.GetMachines()), "machine"))
+				if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
 					return err
 				}
 				req.DryRun = false

@@ -13,15 +13,19 @@ const (
 	releasedPackage = "testdata/0.4.0"
 )
 
-// systemPath matches the start of the absolute paths in the scripts. In PATH it matches only the first entry, which gets the fake programs.
+// systemPath matches the start of each absolute path in a script, so that inRoot can redirect it into the temporary root. In PATH it
+// matches only the first entry, which is where the test puts its fake programs.
 var systemPath = regexp.MustCompile(`([^\w:])(/(etc|opt|run|usr|var)\b)`)
 
-// packagedHost is a temporary root with a server that was set up from a package, and whose drop-in names a newer release.
+// packagedHost is a temporary root directory that simulates a host after `cluster upgrade`: its server was installed from the Debian
+// package, but its systemd drop-in runs a newer release from /opt.
 type packagedHost struct {
 	t    *testing.T
 	root string
 }
 
+// newPackagedHost creates the simulated host. scripts is the directory with the package's removal scripts. The fake systemctl only logs
+// its arguments to /run/systemd/system/calls.
 func newPackagedHost(t *testing.T, scripts string) packagedHost {
 	h := packagedHost{t, t.TempDir()}
 	read := func(dir, name string) string {
@@ -60,15 +64,16 @@ func (h packagedHost) inRoot(text string) string {
 	return systemPath.ReplaceAllString(text, "${1}"+h.root+"${2}")
 }
 
-// run runs commands with the steps and variables of host.sh, and fails the test if one of them fails.
+// run runs shell commands, and fails the test if one fails. They may use the functions and path variables ($data, $unit, ...) of
+// host.sh, the script that `cluster upgrade` runs on hosts over SSH.
 func (h packagedHost) run(commands string) {
 	h.t.Helper()
-	if out, err := exec.Command("bash", "-c", h.inRoot(steps+"\nset -x\n"+commands)).CombinedOutput(); err != nil {
+	if out, err := exec.Command("bash", "-c", h.inRoot(hostScript+"\nset -x\n"+commands)).CombinedOutput(); err != nil {
 		h.t.Fatalf("%v:\n%s", err, out)
 	}
 }
 
-// purge takes the steps of dpkg --purge.
+// purge simulates `dpkg --purge`.
 func (h packagedHost) purge() {
 	h.t.Helper()
 	h.run(`sh /var/lib/dpkg/info/provisionr.prerm remove
@@ -81,8 +86,10 @@ func (h packagedHost) purge() {
 func TestPurgeSparesAnUpgradedServer(t *testing.T) {
 	for _, scripts := range []string{releasedPackage, currentPackage} {
 		h := newPackagedHost(t, scripts)
+		// leave_package makes the service independent of the package. Running it twice must be harmless.
 		h.run("leave_package; leave_package")
 		h.purge()
+		// The Raft log, the unit, its drop-in and the settings must remain, and the service must not have been disabled.
 		h.run(`test -s $data/raft
 			grep ExecStart $unit
 			grep User=root $root_dropin
@@ -92,9 +99,12 @@ func TestPurgeSparesAnUpgradedServer(t *testing.T) {
 	}
 }
 
+// After a rollback to the package's binary, the package owns the service again, so purging it disables the service and deletes the
+// data.
 func TestServerThatWentBackBelongsToItsPackage(t *testing.T) {
 	for _, scripts := range []string{releasedPackage, currentPackage} {
 		h := newPackagedHost(t, scripts)
+		// Simulate an upgrade and its rollback, which must restore the package's original files.
 		h.run(`leave_package
 			put $dropin "ExecStart=/usr/bin/provisionr server"
 			return_to_package

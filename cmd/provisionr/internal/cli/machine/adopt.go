@@ -16,6 +16,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newAdopt returns the command `machine adopt`, which brings an existing host under a pool's management. The host takes a slot (a named
+// position in the pool, such as db-1). In audit mode its agent only reports differences from the pool's spec; in enforce mode the agent
+// also corrects them.
 func newAdopt(o *session.Options) *cobra.Command {
 	var address string
 	var audit bool
@@ -38,11 +41,13 @@ Until the machine has joined, you can run adopt again to print the same command.
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-		poolAudits, chosen := inAuditPool(ctx, c, args[0]), cmd.Flags().Changed("audit")
+		poolAudits := inAuditPool(ctx, c, args[0])
+		auditFlagSet := cmd.Flags().Changed("audit")
 		req := &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, Audit: audit, RequestId: session.RequestID()}
-		req.AllowLockout = chosen && !audit
-		if !chosen && !poolAudits {
-			req.Audit = session.Typed(o.Streams)
+		req.AllowLockout = auditFlagSet && !audit
+		if !auditFlagSet && !poolAudits {
+			// Audit mode is the default for a person at a terminal, but not for a script.
+			req.Audit = session.IsInteractive(o.Streams)
 		}
 		r, err := c.Machines.AdoptMachine(ctx, req)
 		if err != nil {
@@ -61,7 +66,7 @@ Until the machine has joined, you can run adopt again to print the same command.
 			fmt.Fprintf(o.Streams.Err, "it changes nothing until `provisionr machine enforce %s`, which names the ports and logins that it would lose\n", name)
 		case poolAudits:
 			fmt.Fprintln(o.Streams.Err, "it changes nothing while its pool has mode: audit; `provisionr plan --machines` shows what enforcing would do")
-		case !chosen:
+		case !auditFlagSet:
 			fmt.Fprintln(o.Streams.Err, "the pool is enforced at once unless that locks people out; to review the ports that it closes, pass --audit")
 		}
 		return nil
@@ -81,10 +86,13 @@ func inAuditPool(ctx context.Context, c *session.Client, name string) bool {
 	return err == nil && pool.GetSpec().GetMode() == "audit"
 }
 
+// newEnforce returns the command `machine enforce`, which ends a machine's audit mode. Bind calls ask once for all selected machines,
+// and then RunE for each machine.
 func newEnforce(o *session.Options) *cobra.Command {
 	var yes bool
 	var f render.Output
-	accepted := map[string][]string{}
+	// acceptedLosses maps each machine to the closed ports and lost logins that the user was shown.
+	acceptedLosses := map[string][]string{}
 	cmd := &cobra.Command{
 		Use:   "enforce TARGET...",
 		Short: "Apply its pool to a machine that was adopted with --audit",
@@ -96,7 +104,7 @@ other differences.`,
 		Example:           `  provisionr machine enforce db-1`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Machines.EnforceMachine(ctx, &provisionrv1.EnforceMachineRequest{Name: args[0], AcceptedLosses: accepted[args[0]]})
+			r, err := c.Machines.EnforceMachine(ctx, &provisionrv1.EnforceMachineRequest{Name: args[0], AcceptedLosses: acceptedLosses[args[0]]})
 			if err != nil {
 				return err
 			}
@@ -114,7 +122,7 @@ other differences.`,
 			if err != nil {
 				return err
 			}
-			accepted[name] = r.GetLosses()
+			acceptedLosses[name] = r.GetLosses()
 			changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: r.GetLosses()})
 		}
 		preview.Text{Full: true}.Losses(o.Streams.Err, changes)

@@ -29,14 +29,16 @@ func NewConsole(o *session.Options) *cobra.Command {
 			return err
 		}),
 	}
+	// Bind makes the command resolve its argument or selector flags to one machine.
 	target.Verb{Kind: target.Machine}.Bind(o, cmd)
-	accepts := cmd.Args
+	// A user who types only `provisionr console` may want the web console, so the error mentions both.
+	validateArgs := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 && !target.Selects(cmd) {
 			return errs.New(errs.Invalid, "cannot run console: MACHINE is missing").
 				WithHint("for the web console, run `provisionr open`; for a machine's boot console, for example: provisionr console web-1")
 		}
-		return accepts(cmd, args)
+		return validateArgs(cmd, args)
 	}
 	return cmd
 }

@@ -17,6 +17,10 @@ import (
 )
 
 // New returns the command `machine`.
+//
+// Its subcommands use target.Verb.Bind to expand arguments such as web-[1-3] or pool/web into machines. Bind calls Ask once with all
+// names, for confirmation, and then calls RunE once for each machine, with its name in args[0]. "Kept disks" in the help texts are
+// disks that survive their machine and pass to its replacement.
 func New(o *session.Options) *cobra.Command {
 	return session.Group("machine", "Adopt, hold, reboot, replace or remove machines",
 		newAdopt(o), newEnforce(o), newLeave(o), newUserData(o), newHold(o), newRelease(o), newReboot(o), newReplace(o), newRemove(o))
@@ -49,8 +53,8 @@ reboot a pool in turns, use a workflow.`,
 	var yes bool
 	session.RegisterYes(cmd, &yes)
 	ask := func(ctx context.Context, _ *session.Client, names []string) error {
-		named := slices.Equal(names, cmd.Flags().Args()) && len(names) == 1
-		return session.Confirm(ctx, o.Streams, yes || named, "reboot "+target.Describe(target.Machine, names)+"?")
+		namesOneMachine := slices.Equal(names, cmd.Flags().Args()) && len(names) == 1
+		return session.Confirm(ctx, o.Streams, yes || namesOneMachine, "reboot "+target.Describe(target.Machine, names)+"?")
 	}
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
@@ -70,7 +74,8 @@ Follow it with "provisionr rollout status".`,
   provisionr machine replace web-2 --cancel`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Machines.ReplaceMachine(ctx, &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: session.RequestID()})
+			request := &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: session.RequestID()}
+			r, err := c.Machines.ReplaceMachine(ctx, request)
 			if err != nil {
 				return err
 			}
@@ -91,9 +96,9 @@ Follow it with "provisionr rollout status".`,
 				fmt.Fprintln(o.Streams.Err, "warning:", render.Clean(warning))
 			}
 		}
-		preview.Backups(ctx, c, o.Streams.Err, names)
+		preview.PrintBackupStatus(ctx, c, o.Streams.Err, names)
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
-		if preview.Adopted(ctx, c, o.Streams.Err, names) {
+		if preview.WarnIfAllAdopted(ctx, c, o.Streams.Err, names) {
 			question = "replace " + target.Describe(target.Machine, names) + "?"
 		}
 		return session.Confirm(ctx, o.Streams, false, question)
@@ -133,7 +138,8 @@ Unlike "delete machine", this creates no replacement. To let Provisionr choose t
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }
 
-// confirmRemoval tries each removal, so that none begins if the servers refuse one, and shows the losses.
+// confirmRemoval shows the data that the removals would destroy, and asks for confirmation. It makes a dry run of each removal first,
+// so that no machine is removed if the servers would reject any of them.
 func confirmRemoval(ctx context.Context, c *session.Client, s render.Streams, yes bool, names []string) error {
 	var changes []*provisionrv1.Change
 	question := "remove " + target.Describe(target.Machine, names) + ", without replacements?"
@@ -142,7 +148,8 @@ func confirmRemoval(ctx context.Context, c *session.Client, s render.Streams, ye
 		if err != nil {
 			return err
 		}
-		if changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: plan.GetLosses()}); len(names) == 1 {
+		changes = append(changes, &provisionrv1.Change{Kind: "machine", Name: name, Losses: plan.GetLosses()})
+		if len(names) == 1 {
 			question = render.Clean(plan.GetMessage()) + ": remove it?"
 		}
 	}

@@ -56,6 +56,7 @@ used.`,
 	cmd.AddCommand(newSSHSetup(o), newSSHConfig(o), newSSHSign(o), newSSHRevoke(o), newSSHStatus(o))
 	run := target.Verb{Kind: target.Machine, Count: target.BeforeWords}.Bind(o, cmd).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		// Split USER@MACHINE. With --selector, the first argument does not name a machine.
 		if len(args) > 0 && !target.Selects(cmd) && strings.Contains(args[0], "@") {
 			f.user, args[0], _ = strings.Cut(args[0], "@")
 		}
@@ -92,6 +93,7 @@ func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags
 			fmt.Fprintln(s.Err, "the cluster gave you no ssh certificate, so only a key of your own can log in; "+
 				"a certificate needs the role operator or a grant as the pool's owner")
 		}
+		// The context's own key, if it has one, is offered too.
 		f.identity = c.Context.Path(c.Context.SSHKey)
 	}
 	if principals != nil {
@@ -108,13 +110,13 @@ func runSSH(ctx context.Context, c *session.Client, s render.Streams, f sshFlags
 		if err != nil {
 			return err
 		}
-		if f.user = accountIn(pool, principals); f.user == "" {
+		if f.user = defaultAccount(pool, principals); f.user == "" {
 			return errs.New(errs.NotFound, "cannot log in: pool %s has no account that you may use", pool.GetMetadata().GetName()).
 				WithHint("declare one in spec.users, or pass -l USER; `provisionr whoami` shows your rights")
 		}
 	}
-	// Without the pool, a caller who names the account still gets to the default port.
-	if number := (sshPorts{}).of(ctx, c, pool, m); number != port.SSH {
+	// If the pool could not be read but the user named an account, pool is nil and the default port is used.
+	if number := (sshPorts{}).portOf(ctx, c, pool, m); number != port.SSH {
 		args = append(args, "-p", strconv.Itoa(int(number)))
 	}
 	args = append(append(args, "-l", f.user, "--", address), command...)
@@ -147,6 +149,7 @@ func hostArgs(ctx context.Context, c *session.Client, dir string, m *provisionrv
 	for _, key := range m.GetStatus().GetFacts().GetSshHostKeys() {
 		lines = append(lines, alias+" "+render.Clean(key))
 	}
+	// There is nothing to verify the host key against, so trust it on first use.
 	if len(lines) == 0 || alias == "" || m.GetStatus().GetFacts() == nil {
 		known, err := knownHosts(c.Context.Name)
 		if err != nil {
@@ -166,13 +169,15 @@ func hostArgs(ctx context.Context, c *session.Client, dir string, m *provisionrv
 	}, nil
 }
 
-// accountIn returns the account with the caller's name, else the first that the caller's roles may use, else "". Without a
-// certificate it is the first admin account.
-func accountIn(p *provisionrv1.Pool, principals []string) string {
+// defaultAccount returns the account of the pool to log in as, given the principals of the caller's SSH certificate. It prefers the
+// account with the caller's name, and then the first account that the caller's roles allow. Without a certificate it returns the first
+// admin account. It returns "" if no account fits.
+func defaultAccount(p *provisionrv1.Pool, principals []string) string {
 	var admin, other string
 	for _, u := range p.GetSpec().GetUsers() {
 		switch {
 		case u.Absent:
+		// The first principal is the caller's name.
 		case len(principals) > 0 && u.Name == principals[0]:
 			return u.Name
 		case u.Admin && admin == "":

@@ -13,6 +13,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newUserData returns the command `machine userdata`. A static provider launches nothing: users boot the machines themselves. With
+// --address, the command first registers that address for the empty slot (a named position in a pool), so that the user-data contains a
+// real join token.
 func newUserData(o *session.Options) *cobra.Command {
 	var address string
 	cmd := &cobra.Command{
@@ -28,7 +31,8 @@ cloud-init. For every other machine, the tokens are replaced by placeholders.`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			if address != "" {
-				if _, err := c.Machines.AdoptMachine(ctx, &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: session.RequestID()}); err != nil {
+				adopt := &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, RequestId: session.RequestID()}
+				if _, err := c.Machines.AdoptMachine(ctx, adopt); err != nil {
 					return err
 				}
 			}

@@ -32,7 +32,11 @@ func resourceNames() []string {
 	return names
 }
 
-// ParseArgs reads "KIND [NAME...]", "KIND/NAME...", which is what -o name prints, or the bare names of pools or of machines.
+// ParseArgs returns the kind and the object names that command-line arguments refer to. It accepts three forms:
+//
+//	pools web db       a kind, followed by any number of names
+//	pool/web pool/db   the form that -o name prints
+//	web db             bare names of pools or of machines; the servers are asked for the kind
 func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Resource, []string, error) {
 	words, err := target.Unfold(args)
 	if err != nil {
@@ -41,10 +45,10 @@ func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Res
 	kind, _, slash := strings.Cut(words[0], "/")
 	r := Kind(kind)
 	switch {
-	case r.Fetch != nil && !slash:
+	case r.Fetch != nil && !slash: // KIND NAME...
 		words = words[1:]
-	case r.Fetch != nil:
-	case !slash && !lookup.Lacks(ctx, kind):
+	case r.Fetch != nil: // KIND/NAME...
+	case !slash && !lookup.Lacks(ctx, kind): // The first word is not a kind, but may name a pool or machine.
 		r = Kind(string(lookup.KindOf(ctx, kind)))
 	default:
 		hint := "use one of: " + strings.Join(resourceNames(), ", ")
@@ -57,7 +61,8 @@ func ParseArgs(ctx context.Context, lookup *target.Resolver, args []string) (Res
 	return r, names, err
 }
 
-// Names reads names of this kind. Among those of machines, a pool becomes pool/NAME.
+// Names parses arguments as names of objects of this kind, expanding ranges and removing a KIND/ prefix. For machines, an argument that
+// names a pool is returned as pool/NAME.
 func (r Resource) Names(ctx context.Context, lookup *target.Resolver, words []string) ([]string, error) {
 	if r.Name == "machines" {
 		return machineNames(ctx, lookup, words)
@@ -66,12 +71,13 @@ func (r Resource) Names(ctx context.Context, lookup *target.Resolver, words []st
 	for i, word := range names {
 		kind, name, slash := strings.Cut(word, "/")
 		switch {
-		case r.Name == "disks" && !strings.Contains(name, "/"): // PROVIDER/ID
+		case r.Name == "disks" && !strings.Contains(name, "/"): // A disk's own name has a slash: PROVIDER/ID.
 		case slash && name != "" && Kind(kind).Name == r.Name:
 			names[i] = name
 		case slash && r.Name != "disks":
 			return nil, errs.New(errs.Invalid, "%q does not name one of the %s", word, r.Name).WithHint("name objects of one kind")
 		}
+		// DNS names are compared in their absolute form, with a final dot.
 		if r.Name == "records" {
 			names[i] = strings.TrimSuffix(names[i], ".") + "."
 		}
@@ -91,14 +97,16 @@ func machineNames(ctx context.Context, lookup *target.Resolver, words []string) 
 	return names, err
 }
 
-// SelectByName selects an item for each name, which must exist. A pool stands for its machines, and a DNS name for its records.
+// SelectByName returns the items with the given names, or an error if a name matches nothing. pool/NAME selects all machines of a pool,
+// and a DNS name selects all of its records.
 func SelectByName(items []proto.Message, v render.View, names []string) ([]proto.Message, error) {
 	var out []proto.Message
 	for _, name := range names {
 		before := len(out)
 		for _, m := range items {
 			if v.HasName(m, name) {
-				if out = append(out, m); !namesSeveral(v, name) {
+				out = append(out, m)
+				if !canMatchSeveral(v, name) {
 					break
 				}
 			}
@@ -110,8 +118,8 @@ func SelectByName(items []proto.Message, v render.View, names []string) ([]proto
 	return out, nil
 }
 
-func namesSeveral(v render.View, name string) bool {
-	return v.Kind == "record" || v.Kind == "machine" && strings.HasPrefix(name, "pool/")
+func canMatchSeveral(v render.View, name string) bool {
+	return v.Kind == "record" || (v.Kind == "machine" && strings.HasPrefix(name, "pool/"))
 }
 
 func notFound(items []proto.Message, v render.View, name string) error {
@@ -123,7 +131,7 @@ func notFound(items []proto.Message, v render.View, name string) error {
 	if meant := text.Nearest(name, names); meant != "" {
 		hint = "did you mean " + meant + "?"
 	}
-	if v.Kind == "machine" && namesSeveral(v, name) {
+	if v.Kind == "machine" && canMatchSeveral(v, name) {
 		return errs.New(errs.NotFound, "cannot find a machine in %s", name).WithHint("`provisionr get pools` lists the pools")
 	}
 	return errs.New(errs.NotFound, "cannot find %s %q", v.Kind, name).WithHint("%s", hint)

@@ -20,13 +20,13 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// waitFlags bound the wait for pools.
+// waitFlags are the flags of commands that wait for pools.
 type waitFlags struct {
 	timeout time.Duration
 	cmd     *cobra.Command
 }
 
-// full reads the command's --full, which the wait shares with the plan.
+// full returns the value of the command's --full flag, which applies to both the plan and the progress display.
 func (f *waitFlags) full() bool {
 	full, _ := f.cmd.Flags().GetBool("full")
 	return full
@@ -37,8 +37,8 @@ func (f *waitFlags) register(cmd *cobra.Command) {
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 30*time.Minute, "stop waiting after this time; 0 means no limit")
 }
 
-// bound returns ctx with the timeout.
-func (f *waitFlags) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeout returns a context that ends after --timeout, unless that is 0.
+func (f *waitFlags) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if f.timeout <= 0 {
 		return context.WithCancel(ctx)
 	}
@@ -51,7 +51,7 @@ type applyFlags struct {
 	text        preview.Text
 	yes, noWait bool
 	atOnce      bool
-	// saved is the request of a saved plan, or nil.
+	// saved is the request read from a file of `plan --out`, or nil when a manifest is applied.
 	saved *provisionrv1.ApplyRequest
 }
 
@@ -103,19 +103,22 @@ Replacements still take turns. It ends the pool's own pause, and is refused whil
 	return cmd
 }
 
+// runApply shows the plan for the objects, asks for confirmation, applies them and waits for their pools. A confirmed or saved plan is
+// sent with a fingerprint of its effects, so that the servers reject it if the effects have changed since.
 func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyFlags, objects []*provisionrv1.Object) error {
 	plan, err := preview.Request(ctx, c, objects)
 	if err != nil {
 		return err
 	}
+	// Binding means that every server checks the plan's fingerprint. Without that, a saved plan could apply with other effects.
 	if f.saved != nil && !plan.Binding {
-		return notBinding()
+		return savedPlansUnsupportedError()
 	}
 	f.text.Changes(s.Out, plan.Changes)
 	if n := plantext.CountRefused(plan.Changes); n > 0 {
 		return preview.Refusal(n)
 	}
-	// A plan without changes is never sent, so the servers would not notice.
+	// Check here whether a saved plan is stale, because a request without changes is not sent and the servers cannot reject it.
 	if f.saved != nil && plantext.CountChanging(plan.Changes) == 0 && f.saved.Fingerprint != plan.Fingerprint {
 		return errs.New(errs.Stale, "it would change nothing now, so it may have been applied already")
 	}
@@ -125,33 +128,40 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 			pools = append(pools, p.GetMetadata().GetName())
 		}
 	}
-	n, together := plantext.CountChanging(plan.Changes), f.atOnce && len(pools) > 0
-	if n > 0 && f.saved == nil || together {
+	changeCount := plantext.CountChanging(plan.Changes)
+	changeAllAtOnce := f.atOnce && len(pools) > 0
+	hasUnapprovedChanges := changeCount > 0 && f.saved == nil
+	if hasUnapprovedChanges || changeAllAtOnce {
 		var question strings.Builder
 		question.WriteString(f.text.Reminder(s, plan.Changes))
-		if together {
+		if changeAllAtOnce {
 			fmt.Fprintf(&question, "! all machines of %s are changed together: their services may be down until the change is proven\n", strings.Join(pools, ", "))
 		}
-		fmt.Fprintf(&question, "apply %s?", text.Count(n, "change"))
+		fmt.Fprintf(&question, "apply %s?", text.Count(changeCount, "change"))
 		if err := session.Confirm(ctx, s, f.yes, question.String()); err != nil {
 			return err
 		}
 	}
 	req := cmp.Or(f.saved, &provisionrv1.ApplyRequest{Objects: objects, Origins: f.manifest.origins(objects)})
-	if n > 0 && !f.yes && f.saved == nil {
-		if req.Fingerprint, err = preview.Approved(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
+	// A person has confirmed this plan, so bind the request to its effects. --yes approves whatever the manifest does.
+	if hasUnapprovedChanges && !f.yes {
+		if req.Fingerprint, err = preview.ApprovedFingerprint(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
 			return err
 		}
 	}
 	goals := goalsOf(pools)
-	if n == 0 {
+	if changeCount == 0 {
+		// There is nothing to apply, but still record the files that the pools came from.
 		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
 		req.RequestId = session.RequestID()
-		applied, err := c.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req) // Parsing has told omitted from empty.
+		// By default, the client library rejects certain empty fields, which a Go caller may have forgotten to set. Turn these checks
+		// off, because the manifest parser has already distinguished omitted fields from empty ones.
+		applied, err := c.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req)
 		if err != nil {
 			return err
 		}
+		// Wait for the generations that this request created, rather than for a later change.
 		for _, change := range applied.GetChanges() {
 			if i := slices.Index(pools, change.GetName()); i >= 0 && change.GetKind() == "Pool" {
 				goals[i].generation = change.GetGeneration()
@@ -159,7 +169,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		}
 		fmt.Fprintln(s.Out, "applied")
 	}
-	if together {
+	if changeAllAtOnce {
 		for _, pool := range pools {
 			r, err := c.Rollouts.ResumeRollout(ctx, &provisionrv1.ResumeRolloutRequest{Pool: pool, AtOnce: true, RequestId: session.RequestID()})
 			if err != nil {

@@ -64,8 +64,9 @@ func runEdit(ctx context.Context, c *session.Client, s render.Streams, f applyFl
 		return err
 	}
 	shown := original
+	// If a manifest file or another tool manages the pool, warn that its next apply will overwrite this edit.
 	if from := linediff.Visible(origin.Of(before.GetPool())); from != "" {
-		// The editor covers the terminal at once, so the text says it too.
+		// The editor immediately hides the terminal's output, so the warning also goes into the file.
 		fmt.Fprintf(s.Err, "warning: %s: %s\n", from, origin.Overwrites)
 		shown = fmt.Appendf(nil, "# Warning: %s:\n# %s.\n%s", from, origin.Overwrites, original)
 	}
@@ -92,7 +93,8 @@ func runEdit(ctx context.Context, c *session.Client, s render.Streams, f applyFl
 		fmt.Fprintln(s.Err, "nothing was changed")
 		return nil
 	}
-	// A rollout changes a pool's version too, so the manifests are compared. The new version covers the time until the commit.
+	// Detect concurrent edits by comparing manifests, not versions, because a rollout also changes a pool's version. The version that
+	// is read here then guards against changes until the edit is committed.
 	current, text, err := currentManifest(ctx, c, r, name)
 	switch {
 	case err != nil:
@@ -133,7 +135,7 @@ func editFile(ctx context.Context, s render.Streams, path string, original []byt
 		if err != nil || bytes.Equal(source.Data, original) || len(bytes.TrimSpace(source.Data)) == 0 {
 			return nil, err
 		}
-		objects, err := spec.ParseAll([]spec.Source{source}, spec.Options{Done: ctx.Done()})
+		objects, err := spec.ParseAll([]spec.Source{source}, spec.Options{Done: ctx.Done(), Warn: warningPrinter(s)})
 		if err == nil || ctx.Err() != nil || !render.IsTerminal(s.In) {
 			return objects, err
 		}

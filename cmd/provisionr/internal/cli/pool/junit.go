@@ -48,7 +48,8 @@ func (s *junitSuite) add(c junitCase) {
 	s.Cases = append(s.Cases, c)
 }
 
-// writeJUnit writes a suite for each pool. A suite has a failure exactly if its pool makes verify fail.
+// writeJUnit writes the results of `provisionr verify` as JUnit XML, with one suite for each pool. A matrix contains a pool's results
+// for each machine and assumption (a requirement such as "nginx is running"). A suite has a failure exactly if its pool fails verify.
 func writeJUnit(w io.Writer, matrices []matrix) error {
 	var out junitSuites
 	for _, m := range matrices {
@@ -61,7 +62,8 @@ func writeJUnit(w io.Writer, matrices []matrix) error {
 	return err
 }
 
-// junitSuite has a case for each machine and assumption, and a failed case named ready for each objection.
+// junitSuite returns a suite with a test case for each machine and assumption. It adds a failed case named "ready" for each objection,
+// which is a reason other than a proof's result why the pool or a machine does not pass.
 func (m matrix) junitSuite() junitSuite {
 	suite := junitSuite{Name: m.Pool.GetMetadata().GetName()}
 	if objection := m.PoolObjection(); objection != "" {
@@ -70,7 +72,7 @@ func (m matrix) junitSuite() junitSuite {
 	for _, machine := range m.Machines {
 		slot := findings.Name(machine)
 		class := suite.Name + "." + slot
-		if objection := m.Objection(machine); objection != nil && !m.explains(machine, objection) {
+		if objection := m.Objection(machine); objection != nil && !m.proofsShowFailure(machine, objection) {
 			suite.add(junitCase{Class: class, Name: "ready", Failure: junitFailure(slot, objection)})
 		}
 		for _, a := range m.Assumptions {

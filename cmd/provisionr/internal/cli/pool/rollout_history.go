@@ -21,6 +21,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newRolloutHistory returns the command `rollout history`. A generation, which the API also calls a revision, is a numbered version of
+// a pool's spec. It is "proven" once all machines have passed their checks with it.
 func newRolloutHistory(o *session.Options) *cobra.Command {
 	var f render.Output
 	cmd := &cobra.Command{
@@ -39,7 +41,7 @@ func newRolloutHistory(o *session.Options) *cobra.Command {
 	return target.Verb{Kind: target.Pool}.Bind(o, cmd)
 }
 
-// revisionView has a column for the package lock only if one of the revisions has a lock.
+// revisionView returns the table of `rollout history`. It has a LOCK column only if a revision has a package lock.
 func revisionView(all []*provisionrv1.RevisionInfo) render.View {
 	header := []string{"GENERATION", "AGE", "BY", "PROVEN", "MACHINES"}
 	locked := slices.ContainsFunc(all, func(r *provisionrv1.RevisionInfo) bool { return r.GetPackageLock() != "" })
@@ -74,11 +76,11 @@ func revisionView(all []*provisionrv1.RevisionInfo) render.View {
 
 func newRolloutUndo(o *session.Options) *cobra.Command {
 	var (
-		to     uint64
-		yes    bool
-		noWait bool
-		bound  waitFlags
-		text   preview.Text
+		to          uint64
+		yes         bool
+		noWait      bool
+		waitOptions waitFlags
+		text        preview.Text
 	)
 	cmd := &cobra.Command{
 		Use:   "undo POOL",
@@ -114,6 +116,7 @@ resizes.`,
 				Pool: args[0], To: plan.GetTo(), Generation: plan.GetGeneration(), RequestId: session.RequestID(),
 			}
 			if !yes {
+				// The fingerprint makes the servers refuse the request if its effects differ from the plan that the user confirmed.
 				req.Fingerprint = plan.GetFingerprint()
 			}
 			r, err := c.Rollouts.UndoRollout(ctx, req)
@@ -124,13 +127,13 @@ resizes.`,
 			if noWait {
 				return nil
 			}
-			return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0], generation: r.GetGeneration()})
+			return untilReady(ctx, c, o.Streams, waitOptions, &goal{pool: args[0], generation: r.GetGeneration()})
 		}),
 	}
 	cmd.Flags().Uint64Var(&to, "to", 0, "generation to roll back to (see rollout history)")
 	session.RegisterYes(cmd, &yes)
 	cmd.Flags().BoolVar(&noWait, "no-wait", false, "do not wait for the rollback to finish")
-	bound.register(cmd)
+	waitOptions.register(cmd)
 	text.Register(cmd)
 	return target.Verb{Kind: target.Pool}.Bind(o, cmd)
 }
@@ -165,8 +168,8 @@ they differ.`,
 				return runPlan(ctx, c, o.Streams, planFlags{output: f, text: text}, objects)
 			})(cmd, args)
 		}
-		var between [2]uint64
-		if len(args) > 1+len(between) {
+		var generations [2]uint64
+		if len(args) > 1+len(generations) {
 			return errs.New(errs.Invalid, "cannot compare more than two generations").WithHint("for example provisionr diff %s 3 5", args[0])
 		}
 		for i, arg := range args[1:] {
@@ -175,10 +178,10 @@ they differ.`,
 				return errs.New(errs.Invalid, "cannot compare generation %q: it is not a positive number", arg).
 					WithHint("`provisionr rollout history %s` lists the generations", args[0])
 			}
-			between[i] = n
+			generations[i] = n
 		}
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			r, err := c.Rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: args[0], From: between[0], To: between[1]})
+			r, err := c.Rollouts.DiffRevisions(ctx, &provisionrv1.DiffRevisionsRequest{Pool: args[0], From: generations[0], To: generations[1]})
 			if err != nil {
 				return err
 			}

@@ -20,10 +20,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// newRolloutStatus returns the command `rollout status`. A rollout delivers a generation (a numbered version of a pool's spec) to the
+// pool's machines. The generation is "proven" on a machine once the machine's checks pass with it.
 func newRolloutStatus(o *session.Options) *cobra.Command {
 	var f render.Output
 	var wait bool
-	var bound waitFlags
+	var waitOptions waitFlags
 	cmd := &cobra.Command{
 		Use:   "status [POOL...]",
 		Short: "Show a rollout's progress and what is blocking it",
@@ -47,24 +49,24 @@ it is halted, rolled back or superseded.`,
 					for _, p := range rollouts {
 						pools = append(pools, p.GetPool())
 					}
-					return untilReady(ctx, c, o.Streams, bound, goalsOf(pools)...)
+					return untilReady(ctx, c, o.Streams, waitOptions, goalsOf(pools)...)
 				}
 				return render.List(o.Streams, f, rolloutView(), rollouts)
 			}
 			if wait {
-				return untilReady(ctx, c, o.Streams, bound, &goal{pool: args[0]})
+				return untilReady(ctx, c, o.Streams, waitOptions, &goal{pool: args[0]})
 			}
 			r, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: args[0]})
 			if err != nil {
 				return err
 			}
-			return f.Message(o.Streams.Out, r, func() { writeRollout(o.Streams.Out, r, bound.full()) })
+			return f.Message(o.Streams.Out, r, func() { writeRollout(o.Streams.Out, r, waitOptions.full()) })
 		}),
 	}
 	f.Register(cmd, "table", "json", "yaml")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the change is proven on all machines")
 	usage.Renamed(cmd, "follow", "wait")
-	bound.register(cmd)
+	waitOptions.register(cmd)
 	render.RegisterFull(cmd, new(bool))
 	return target.Verb{Kind: target.Pool, Takes: target.Several, Optional: true}.Bind(o, cmd)
 }
@@ -97,7 +99,7 @@ func rolloutCell(state string) render.Cell {
 
 // writeRollout prints one pool's rollout status, its machines and the suggested commands.
 func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
-	writeAnswer(w, rolloutAnswer(r))
+	writeHeadline(w, rolloutHeadline(r))
 	render.WriteFailures(w, r.GetFailure())
 	d := render.Details{Out: w}
 	d.Field("why", r.GetReason())
@@ -115,7 +117,7 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
 	d.Field("ready", fmt.Sprintf("%d of %d", findings.ReadyIn(r), r.GetSize()))
 	if len(r.GetMachines()) > 0 {
 		fmt.Fprintln(w)
-		writeRolloutMachines(w, r.GetMachines(), render.Folds(len(r.GetMachines()), full))
+		writeRolloutMachines(w, r.GetMachines(), render.ShouldFold(len(r.GetMachines()), full))
 	}
 	if undo := r.GetUndo(); undo.GetFailure() != nil {
 		d.Title("Why it was rolled back")
@@ -127,6 +129,8 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
 	}
 }
 
+// writeRolloutMachines prints a row for each machine. If folded is true, machines in the same state share a row, such as web-[1-50],
+// which shows the longest time that any of them has been in that state. Failing machines then come last.
 func writeRolloutMachines(w io.Writer, machines []*provisionrv1.RolloutMachine, folded bool) error {
 	if !folded {
 		t := render.Table{Header: []string{"MACHINE", "GENERATION", "STATE", "FOR", "WHY"}}
@@ -159,8 +163,8 @@ func undoText(r *provisionrv1.RolloutStatus) string {
 
 func rolloutMessage(m *provisionrv1.RolloutMachine) string {
 	switch {
-	case isAwaited(m):
-		return awaitedText(m)
+	case isInGracePeriod(m):
+		return gracePeriodText(m)
 	case m.GetFailure() != nil:
 		return findings.Headline("", m.GetFailure())
 	}

@@ -47,29 +47,32 @@ func PoolCell(state string) Cell {
 	return Cell{OrDash(state), Yellow}
 }
 
-// MachineMessage is the one line that says how a machine is doing.
+// MachineMessage returns a one-line description of a machine's state, including any interruption by a rollout.
 func MachineMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	healthy := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && s.GetFailure() == nil
 	if healthy && s.GetHold() == nil && turnMessage(s) != "" {
 		return turnMessage(s)
 	}
-	return OwnMessage(m)
+	return ActivityMessage(m)
 }
 
-// OwnMessage describes a machine's own activity, apart from any rollout.
-func OwnMessage(m *provisionrv1.Machine) string {
+// ActivityMessage returns the most important thing to say about a machine: a quarantine, a maintenance hold, a failure, its current
+// work or a warning. Unlike MachineMessage, it does not mention interruptions by a rollout.
+func ActivityMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	switch {
 	case s.GetQuarantined() != "":
 		return "quarantined: " + s.GetQuarantined()
 	case s.GetHold() != nil:
 		return strings.TrimSuffix(findings.Held(s.GetHold())+"; "+findings.Line(s.GetFailure()), "; ")
+	// StillServes means that the machine stays in service despite its failure.
 	case s.GetFailure() != nil && s.GetStillServes() && s.GetReboot() == nil:
 		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes + findings.Countdown(s.GetFailure())
 	case s.GetFailure() != nil:
 		return findings.Headline("", s.GetFailure()) + findings.Countdown(s.GetFailure())
 	case s.GetPhase() == provisionrv1.Phase_PHASE_READY:
+		// A machine can stay in phase ready while its agent applies a change.
 		if activity := s.GetAgent().GetMessage(); activity != "" && !s.GetAgent().GetConverged() {
 			return activity
 		}
@@ -137,16 +140,18 @@ func grantDetails(g *provisionrv1.Grant) string {
 	return "(" + strings.Join(parts, " ") + ")"
 }
 
-// TokenRolesText says what a token may do.
+// TokenRolesText formats a token's role like [RolesText]: cluster-wide, or for each pool to which the token is restricted.
 func TokenRolesText(t *provisionrv1.Token) string {
 	role, grants := t.GetRole(), []*provisionrv1.Grant(nil)
 	for _, pool := range t.GetPools() {
-		role, grants = provisionrv1.Role_ROLE_UNSPECIFIED, append(grants, &provisionrv1.Grant{Pool: pool, Role: t.GetRole()})
+		// A token that is restricted to pools has no cluster-wide role.
+		role = provisionrv1.Role_ROLE_UNSPECIFIED
+		grants = append(grants, &provisionrv1.Grant{Pool: pool, Role: t.GetRole()})
 	}
 	return RolesText(role, grants)
 }
 
-// UserText adds the person who acts as a user, if there is one.
+// UserText returns "user/person" if a person has signed in as the user, and otherwise only the user.
 func UserText(user, person string) string {
 	if person == "" {
 		return OrDash(user)

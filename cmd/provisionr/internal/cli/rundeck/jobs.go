@@ -22,7 +22,7 @@ type job struct {
 	Name        quoted `yaml:"name"`
 	Description quoted `yaml:"description"`
 	LogLevel    quoted `yaml:"loglevel"`
-	// Concurrent leaves it to the cluster to keep runs apart.
+	// Concurrent lets Rundeck run the job several times at once. The cluster itself prevents conflicting runs.
 	Concurrent bool     `yaml:"multipleExecutions"`
 	Options    []option `yaml:"options,omitempty"`
 	Sequence   struct {
@@ -56,7 +56,8 @@ type logFilter struct {
 	Config map[string]quoted `yaml:"config"`
 }
 
-// quoted is always written in quotes. Rundeck reads YAML 1.1, which takes more words for numbers and booleans than our encoder does.
+// quoted is a string that is always written in quotes. Rundeck parses YAML 1.1, which reads more unquoted strings as numbers or
+// booleans than our encoder expects.
 type quoted string
 
 func (q quoted) MarshalYAML() (any, error) {
@@ -76,16 +77,17 @@ func (s *setup) jobs(workflows []*provisionrv1.Workflow) (string, error) {
 	return string(data), nil
 }
 
+// job returns a Rundeck job that runs the Provisionr workflow w through the CLI. Each parameter of the workflow becomes a job option.
 func (s *setup) job(w *provisionrv1.Workflow) job {
 	name := w.GetMetadata().GetName()
-	// A UUID is unique across Rundeck's projects. The directory tells the jobs of two clusters apart.
+	// A job's UUID must be unique across Rundeck's projects. Including the directory distinguishes the jobs of two clusters.
 	id := uuid.NewSHA1(uuid.NameSpaceURL, fmt.Appendf(nil, "provisionr:%s?project=%s&workflow=%s", s.installDir, s.project, name))
 	j := job{UUID: quoted(id.String()), Group: "provisionr", Name: quoted(name), LogLevel: "INFO", Concurrent: true}
 	// Only the first line is shown as plain text.
 	j.Description = quoted(cmp.Or(oneLine(w.GetSpec().GetDescription()), "Runs the workflow "+name+"."))
 
-	// Rundeck gives the line to sh, and after an abort waits only for that process. There is no --key: a job that another job calls
-	// twice has the same execution ID both times, and would start only one run.
+	// Use exec, because Rundeck passes the line to sh and after an abort waits only for that process. The execution ID is not passed as
+	// --key (the idempotency key): a job that another job calls twice has the same ID both times, and would start only one run.
 	words := []string{"exec", s.installedLauncher(), "workflow", "run", name, "--follow", "--cancel-on-signal"}
 	parameters := w.GetSpec().GetParameters()
 	for i, optionName := range optionNames(parameters) {
@@ -94,7 +96,8 @@ func (s *setup) job(w *provisionrv1.Workflow) job {
 		variable := "RD_OPTION_" + strings.ToUpper(optionName)
 		flag := fmt.Sprintf("--parameter-env %s=%s", parameters[i].GetName(), variable)
 		if !o.Required && o.Default == "" {
-			// An empty option then means the workflow's default. The blank within the braces keeps Rundeck from expanding them itself.
+			// Let the shell add the flag only if the option is not empty, so that the workflow's default applies otherwise. Rundeck
+			// leaves this ${...} alone, because it contains a space.
 			flag = fmt.Sprintf("${%s:+%s}", variable, flag)
 		}
 		words = append(words, flag)
@@ -105,9 +108,10 @@ func (s *setup) job(w *provisionrv1.Workflow) job {
 	return j
 }
 
-// optionNames returns the parameters' names, numbered where they would share a variable, whose name is in upper case.
+// optionNames returns a Rundeck option name for each parameter. Rundeck passes options in upper-case environment variables, so names
+// that differ only in case get a suffix: "id" and "ID" become "id" and "ID_2".
 func optionNames(parameters []*provisionrv1.WorkflowParameter) []string {
-	// A workflow's step of the kind rundeck sets this option itself.
+	// Reserve the option "provisionr", which Provisionr sets when one of its own workflows starts a Rundeck job.
 	taken := map[string]bool{"PROVISIONR": true}
 	var names []string
 	for _, p := range parameters {
@@ -121,7 +125,7 @@ func optionNames(parameters []*provisionrv1.WorkflowParameter) []string {
 	return names
 }
 
-// markup matches what has a meaning within a line of Markdown, as which Rundeck shows an option's description.
+// markup matches the characters that must be escaped in an option's description, which Rundeck renders as Markdown.
 var markup = regexp.MustCompile("[\\\\`*_\\[\\]<>#&]")
 
 // optionOf maps a parameter to an option. A default or choices that Rundeck would alter are left for the cluster to apply.
@@ -136,10 +140,14 @@ func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
 	}
 	description := p.GetDescription()
 	switch value := p.GetDefault(); {
+	// There is no default to show.
 	case value == "":
+	// The default of a secret parameter is the name of a stored secret, not a value for the form.
 	case p.GetType() == "secret":
 		description += fmt.Sprintf(" If empty: the stored secret %s.", value)
-	case altered(value), len(choices) > 0 && !slices.Contains(choices, value):
+	// Rundeck would alter this default, or it is not among the choices. The option stays empty, so that the cluster applies the
+	// default.
+	case rundeckMayAlter(value), len(choices) > 0 && !slices.Contains(choices, value):
 		description += fmt.Sprintf(" If empty: %q.", value)
 	default:
 		o.Default = quoted(value)
@@ -147,6 +155,7 @@ func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
 	if p.GetType() == "secret" {
 		o.Secure, o.Exposed = true, true
 	} else if o.enforce(choices); len(choices) > 0 && !o.Enforced {
+		// Rundeck cannot store these choices, so the description lists them.
 		description += fmt.Sprintf(" One of %q.", choices)
 	}
 	o.Description = quoted(markup.ReplaceAllString(oneLine(description), `\$0`))
@@ -155,7 +164,7 @@ func optionOf(name string, p *provisionrv1.WorkflowParameter) option {
 
 // enforce restricts the option to the choices, if Rundeck can store them. It joins them with a delimiter that has no escape.
 func (o *option) enforce(choices []string) {
-	if len(choices) == 0 || slices.ContainsFunc(choices, altered) {
+	if len(choices) == 0 || slices.ContainsFunc(choices, rundeckMayAlter) {
 		return
 	}
 	for _, delimiter := range ",;|~" {
@@ -171,9 +180,9 @@ func (o *option) enforce(choices []string) {
 	}
 }
 
-// altered reports whether a value might not get through Rundeck as it is. Rundeck drops empty values, trims the others, shows them in
+// rundeckMayAlter reports whether a value might not get through Rundeck as it is. Rundeck drops empty values, trims the others, shows them in
 // a field of one line, and expands ${DATE:...} and ${globals.NAME} in them.
-func altered(value string) bool {
+func rundeckMayAlter(value string) bool {
 	trimmed := value == "" || value != strings.TrimSpace(value)
 	return trimmed || strings.ContainsFunc(value, unicode.IsControl) || strings.Contains(value, "${")
 }

@@ -13,9 +13,11 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 )
 
-// These limits keep a report to about one screen. Only lists are cut: the end of a sentence often has the remedy or a deadline.
+// These limits keep the output of `status` to about one screen. Only lists are truncated, never sentences, because the end of a
+// sentence often has the remedy or a deadline.
 const maxConcerns, maxChanges, maxPools = 5, 5, 12
 
+// screen prints the sections of a status report as text.
 type screen struct {
 	io.Writer
 	full, colour bool
@@ -33,31 +35,31 @@ func (r report) write(w io.Writer, full bool) {
 	}
 	fmt.Fprintf(s, "Cluster %s: %d of %s ready in %s\n", r.Cluster, ready, text.Count(int(size), "machine"), text.Count(len(r.Pools), "pool"))
 	s.concerns(r.Concerns)
-	s.list("Changing", r.Changing, item.age)
-	s.list("Deleted automatically", r.Deleted, item.ago)
+	s.list("Changing", r.Changing, item.durationSuffix)
+	s.list("Deleted automatically", r.Deleted, item.deletedAgoSuffix)
 	s.pools(r.Pools, r.partial)
 }
 
-// section prints a title, and as many of n entries as may be shown.
-func (s screen) section(title string, n, most int, show func(n int)) {
+// section prints a title, and calls show with the number of entries to print: all n with --full, and otherwise at most limit.
+func (s screen) section(title string, n, limit int, show func(n int)) {
 	render.Details{Out: s.Writer}.Title(title)
-	if s.full || n <= most {
+	if s.full || n <= limit {
 		show(n)
 		return
 	}
-	show(most)
-	fmt.Fprintf(s, "  and %d more, which --full shows\n", n-most)
+	show(limit)
+	fmt.Fprintf(s, "  and %d more, which --full shows\n", n-limit)
 }
 
-func (i item) age() string {
+func (i item) durationSuffix() string {
 	if i.Since.IsZero() {
 		return ""
 	}
 	return " (" + render.Age(timestamppb.New(i.Since)) + ")"
 }
 
-// ago says when the last of an item's machines was deleted.
-func (i item) ago() string {
+// deletedAgoSuffix says when the last of an item's machines was deleted.
+func (i item) deletedAgoSuffix() string {
 	age := render.Age(timestamppb.New(i.Since))
 	if len(i.Machines) > 1 {
 		return " (the last one " + age + " ago)"
@@ -76,7 +78,7 @@ func (s screen) concerns(items []item) {
 			if slices.Contains([]string{"warning", "slow", "waiting", "paused"}, i.State) {
 				style = render.Yellow
 			}
-			fmt.Fprintf(s, "  %s%s\n", style.Paint(render.Clean(i.Title), s.colour), i.age())
+			fmt.Fprintf(s, "  %s%s\n", style.Paint(render.Clean(i.Title), s.colour), i.durationSuffix())
 			for _, line := range [][2]string{{"why: ", i.Detail}, {"next:", i.Next}, {"run: ", i.Command}} {
 				if line[1] != "" {
 					fmt.Fprintf(s, "    %s %s\n", line[0], render.Clean(line[1]))

@@ -10,7 +10,8 @@ import (
 	"github.com/provisionr/provisionr/internal/text/fold"
 )
 
-// Hint adds what was probably meant to a command's error, if that is about its only target, which does not exist.
+// Hint adds a "did you mean" hint to a command's NotFound error, if the command has a single target and that pool or machine does not
+// exist. It returns other errors unchanged.
 func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err error) error {
 	if len(names) != 1 || names[0] == All || !errs.Is(errs.FromRPC(err), errs.NotFound) {
 		return err
@@ -19,10 +20,12 @@ func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err erro
 	if isPool {
 		kind = Pool
 	}
-	if exists := kind == Pool && r.pool(ctx, name) != nil || kind == Machine && r.machine(ctx, name) != nil; exists || r.failure != nil {
+	exists := (kind == Pool && r.pool(ctx, name) != nil) || (kind == Machine && r.machine(ctx, name) != nil)
+	// If the target exists, the error is about something else. If the lookup failed (r.failure), a hint could be wrong.
+	if exists || r.failure != nil {
 		return err
 	}
-	if hint := r.meant(ctx, kind, name); hint != "" {
+	if hint := r.suggest(ctx, kind, name); hint != "" {
 		return errs.New(errs.NotFound, "%s", errs.FromRPC(err)).WithHint("%s", hint)
 	}
 	if err = errs.FromRPC(err); errs.HintOf(err) != "" {
@@ -31,7 +34,7 @@ func (r *Resolver) Hint(ctx context.Context, kind Kind, names []string, err erro
 	return errs.New(errs.NotFound, "%s", err).WithHint("`provisionr get %ss` lists them", kind)
 }
 
-// notFound is the error for a name that the resolver has not found, or the failure that kept it from looking.
+// notFound returns the error for a name that was not found. If the lookup itself failed, it returns that error instead.
 func (r *Resolver) notFound(ctx context.Context, kind Kind, name string) error {
 	if r.failure != nil {
 		return r.failure
@@ -39,7 +42,9 @@ func (r *Resolver) notFound(ctx context.Context, kind Kind, name string) error {
 	return r.Hint(ctx, kind, []string{name}, errs.New(errs.NotFound, "cannot find %s %q", kind, name))
 }
 
-func (r *Resolver) meant(ctx context.Context, kind Kind, name string) string {
+// suggest returns a hint about what the user may have meant by a name that does not exist, or "". If the pool web has three machines,
+// "wbe-1" gets "did you mean web-1?", and "web-9" gets "pool web has web-[1-3]".
+func (r *Resolver) suggest(ctx context.Context, kind Kind, name string) string {
 	if kind == Pool {
 		name = strings.TrimPrefix(name, "machine/")
 		if m := r.machine(ctx, name); m != nil {
@@ -52,6 +57,7 @@ func (r *Resolver) meant(ctx context.Context, kind Kind, name string) string {
 		pools = append(pools, p.GetMetadata().GetName())
 	}
 	pool := poolOf(name)
+	// An empty pool means that the name does not have a machine's form, POOL-NUMBER, so it may be a mistyped pool.
 	if kind == Pool || pool == "" {
 		if meant := text.Nearest(name, pools); meant != "" {
 			return "did you mean pool/" + meant + "?"

@@ -34,7 +34,9 @@ func newWorkflowAcknowledge(o *session.Options) *cobra.Command {
 		"Clear the failure of a workflow's triggered runs, until the next one", "needs no person until it fails again")
 }
 
-// newTriggerSteer returns the command for an action of SteerWorkflow. result says what then holds, unless the status does.
+// newTriggerSteer builds `workflow suspend`, `unsuspend` or `acknowledge`. These commands act on a workflow's triggers: the rules, such
+// as schedules, that start it automatically. verb is the command's name, and action is sent to the API. result completes the success
+// message "workflow NAME ...", or is empty for no such message.
 func newTriggerSteer(o *session.Options, verb, action, short, result string) *cobra.Command {
 	var (
 		f        render.Output
@@ -80,7 +82,7 @@ func printTriggerState(out io.Writer, w *provisionrv1.Workflow) {
 	}
 }
 
-// printWorkflows prints a table of workflows, and then on standard error what is unusual about their triggers.
+// printWorkflows prints a table of workflows, and then their suspensions and failures on standard error.
 func printWorkflows(s render.Streams, t render.Table, workflows []*provisionrv1.WorkflowInfo) error {
 	if err := t.Write(s.Out); err != nil {
 		return err

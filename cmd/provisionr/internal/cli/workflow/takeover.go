@@ -8,8 +8,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// stillPaused returns the lines that tell an approver that the run does not go on yet.
-func stillPaused(r *provisionrv1.WorkflowRun) string {
+// stillPausedNotice returns the notice that `workflow approve` or `workflow reject` prints if the run remains paused, and otherwise "".
+//
+// A run's starter is the user on whose behalf it runs. An approval step with notStarter requires a second person. The notice warns of
+// that, because an approver who took the paused run over would become its starter, and their own approval would not count.
+func stillPausedNotice(r *provisionrv1.WorkflowRun) string {
 	if r.GetState() != runstate.Paused {
 		return ""
 	}
@@ -20,8 +23,9 @@ func stillPaused(r *provisionrv1.WorkflowRun) string {
 	return note
 }
 
-// takenOver returns the lines that say who has taken a run over, and what that means for its open approval.
-func takenOver(r *provisionrv1.WorkflowRun) string {
+// takeoverNotice returns a notice if another user has taken the run over, and otherwise "". That user becomes the run's starter, and so
+// cannot approve a step that requires someone other than the starter.
+func takeoverNotice(r *provisionrv1.WorkflowRun) string {
 	if r.GetTakenOver() == nil {
 		return ""
 	}

@@ -1,0 +1,59 @@
+//go:build machine && long
+
+package storage
+
+import (
+	"fmt"
+	"net"
+	"net/http"
+	"testing"
+
+	"github.com/provisionr/provisionr/e2e/harness"
+	"github.com/provisionr/provisionr/e2e/support/labtest"
+)
+
+// TestDefaultRepository checks backups to the cluster's default restic repository, for pools that name no repository of their own.
+func TestDefaultRepository(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	l, err := net.Listen("tcp", d.Subnet.Gateway()+":9000")
+	if err != nil {
+		t.Fatal(err)
+	}
+	storage, url := &http.Server{Handler: labtest.Restic()}, "rest:http://"+l.Addr().String()
+	go storage.Serve(l)
+	t.Cleanup(func() { storage.Close() })
+
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notesPoolFormat, "notes", "    drill: {check: grep -x saved /var/lib/notes/f}")))
+	d.CLI(harness.ShellArgs("notes-1", "echo saved >/var/lib/notes/f")...)
+	invocation := harness.ShellArgs("notes-1", "systemctl show -p InvocationID notes")
+	before := d.CLI(invocation...)
+
+	// Set a default repository, and move the existing pool to it. That must not restart its service.
+	d.SetSecret("backup-key", "0123456789abcdef0123456789abcdef")
+	d.ExpectOutput("--move notes", "backup", "default", url)
+	// Without --yes, the move is refused with a warning about the old snapshots.
+	d.ExpectFailure("restores no longer look", "backup", "default", "--move", "notes")
+	d.ExpectOutput(url+"/notes", "backup", "default", "--move", "notes", "--yes")
+	d.CLI("backup", "run", "notes")
+	d.ExpectOutput(before, invocation...)
+	d.ExpectOutput("the drill has passed", "backup", "drill", "notes")
+
+	// The snapshots outlive the machines and the pool, and another pool can start from them.
+	d.CLI("scale", "notes", "0", "--yes")
+	d.WaitReady("notes", 0)
+	d.ExpectOutput("notes-1", "backup", "list", "notes")
+	d.CLI("delete", "pool", "notes", "--yes", "--wait")
+	d.ExpectOutput("inherited", "backup", "list", "notes")
+
+	d.CLI("apply", "--yes", "-f", d.WriteManifest(fmt.Sprintf(notesPoolFormat, "copy", "    startFrom: notes")))
+	d.ExpectOutput("saved", harness.ShellArgs("copy-1", "cat /var/lib/notes/f")...)
+	// Each pool has its own password.
+	d.CLI("backup", "run", "copy")
+	d.ExpectFailure("wrong password", "backup", "restic", "copy-1", "--", "-r", url+"/notes", "snapshots")
+
+	// Snapshots can be listed while the agent is down.
+	d.CLI(harness.ShellArgs("copy-1", "systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")...)
+	d.WaitForOutput("does not answer", "status")
+	d.ExpectOutput("copy-1", "backup", "list", "copy")
+}
