@@ -153,9 +153,8 @@ func checkSSH(d *document, s *provisionrv1.Ssh) {
 	}
 	first := map[string]string{}
 	keywords, managed := slices.Sorted(maps.Keys(s.GetSettings())), managedSSHKeywords()
-	// A second factor through PAM needs keyboard-interactive authentication. Without AuthenticationMethods, that would also let PAM accept
-	// a password alone.
-	if slices.ContainsFunc(keywords, func(keyword string) bool { return strings.EqualFold(keyword, "AuthenticationMethods") }) {
+	// A second factor through PAM needs keyboard-interactive authentication. Unless a key is required too, PAM would accept a password alone.
+	if everyLoginNeedsKey(s.GetSettings()) {
 		delete(managed, "kbdinteractiveauthentication")
 	}
 	for _, keyword := range keywords {
@@ -173,6 +172,19 @@ func checkSSH(d *document, s *provisionrv1.Ssh) {
 	}
 }
 
+// everyLoginNeedsKey reports whether the settings have AuthenticationMethods with publickey in every alternative. Spaces separate the
+// alternatives, and commas the methods that must all succeed (sshd_config(5)).
+func everyLoginNeedsKey(settings map[string]string) bool {
+	lacksKey := func(alternative string) bool { return !slices.Contains(strings.Split(alternative, ","), "publickey") }
+	for keyword, value := range settings {
+		if strings.EqualFold(keyword, "AuthenticationMethods") {
+			alternatives := strings.Fields(value)
+			return len(alternatives) > 0 && !slices.ContainsFunc(alternatives, lacksKey)
+		}
+	}
+	return false
+}
+
 // managedSSHKeywords maps the lower-case sshd_config(5) keywords that Provisionr sets to a hint about what to use instead.
 func managedSSHKeywords() map[string]string {
 	const (
@@ -182,8 +194,9 @@ func managedSSHKeywords() map[string]string {
 		structure   = "list each setting directly"
 	)
 	return map[string]string{
-		"passwordauthentication": passwords, "kbdinteractiveauthentication": passwords, "challengeresponseauthentication": passwords,
-		"trustedusercakeys": authorities, "hostcertificate": authorities, "authorizedprincipalsfile": authorities,
+		"passwordauthentication": passwords, "challengeresponseauthentication": passwords,
+		"kbdinteractiveauthentication": passwords + ", or for a second factor add AuthenticationMethods: publickey,keyboard-interactive",
+		"trustedusercakeys":            authorities, "hostcertificate": authorities, "authorizedprincipalsfile": authorities,
 		"authorizedprincipalscommand": authorities, "authorizedprincipalscommanduser": authorities,
 		"authorizedkeysfile": keys, "pubkeyauthentication": keys,
 		"include": structure, "match": structure,
