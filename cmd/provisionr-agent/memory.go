@@ -15,6 +15,8 @@ const (
 	calmAfter = 2 * time.Second
 	// busyGarbage is how many bytes a busy agent may allocate between two collections, even if its heap is small.
 	busyGarbage = 16 << 20
+	// minHeadroom is the least room for garbage below the soft limit, in bytes. The runtime reserves 1 MiB of it as a safety margin.
+	minHeadroom = 3 << 20
 )
 
 // limitMemory adapts the collector after every collection, for as long as the process runs. The settings that keep an idle agent small
@@ -40,12 +42,35 @@ func limitMemory() {
 	}
 }
 
-// tuneCollector sets the runtime's soft limit to memoryLimit, or to four times the live heap if that is more. A busy agent gets more room.
+// readMemoryUse returns the size of the live heap and the runtime's overhead, in bytes. The overhead is the other memory that counts
+// towards the soft limit and is neither garbage nor free: stacks, metadata and the gaps between heap objects.
+func readMemoryUse() (live, overhead int64) {
+	samples := []metrics.Sample{
+		{Name: "/gc/heap/live:bytes"},
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/objects:bytes"},
+		{Name: "/memory/classes/heap/free:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+	}
+	metrics.Read(samples)
+	live = int64(samples[0].Value.Uint64())
+	overhead = int64(samples[1].Value.Uint64())
+	for _, heap := range samples[2:] {
+		overhead -= int64(heap.Value.Uint64())
+	}
+	return live, overhead
+}
+
+// idleLimit returns the soft limit of an idle agent: memoryLimit, or four times the live heap if that is more. It always leaves
+// minHeadroom, because the overhead stays high after a large job, and without room even tiny allocations start collections.
+func idleLimit(live, overhead int64) int64 {
+	return max(memoryLimit, 4*live, live+overhead+minHeadroom)
+}
+
+// tuneCollector sets the runtime's soft limit to idleLimit. A busy agent gets more room.
 func tuneCollector(busy bool) {
-	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	metrics.Read(sample)
-	live := int64(sample[0].Value.Uint64())
-	limit, percent := max(memoryLimit, 4*live), int64(gcPercent)
+	live, overhead := readMemoryUse()
+	limit, percent := idleLimit(live, overhead), int64(gcPercent)
 	if busy {
 		const smallestHeap = 4 << 20 // The runtime applies the percentage to at least this size.
 		limit += busyGarbage

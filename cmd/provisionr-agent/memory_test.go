@@ -31,3 +31,16 @@ func TestMemoryLimitFollowsALargeJob(t *testing.T) {
 
 	expectLimit("low again after the job", func(limit int64) bool { return limit < size })
 }
+
+// An idle agent must have room for garbage whatever the runtime's overhead is, or the collector never rests.
+func TestIdleLimitLeavesRoomForGarbage(t *testing.T) {
+	for name, c := range map[string]struct{ live, overhead, want int64 }{
+		"small agent":                  {live: 2 << 20, overhead: 8 << 20, want: memoryLimit},
+		"large live heap":              {live: 20 << 20, overhead: 14 << 20, want: 80 << 20},
+		"overhead left by a large job": {live: 3 << 20, overhead: 14 << 20, want: 17<<20 + minHeadroom},
+	} {
+		if got := idleLimit(c.live, c.overhead); got != c.want {
+			t.Errorf("%s: limit = %d, want %d", name, got, c.want)
+		}
+	}
+}
