@@ -28,8 +28,8 @@ type dpkgEntry struct {
 }
 
 // observe checks each package's presence, version and apt hold in dpkg's database. Systems without dpkg rely on the resource's own
-// check. A package's origin is not checked here either. The resource records it at installation, because the repository may later drop
-// the installed version.
+// check. On every system, the resource checks a package's origin. It records the origin at installation, because the repository may
+// later drop the installed version.
 func observe(p *prove.Round) prove.Verdict {
 	wanted, lock := p.State.Pool.GetPackages(), p.State.Pool.GetPackageLock()
 	content, err := p.Host.ReadFile("/var/lib/dpkg/status")

@@ -19,7 +19,7 @@ func ReadOptional(h *host.Host, name string, max int64) ([]byte, error) {
 	return content, err
 }
 
-// LoadJSON decodes a state file into the value that v points to. A missing, corrupt or null file leaves the value unchanged.
+// LoadJSON replaces the value that v points to with a state file's content. A missing, corrupt or null file leaves the value unchanged.
 func LoadJSON(h *host.Host, name string, max int64, v any) error {
 	content, err := ReadOptional(h, name, max)
 	if err != nil || len(content) == 0 {

@@ -12,8 +12,8 @@ import (
 )
 
 // takeOver makes the caller the starter of a workflow run, that is, the identity with whose permissions the run acts. It is used when
-// the original starter has lost the permission for the run. Child runs are taken over too, and are resumed if resume is set. The run
-// must come from [Applier.editRun].
+// the original starter has lost the permission for the run. Active child runs whose starter has lost it are taken over too. They are
+// resumed if resume is set, unless they are blocked or were paused by a restore. The run must come from [Applier.editRun].
 func (a *Applier) takeOver(r *provisionrv1.WorkflowRun, resume bool) {
 	name, previous := r.GetMetadata().GetName(), r.GetStarter()
 	r.Reason = strings.TrimSuffix(r.GetReason(), state.TakeOverNote(r))

@@ -18,7 +18,7 @@ import (
 
 // New returns the command `machine`.
 //
-// Its subcommands use target.Verb.Bind to expand arguments such as web-[1-3] or pool/web into machines. Bind calls Ask once with all
+// Most subcommands use target.Verb.Bind to expand arguments such as web-[1-3] or pool/web into machines. Bind calls Ask, if set, with all
 // names, for confirmation, and then calls RunE once for each machine, with its name in args[0]. "Kept disks" in the help texts are
 // disks that survive their machine and pass to its replacement.
 func New(o *session.Options) *cobra.Command {
