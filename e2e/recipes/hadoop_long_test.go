@@ -72,10 +72,12 @@ func (h *hadoop) awaitOutput(want string, args ...string) {
 func (h *hadoop) loseWorker() {
 	const slot = "hadoop-worker-2"
 	h.expectOn(slot, "find /var/lib/hadoop/dfs -name 'blk_*'", "blk_")
+	h.CLI("unprotect", hadoopWorkers, "--yes")
 	if err := syscall.Kill(harness.InitPID(h.T, h.MachinesBySlot(hadoopWorkers)[slot].Metadata.Name), syscall.SIGKILL); err != nil {
 		h.T.Fatal(err)
 	}
 	h.CLI("delete", "machine", slot, "--yes") // Otherwise it would be started again, with its blocks.
+	h.CLI("protect", hadoopWorkers)
 	h.awaitOn(slot, "systemctl show -P SubState hadoop-datanode", "running")
 	h.WaitReady(hadoopWorkers, 3)
 }
