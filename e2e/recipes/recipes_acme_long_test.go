@@ -30,7 +30,8 @@ type acme struct {
 func TestRecipeACME(t *testing.T) {
 	a := startACME(t)
 	a.applyIssuer()
-	a.CLI(doctest.Args(t, "how-to/recipes/acme.md: wait")...)
+	a.RunScript(t, doctest.Line(t, "how-to/recipes/acme.md: wait run/renew-certificate-1"))
+	a.CLI(doctest.Args(t, "how-to/recipes/acme.md: wait pool/www")...)
 	a.awaitRunSuccess("renew-certificate-1")
 	first := a.servedSerial()
 
