@@ -14,6 +14,18 @@ machine() { tests -tags machine,long -p 1 -parallel 2 "$@"; }
 # pattern reads names such as Pool or Truth/kernel, and prints a go test pattern that matches exactly those tests.
 pattern() { sed 's,/,$/^,g; s/.*/^Test&$/' | paste -sd '|'; }
 
+# only 'NAME...' ARGUMENT... calls machine for the named tests. It fails if one of them does not exist, which go test would accept.
+only() {
+	local record name status=0
+	record=$(mktemp)
+	GOTESTSUM_JSONFILE=$record machine -run "$(tr ' ' '\n' <<<"$1" | pattern)" "${@:2}" || status=$?
+	for name in $1; do
+		grep -qF "\"Test\":\"Test$name\"" "$record" || { echo "Test$name did not run" >&2; status=1; }
+	done
+	rm "$record"
+	return "$status"
+}
+
 # booted_packages prints the packages whose tests use e2e/harness.
 booted_packages() { grep -lF 'harness.Main(' ./e2e/*/main_test.go | xargs dirname; }
 
@@ -31,7 +43,7 @@ booted() {
 	local packages flags=()
 	mapfile -t packages < <(packages_with "$@")
 	[ "$*" != WalkOnBootedMachines ] || flags=(-walk-seed "$SEED")
-	machine "${packages[@]}" -run "$(printf '%s\n' "$@" | pattern)" "${flags[@]}"
+	only "$*" "${packages[@]}" "${flags[@]}"
 }
 
 # booted_rest runs the tests and subtests of booted_packages that no part names: two packages at once, each with one test at a time.
@@ -43,7 +55,7 @@ booted_rest() {
 }
 
 # guests NAME... runs tests of e2e/guests, one after another.
-guests() { machine ./e2e/guests -run "$(printf '%s\n' "$@" | pattern)"; }
+guests() { only "$*" ./e2e/guests; }
 
 # raced PACKAGE... runs unit tests at full depth under the race detector.
 raced() { CGO_ENABLED=1 FORMAT=pkgname tests -race -p 1 "$@"; }

@@ -23,6 +23,16 @@ func TestLongSuiteNamesTestsThatExist(t *testing.T) {
 	}
 }
 
+func TestRunFlagsNameTestsThatExist(t *testing.T) {
+	t.Chdir("../../..")
+	tests := shell(t, "tools/sources '*_test.go' | xargs -0 grep -h '^func Test'")
+	for name := range strings.FieldsSeq(shell(t, `grep -ohP -- '-run \W*\KTest\w+' Makefile tools/long/parts`)) {
+		if !strings.Contains(tests, "func "+name) {
+			t.Errorf("the Makefile or tools/long/parts has -run %s, which matches no test", name)
+		}
+	}
+}
+
 // Only the long suite runs the tests in e2e/guests, so it must name every one of them.
 func TestLongSuiteNamesExactlyTheTestsOfGuests(t *testing.T) {
 	t.Chdir("../../..")
