@@ -171,6 +171,10 @@ func (c *config) render() ([]byte, error) {
 		// A setting that sshd has rejected is left out, and so does not override the default.
 		fromManifest[strings.ToLower(word)] = rejected[word+" "+value] == ""
 	}
+	// Without the AuthenticationMethods that require a key, PAM would accept a password alone.
+	if accepted, listed := fromManifest["authenticationmethods"]; listed && !accepted {
+		fromManifest["kbdinteractiveauthentication"] = false
+	}
 	var b strings.Builder
 	b.WriteString("# Managed by provisionr-agent.\n")
 	for _, l := range lines {

@@ -213,6 +213,23 @@ func TestASettingThatLacksAnotherIsLeftOut(t *testing.T) {
 	}
 }
 
+func TestKeyboardInteractiveStaysOffIfSshdRefusesTheAuthenticationMethods(t *testing.T) {
+	for methods, want := range map[string]string{"publickey,keyboard-interactive": "yes", "publickey,typo": "no"} {
+		m := newMachine(t)
+		m.commands.On("sshd -t", func(hosttest.Call) (host.Result, error) {
+			if strings.Contains(m.read(trialPath)+m.read(dropInPath), "typo") {
+				return host.Result{Exit: 255, Stderr: []byte(trialPath + " line 1: invalid AuthenticationMethods method list.\r\n")}, nil
+			}
+			return host.Result{}, nil
+		})
+		settings := map[string]string{"KbdInteractiveAuthentication": "yes", "AuthenticationMethods": methods}
+		m.mustConverge(newConfig(m.state(&agentv1.Ssh{Settings: settings}, nil), &m.host))
+		if got := parseEffective(m.read(dropInPath)).value("kbdinteractiveauthentication"); got != want {
+			t.Errorf("with %s: KbdInteractiveAuthentication is %q, want %q", methods, got, want)
+		}
+	}
+}
+
 func TestConfigThatSshdRefusesIsTakenBack(t *testing.T) {
 	m := newMachine(t)
 	m.write(dropInPath, "# as it was\n")
