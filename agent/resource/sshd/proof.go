@@ -21,7 +21,8 @@ import (
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_SSH, Patient: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
-		return p.UnlessFailing("ssh", p.UnlessFailing("sshd", prove.Both(proveBanner(ctx, p), proveCertificates(p))))
+		seen := noteSecondFactor(p, prove.Both(proveBanner(ctx, p), proveCertificates(p)))
+		return p.UnlessFailing("ssh", p.UnlessFailing("sshd", seen))
 	},
 }}
 
@@ -67,6 +68,19 @@ func proveBanner(ctx context.Context, p *prove.Round) prove.Verdict {
 	default:
 		return prove.Failed(expected, "no answer", remedy)
 	}
+}
+
+// noteSecondFactor adds a note to v if the pool's settings make every login depend on PAM's prompts. The agent cannot answer them, so it
+// cannot tell a working second factor from one that locks everybody out.
+func noteSecondFactor(p *prove.Round, v prove.Verdict) prove.Verdict {
+	content, _ := p.Host.ReadFile(dropInPath) // Without the drop-in, none of the pool's settings apply.
+	alternatives := parseEffective(string(content))["authenticationmethods"]
+	avoidsPAM := func(alternative string) bool { return !strings.Contains(alternative, "keyboard-interactive") }
+	if len(alternatives) == 0 || slices.ContainsFunc(alternatives, avoidsPAM) {
+		return v
+	}
+	return v.Advising("not tested", []string{"the second factor that every login needs"},
+		"try a login: it fails unless /etc/pam.d/sshd asks for a factor that the account has")
 }
 
 // sshdPort returns the port of the manifest, or else the machine's own.

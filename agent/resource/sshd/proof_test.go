@@ -225,3 +225,19 @@ func TestRetriesConnectOnlyUntilSSHDHasAnswered(t *testing.T) {
 		t.Errorf("got %d connections, want 2", connections)
 	}
 }
+
+func TestProofSaysThatARequiredSecondFactorIsNotTested(t *testing.T) {
+	for setting, want := range map[string]bool{
+		"MaxAuthTries 3": false,
+		"AuthenticationMethods publickey,keyboard-interactive":                     true,
+		"authenticationmethods publickey,keyboard-interactive:pam":                 true,
+		"AuthenticationMethods publickey,keyboard-interactive publickey,publickey": false,
+	} {
+		w := provetest.New(t, proofs...)
+		w.Write(t, dropInPath, setting+"\n")
+		v := w.Own(t.Context(), provetest.State())[0]
+		if noted := strings.Contains(v.Found, "not tested") && v.Remedy != ""; v.State != proven || noted != want {
+			t.Errorf("%s: got %v, want it proven, and a note: %t", setting, v, want)
+		}
+	}
+}
