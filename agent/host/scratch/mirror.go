@@ -12,6 +12,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/provisionr/provisionr/agent/host/selinux"
 )
 
 // mirror builds a throwaway copy of the machine's files below root. It mounts an overlay with an in-memory upper layer over each file
@@ -142,7 +144,7 @@ func newDirLike(name string, other fs.FileInfo) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	copyLabel(name, dir)
+	selinux.CopyLabel(name, dir)
 	// Ignore EINVAL, which means that the owner is not mapped in this user namespace.
 	if err := copyOwnerAndMode(dir, other); !errors.Is(err, unix.EINVAL) {
 		return dir, err

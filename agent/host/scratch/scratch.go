@@ -96,16 +96,6 @@ func emptyLargeLogs() {
 	})
 }
 
-// copyLabel gives a file the SELinux label of another, without which confined programs could not use it. Errors are ignored: they are
-// expected without SELinux, and otherwise surface when such a program is denied access.
-func copyLabel(from, to string) {
-	const attribute = "security.selinux"
-	label := make([]byte, unix.PathMax)
-	if n, err := unix.Getxattr(from, attribute, label); err == nil {
-		_ = unix.Setxattr(to, attribute, label[:n], 0)
-	}
-}
-
 // copyOwnerAndMode gives a file the owner and mode of another.
 func copyOwnerAndMode(name string, other fs.FileInfo) error {
 	st := other.Sys().(*syscall.Stat_t)

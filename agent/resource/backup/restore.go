@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/host/selinux"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
 )
@@ -180,6 +181,7 @@ func (j *Job) loadPaths(ctx context.Context, n *journal) error {
 	}
 	err = n.each(func(p place) error {
 		if err := makeLike(p.Path, p.aside()); !errors.Is(err, fs.ErrNotExist) {
+			selinux.CopyLabel(p.aside(), p.Path)
 			return err
 		}
 		return cmp.Or(os.Mkdir(p.Path, 0o700), os.Lchown(p.Path, user.UID, user.GID))

@@ -1,9 +1,11 @@
 package conffile_test
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 )
@@ -38,5 +40,25 @@ func TestFilesGetTheirLabels(t *testing.T) {
 	want := []string{"restorecon /srv", "restorecon /srv/a", "restorecon /srv/a/b", "restorecon /etc/new/file", "restorecon /etc/link", "restorecon /etc/dir"}
 	if got := commands.Lines(); !slices.Equal(got, want) {
 		t.Errorf("with SELinux: ran %q, want %q", got, want)
+	}
+}
+
+func TestOriginalComesBackLabelledAfterARollback(t *testing.T) {
+	const name, label = "/etc/app.conf", "system_u:object_r:etc_t:s0"
+	h, commands, _ := hosttest.New(t)
+	hosttest.Write(t, h, "/sys/fs/selinux/enforce", "1")
+	hosttest.Write(t, h, name, "original")
+	hosttest.SetLabel(t, h.Root+name, label)
+	commands.On("restorecon", func(hosttest.Call) (host.Result, error) {
+		hosttest.SetLabel(t, h.Root+name, label)
+		return host.Result{}, nil
+	})
+	err := conffile.Apply(&h, &conffile.File{Path: name, Content: []byte("managed"), Keep: true})
+	snapshot, _ := conffile.TakeSnapshot(&h, name)
+	if err := errors.Join(err, snapshot.Restore(&h), conffile.GiveBack(&h, name)); err != nil {
+		t.Fatal(err)
+	}
+	if got := hosttest.Label(h.Root + name); got != label {
+		t.Errorf("the original has the label %q, want %q", got, label)
 	}
 }

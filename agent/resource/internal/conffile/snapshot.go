@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"path/filepath"
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/host/selinux"
 )
 
 const (
@@ -67,7 +69,12 @@ func (s Snapshot) Restore(h *host.Host) error {
 	if err != nil {
 		return err
 	}
-	return Restore(h, s.File)
+	if err := Restore(h, s.File); err != nil {
+		return err
+	}
+	// The rewritten backup has the SELinux label of KeptDir, and would keep it when GiveBack renames it.
+	selinux.CopyLabel(filepath.Join(h.Root, path), filepath.Join(h.Root, s.Original.Path))
+	return nil
 }
 
 func loadRecords(h *host.Host) (notes []string, edits map[string]json.RawMessage, err error) {
