@@ -125,9 +125,9 @@ func TestMachines(t *testing.T) {
 			t.Error(err)
 		}
 		outside := s.outside()
-		s.sh(1, "ping -c1 -W2 "+outside.address) // comes back only when masqueraded
-		if out, err := outside.run("ping", "-c1", "-W1", s.address(1).String()); err == nil {
-			t.Errorf("an unsolicited ping from outside reached a machine:\n%s", out)
+		s.sh(2, "ping -c1 -W2 "+outside.address) // There is no route back to machine 2, so only a masqueraded ping is answered.
+		if out, err := outside.run("timeout", "1", "bash", "-c", "</dev/tcp/"+s.address(1).String()+"/22"); err == nil {
+			t.Errorf("a connection from outside reached a machine:\n%s", out)
 		}
 	})
 
@@ -150,7 +150,7 @@ func TestMachines(t *testing.T) {
 		if out := s.sh(1, "curl -sS -o /dev/null -w '%{http_code}' -x "+s.network.GetHttpProxy()+" http://127.0.0.1:1/"); out != "403" {
 			t.Errorf("the proxy answers %s for a foreign host, want 403", out)
 		}
-		if out := s.sh(1, "curl -sS -x "+s.network.GetHttpProxy()+" https://deb.debian.org/ 2>&1 || true"); !strings.Contains(out, "403") {
+		if out := s.sh(1, "curl -sS -x "+s.network.GetHttpProxy()+" https://deb.example.org/ 2>&1 || true"); !strings.Contains(out, "403") {
 			t.Errorf("the proxy answers a CONNECT with %q, want 403", out)
 		}
 	})
@@ -332,9 +332,7 @@ func (s *fixture) outside() outside {
 		"ip link set " + host + " up",
 		"ip -n " + o.name + " address add 198.51.100.2/30 dev eth0",
 		"ip -n " + o.name + " link set eth0 up",
-		// This route is meant only for traffic that starts outside, so that a reply to an unmasqueraded address does not get back.
-		"ip -n " + o.name + " route add " + s.address(1).String() + "/32 via 198.51.100.1 table 7",
-		"ip -n " + o.name + " rule add to " + s.address(1).String() + " iif lo lookup 7",
+		"ip -n " + o.name + " route add " + s.address(1).String() + "/32 via 198.51.100.1",
 	} {
 		fields := strings.Fields(command)
 		if out, err := exec.CommandContext(s.t.Context(), fields[0], fields[1:]...).CombinedOutput(); err != nil {

@@ -60,12 +60,17 @@ func bootID() (string, error) {
 // Alive reports whether the process is running in or below cgroupDir. An error, such as too many open files,
 // means that the answer is unknown.
 func (p Process) Alive(cgroupDir string) (bool, error) {
-	current, err := Find(p.PID)
-	if err != nil || current != p {
-		return false, ignoreExited(err)
+	if running, err := p.running(); !running {
+		return false, err
 	}
 	groups, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.PID))
 	return inCgroup(string(groups), cgroupDir), ignoreExited(err)
+}
+
+// running reports whether the pid still belongs to this process.
+func (p Process) running() (bool, error) {
+	current, err := Find(p.PID)
+	return err == nil && current == p, ignoreExited(err)
 }
 
 // FromEarlierBoot reports whether the host has rebooted since the process started.

@@ -47,6 +47,23 @@ func TestFind(t *testing.T) {
 	}
 }
 
+// TestAlive cannot show this when it runs in the root cgroup.
+func TestReusedPIDIsAnotherProcess(t *testing.T) {
+	self, err := Find(os.Getpid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for p, want := range map[Process]bool{
+		self: true,
+		{PID: self.PID, Start: self.Start - 1, Boot: self.Boot}: false,
+		{PID: self.PID, Start: self.Start, Boot: "earlier"}:     false,
+	} {
+		if got, err := p.running(); got != want || err != nil {
+			t.Errorf("%+v: running = %v, %v; want %v, nil", p, got, err, want)
+		}
+	}
+}
+
 func TestAlive(t *testing.T) {
 	self, err := Find(os.Getpid())
 	if err != nil {
