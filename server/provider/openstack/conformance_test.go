@@ -30,9 +30,12 @@ var labNetwork = &provisionrv1.Network{
 
 func (l *lab) provider(t *testing.T, cluster, cloud string, transport http.RoundTripper) *Provider {
 	t.Helper()
-	return must[*Provider](t)(New(Config{
+	p := must[*Provider](t)(New(Config{
 		ClusterID: cluster, Spec: &provisionrv1.OpenstackProvider{Cloud: cloud}, CallsPerSecond: testRate, HTTP: &http.Client{Transport: transport},
 	}))
+	// The tests expect Launch itself to report a lack of capacity, so it must outwait a scheduler that shares a busy host with them.
+	p.scheduleTimeout = time.Minute
+	return p
 }
 
 // TestConformance runs the provider conformance suite against a real OpenStack control plane.

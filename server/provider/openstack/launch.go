@@ -217,7 +217,7 @@ func (s *session) awaitScheduling(
 	ctx, graceCtx context.Context, machineID string, server *servers.Server, port *ports.Port,
 ) (provider.Instance, error) {
 	// Errors other than a 404 are ignored: the server exists, and List will show its state.
-	err := s.await(ctx, scheduleTimeout, func() (string, error) {
+	err := s.await(ctx, s.scheduleTimeout, func() (string, error) {
 		fresh, err := servers.Get(ctx, s.compute, server.ID).Extract()
 		if err != nil {
 			return "", err

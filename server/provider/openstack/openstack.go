@@ -62,6 +62,8 @@ type Provider struct {
 	locks provider.Locks
 	// poll is the first polling interval.
 	poll time.Duration
+	// scheduleTimeout is how long a launch waits for Nova's scheduler.
+	scheduleTimeout time.Duration
 
 	// session is nil until the first login. loginErr caches the error of a rejected login until retryLoginAt. loginLock guards all
 	// three.
@@ -95,7 +97,8 @@ func New(config Config) (*Provider, error) {
 	rate := cmp.Or(config.CallsPerSecond, defaultCallsPerSecond)
 	p := &Provider{
 		cluster: config.ClusterID, spec: config.Spec, http: config.HTTP, log: cmp.Or(config.Logger, slog.Default()),
-		getenv: os.Getenv, poll: minPoll, limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
+		getenv: os.Getenv, poll: minPoll, scheduleTimeout: scheduleTimeout,
+		limiter: provider.NewLimiter(provider.Bucket{Size: int(2 * rate), Rate: rate}, nil),
 	}
 	p.Imager = &driver.Imager{Open: p.openImages, Cluster: p.cluster, Poll: imagePoll, Cache: &p.cache}
 	p.FirewallGroups = &driver.Groups[rule]{Open: p.openGroups, Initial: defaultEgressRules}
