@@ -44,7 +44,11 @@ func BenchmarkPublish(b *testing.B) {
 	i := 0
 	for b.Loop() {
 		b.StopTimer()
-		w.mustApply(newChange(i % changeable).command())
+		if i == changeable { // All machines are ready, so start again.
+			store, machine, p = newFullCluster(b)
+			w, i = &testCluster{t: b, store: store, fsm: machine, index: 1}, 0
+		}
+		w.mustApply(newChange(i).command())
 		i++
 		s := store.Read()
 		b.StartTimer()
@@ -54,11 +58,7 @@ func BenchmarkPublish(b *testing.B) {
 		if err != nil || rebuilt {
 			b.Fatalf("built anew: %v, %v", rebuilt, err)
 		}
-		if i == changeable {
-			break
-		}
 	}
-	b.StopTimer()
 	slices.Sort(times)
 	b.ReportMetric(float64(times[len(times)/2].Microseconds()), "µs-p50")
 	b.ReportMetric(float64(times[len(times)*99/100].Microseconds()), "µs-p99")
