@@ -30,12 +30,11 @@ func TestEveryFieldIsDescribed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	described := 0
 	for name, def := range jsonSchema(c)["$defs"].(object) {
 		for field, p := range def.(object)["properties"].(object) {
 			property := p.(object)
-			if _, ok := property["description"]; ok {
-				described++
+			if _, ok := property["description"]; !ok {
+				t.Errorf("%s.%s has no description: give it a comment in its proto file", name, field)
 			}
 			if pattern, ok := property["pattern"].(string); ok {
 				if _, err := regexp.Compile(pattern); err != nil {
@@ -43,9 +42,6 @@ func TestEveryFieldIsDescribed(t *testing.T) {
 				}
 			}
 		}
-	}
-	if described < 70 {
-		t.Errorf("only %d fields have a description, want at least 70", described)
 	}
 }
 
