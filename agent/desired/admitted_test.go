@@ -19,7 +19,7 @@ func fullExample() *parts {
 	m.NtpServers = []string{"0.Debian.pool.ntp.org.", "10.88.0.1", "fd00::1"}
 	m.NtpPools = []string{"2.debian.pool.ntp.org"}
 	m.HttpProxy, m.ProxyEnvironment, m.NoProxy = "http://10.88.0.1:3142", true, []string{"localhost", "10.0.0.0/8", "*.example.com", "fd00::1"}
-	m.PackageMirrors = map[string]string{"http://deb.debian.org/debian": "http://10.88.0.1/debian"}
+	m.PackageMirrors = map[string]string{"http://deb.example.org/debian": "http://10.88.0.1/debian"}
 	m.SshAuthorities = []string{"ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIGPKSUTyz1HwHReFVvD5obVsALAgJRNarH4TRpNePnAS"}
 	m.Vpn = &agentv1.VpnMember{Name: "wg", Cidr: "10.99.0.0/16", Port: 51820, Mtu: 1420, Address: "10.99.0.2", Routes: []string{"10.0.0.0/8"}}
 	m.Programs = map[string][]byte{"wireguard/amd64": sum}
@@ -34,7 +34,7 @@ func fullExample() *parts {
 	}
 	c.Packages = append(c.Packages, &agentv1.Package{Name: "nginx", Hold: true, Repository: "nginx.org"})
 	c.Repositories = []*agentv1.Repository{
-		{Name: "docker", Uris: []string{"https://download.docker.com/linux/debian"}, Suites: []string{"bookworm"}, SignedBy: "-----BEGIN PGP PUBLIC KEY BLOCK-----\n"},
+		{Name: "docker", Uris: []string{"https://download.example.com/linux/debian"}, Suites: []string{"bookworm"}, SignedBy: "-----BEGIN PGP PUBLIC KEY BLOCK-----\n"},
 		{Name: "nginx.org", Uris: []string{"https://nginx.org/packages?a=\"b\""}, SignedByUrl: "https://nginx.org/key", SignedBySha256: sum},
 	}
 	c.Files = append(c.Files,

@@ -135,7 +135,7 @@ func newMachine(t *testing.T) *machine {
 	m := &machine{t, h, c}
 	m.write(statusPath, statusFile)
 	m.fakeOutput("")
-	m.write(packager.ListsDir+"/deb.debian.org_debian_dists_bookworm_InRelease", "")
+	m.write(packager.ListsDir+"/deb.example.org_debian_dists_bookworm_InRelease", "")
 	m.commands.On("apt-get", func(call hosttest.Call) (host.Result, error) {
 		mine, err := policyIsOurs(&m.host)
 		if !mine || err != nil {
@@ -274,7 +274,7 @@ func TestFailuresAreNamed(t *testing.T) {
 		"dpkg: error: dpkg frontend lock was locked by another process with pid 7":         errs.Unavailable,
 		"E: Unable to locate package vim":                                                  errs.NotFound,
 		"E: Version '9' for 'vim' was not found":                                           errs.NotFound,
-		"Temporary failure resolving 'deb.debian.org'":                                     errs.Unavailable,
+		"Temporary failure resolving 'deb.example.org'":                                    errs.Unavailable,
 		"W: GPG error: NO_PUBKEY 123":                                                      errs.Denied,
 		"E: Unable to correct problems, you have held broken packages.":                    errs.Conflict,
 		"write error: No space left on device":                                             errs.Exhausted,

@@ -73,7 +73,7 @@ func TestConverge(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(h.Root, "etc/apt/sources.list.d"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	const foreign = "Types: deb\nURIs: http://deb.debian.org/debian\nSuites: bookworm\nComponents: main\n"
+	const foreign = "Types: deb\nURIs: http://deb.example.org/debian\nSuites: bookworm\nComponents: main\n"
 	if err := os.WriteFile(filepath.Join(h.Root, "etc/apt/sources.list.d/debian.sources"), []byte(foreign), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -258,8 +258,8 @@ func TestMirrors(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	fakePackageManagers(&h)
 	const (
-		oneLine = "# deb http://deb.debian.org/debian old main\ndeb [arch=amd64 signed-by=/k.gpg] http://deb.debian.org/debian bookworm main\ndeb http://deb.debian.org/debian-security bookworm-security main\n"
-		deb822  = "Types: deb\nURIs: http://deb.debian.org/debian/ https://other.example/x\nSuites: bookworm\nSigned-By: /k.gpg\n"
+		oneLine = "# deb http://deb.example.org/debian old main\ndeb [arch=amd64 signed-by=/k.gpg] http://deb.example.org/debian bookworm main\ndeb http://deb.example.org/debian-security bookworm-security main\n"
+		deb822  = "Types: deb\nURIs: http://deb.example.org/debian/ https://other.example/x\nSuites: bookworm\nSigned-By: /k.gpg\n"
 	)
 	if err := os.MkdirAll(filepath.Join(h.Root, "etc/apt/sources.list.d"), 0o755); err != nil {
 		t.Fatal(err)
@@ -275,13 +275,13 @@ func TestMirrors(t *testing.T) {
 		prepare func()
 		want    map[string]string
 	}{
-		{"mirrored", map[string]string{"http://deb.debian.org/debian": "http://mirror/d"}, nil, map[string]string{
-			"sources.list":                  strings.Replace(oneLine, "k.gpg] http://deb.debian.org/debian ", "k.gpg] http://mirror/d ", 1),
-			"sources.list.d/debian.sources": strings.Replace(deb822, "http://deb.debian.org/debian/", "http://mirror/d/", 1),
+		{"mirrored", map[string]string{"http://deb.example.org/debian": "http://mirror/d"}, nil, map[string]string{
+			"sources.list":                  strings.Replace(oneLine, "k.gpg] http://deb.example.org/debian ", "k.gpg] http://mirror/d ", 1),
+			"sources.list.d/debian.sources": strings.Replace(deb822, "http://deb.example.org/debian/", "http://mirror/d/", 1),
 		}},
-		{"other mirrors", map[string]string{"http://deb.debian.org/debian-security": "http://m/s", "http://deb.debian.org/debian": "http://m/d"}, nil, map[string]string{
-			"sources.list":                  strings.NewReplacer("k.gpg] http://deb.debian.org/debian ", "k.gpg] http://m/d ", "deb http://deb.debian.org/debian-security", "deb http://m/s").Replace(oneLine),
-			"sources.list.d/debian.sources": strings.Replace(deb822, "http://deb.debian.org/debian/", "http://m/d/", 1),
+		{"other mirrors", map[string]string{"http://deb.example.org/debian-security": "http://m/s", "http://deb.example.org/debian": "http://m/d"}, nil, map[string]string{
+			"sources.list":                  strings.NewReplacer("k.gpg] http://deb.example.org/debian ", "k.gpg] http://m/d ", "deb http://deb.example.org/debian-security", "deb http://m/s").Replace(oneLine),
+			"sources.list.d/debian.sources": strings.Replace(deb822, "http://deb.example.org/debian/", "http://m/d/", 1),
 		}},
 		{"gone, one of them changed meanwhile", nil, func() {
 			if err := os.WriteFile(filepath.Join(h.Root, "etc/apt/sources.list"), []byte("deb http://m/d theirs main\n"), 0o644); err != nil {

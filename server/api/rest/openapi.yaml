@@ -21031,13 +21031,17 @@ components:
       description: Workflow is a multi-step operation on machines and pools, with approvals in between.
       properties:
         apiVersion:
+          description: Always provisionr/v1.
           type: string
         kind:
+          description: Always Workflow.
           type: string
         metadata:
           $ref: '#/components/schemas/Metadata'
+          description: The workflow's name and labels.
         spec:
           $ref: '#/components/schemas/WorkflowSpec'
+          description: What a run of the workflow does.
         status:
           $ref: '#/components/schemas/WorkflowStatus'
           description: Output only.
@@ -21080,17 +21084,21 @@ components:
       description: Workflow is a multi-step operation on machines and pools, with approvals in between.
       properties:
         apiVersion:
+          description: Always provisionr/v1.
           type:
             - string
             - "null"
         kind:
+          description: Always Workflow.
           type:
             - string
             - "null"
         metadata:
           $ref: '#/components/schemas/MetadataInput'
+          description: The workflow's name and labels.
         spec:
           $ref: '#/components/schemas/WorkflowSpecInput'
+          description: What a run of the workflow does.
         status:
           anyOf:
             - $ref: '#/components/schemas/WorkflowStatusInput'

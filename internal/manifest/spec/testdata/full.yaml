@@ -14,7 +14,7 @@ spec:
   hardware: {cpus: 2, memoryMib: 2048, diskGib: 20}
   repositories:
     - name: docker
-      uris: [https://download.docker.com/linux/debian]
+      uris: [https://download.example.com/linux/debian]
       suites: [bookworm]
       components: [stable]
       signedBy: |
@@ -161,7 +161,7 @@ spec:
   ntpServers: [10.88.0.1]
   dnsServers: ["10.88.0.1:53"]
   httpProxy: http://10.88.0.1:3142
-  packageMirrors: {"http://deb.debian.org/debian": "http://10.88.0.1/debian"}
+  packageMirrors: {"http://deb.example.org/debian": "http://10.88.0.1/debian"}
   proxyEnvironment: true
   reverse: octet
   noProxy: [localhost, .example.com, 10.0.0.0/8]

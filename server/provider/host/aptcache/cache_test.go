@@ -247,7 +247,7 @@ func TestEvictsLeastRecentlyUsed(t *testing.T) {
 }
 
 func FuzzStoredName(f *testing.F) {
-	f.Add("http://deb.debian.org/debian/pool/main/a/a_1%3a2_all.deb")
+	f.Add("http://deb.example.org/debian/pool/main/a/a_1%3a2_all.deb")
 	f.Add("http://h/../../etc/passwd.deb")
 	f.Add("http://h/a/by-hash/../x")
 	f.Fuzz(func(t *testing.T, text string) {

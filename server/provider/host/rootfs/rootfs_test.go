@@ -16,7 +16,7 @@ import (
 
 const deb822 = `# comment
 Types: deb deb-src
-URIs: http://deb.debian.org/debian
+URIs: http://deb.example.org/debian
 Suites: bookworm bookworm-updates
 Components: main non-free-firmware
 Signed-By: /usr/share/keyrings/debian-archive-keyring.gpg
@@ -41,7 +41,7 @@ func TestReadSources(t *testing.T) {
 	}{
 		"deb822": {
 			map[string]string{"sources.list.d/debian.sources": deb822},
-			"http://deb.debian.org/debian bookworm,bookworm-updates main,non-free-firmware; " +
+			"http://deb.example.org/debian bookworm,bookworm-updates main,non-free-firmware; " +
 				"https://security.example.org/debian-security bookworm-security main",
 		},
 		"one line": {
@@ -53,7 +53,7 @@ func TestReadSources(t *testing.T) {
 		"other repositories are ignored": {
 			map[string]string{
 				"sources.list": "deb http://mirror/debian bookworm main\n",
-				"sources.list.d/x.list": "deb [signed-by=/etc/apt/keyrings/docker.gpg] https://download.docker.com/linux/debian bookworm stable\n" +
+				"sources.list.d/x.list": "deb [signed-by=/etc/apt/keyrings/docker.gpg] https://download.example.com/linux/debian bookworm stable\n" +
 					"deb [signed-by=/k.gpg] http://x/ bookworm main\ndeb http://apt.postgresql.org/pub bookworm-pgdg main\n" +
 					"deb cdrom:[x]/ bookworm main\ndeb file:/x bookworm main\n",
 				"sources.list.d/off.sources": "Types: deb\nEnabled: no\nURIs: http://off\nSuites: bookworm\nComponents: main\n",
@@ -83,11 +83,11 @@ func TestReadSources(t *testing.T) {
 func TestSourcesOfOtherReleases(t *testing.T) {
 	host := map[string]string{"sources.list.d/debian.sources": deb822}
 	for _, test := range []struct{ release, extraSources, want string }{
-		{"13", "", "http://deb.debian.org/debian trixie,trixie-updates main,non-free-firmware; " +
+		{"13", "", "http://deb.example.org/debian trixie,trixie-updates main,non-free-firmware; " +
 			"https://security.example.org/debian-security trixie-security main"},
-		{"11", "", "http://deb.debian.org/debian bullseye,bullseye-updates main; " +
+		{"11", "", "http://deb.example.org/debian bullseye,bullseye-updates main; " +
 			"https://security.example.org/debian-security bullseye-security main"},
-		{"11", "deb http://archive.debian.org/debian bullseye main\n", "http://archive.debian.org/debian bullseye main"},
+		{"11", "deb http://archive.example.org/debian bullseye main\n", "http://archive.example.org/debian bullseye main"},
 	} {
 		host["sources.list"] = test.extraSources
 		release, _ := Find("debian", test.release)
