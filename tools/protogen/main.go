@@ -148,7 +148,9 @@ func generate(root, plugin, parameter string, files []string, all []*descriptorp
 		return fmt.Errorf("%s", response.GetError())
 	}
 	for _, f := range response.File {
-		if err := os.WriteFile(filepath.Join(root, f.GetName()), []byte(f.GetContent()), 0o644); err != nil {
+		// The Swagger generator lengthens a message's name once a method has the same name, which would rename a type in users' clients.
+		content := strings.ReplaceAll(f.GetContent(), "provisionrV1", "v1")
+		if err := os.WriteFile(filepath.Join(root, f.GetName()), []byte(content), 0o644); err != nil {
 			return err
 		}
 	}

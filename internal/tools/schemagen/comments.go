@@ -36,20 +36,11 @@ func readComments(path string) (comments, error) {
 // message returns the comment of a message. The OpenAPI generator stores a one-line comment without a full stop as the title, and any
 // other comment as the description.
 func (c comments) message(m protoreflect.MessageDescriptor) string {
-	d := c.Definitions[c.definitionName(m)]
+	d := c.Definitions["v1"+string(m.Name())]
 	return cmp.Or(d.Description, d.Title)
 }
 
 func (c comments) field(f protoreflect.FieldDescriptor) string {
-	p := c.Definitions[c.definitionName(f.ContainingMessage())].Properties[f.JSONName()]
+	p := c.Definitions["v1"+string(f.Parent().Name())].Properties[f.JSONName()]
 	return cmp.Or(p.Description, p.Title)
-}
-
-// definitionName returns a message's name in the OpenAPI document. The generator uses a longer prefix if another message has the same name.
-func (c comments) definitionName(m protoreflect.MessageDescriptor) string {
-	long := "provisionrV1" + string(m.Name())
-	if _, ok := c.Definitions[long]; ok {
-		return long
-	}
-	return "v1" + string(m.Name())
 }
