@@ -83,6 +83,32 @@ func TestUpgradeCheck(t *testing.T) {
 	}
 }
 
+// TestUpgradeCheckFindsCorrectedResults stores testdata/corrected.yaml on servers of earlier releases. The current CLI must report
+// exactly the differences that lie ahead of each.
+func TestUpgradeCheckFindsCorrectedResults(t *testing.T) {
+	after040 := []string{
+		"pool/app stopped-replaced", "pool/kept stopped-replaced", "pool/kept needs-filesystems",
+		"workflow/release workflow-waits", "run/release-1 run-starter", "run/release-1 run-approver",
+	}
+	after030 := append([]string{"pool/app timer-overrun", "pool/kept kept-disk-changes", "workflow/nightly no-pool"}, after040...)
+	for release, want := range map[string][]string{"0.3.0": after030, "0.4.0": after040} {
+		t.Run(release, func(t *testing.T) {
+			p := pairing{release, bin, releasetest.Dir(t, bin, version.Release{Version: release})}
+			out, err := p.run(t, ".", testdata+"/session", "corrected")
+			if failed := matches(failedCommand, out); err != nil || len(failed) > 0 {
+				t.Fatalf("want the session to succeed, got the error %v and the failed commands %q", err, failed)
+			}
+			var got []string
+			for _, m := range regexp.MustCompile(`(?m)^(\w+/\S+): .* \[(\S+)\]$`).FindAllStringSubmatch(out, -1) {
+				got = append(got, m[1]+" "+m[2])
+			}
+			if missing, extra := subtract(want, got), subtract(got, want); len(missing)+len(extra) > 0 {
+				t.Errorf("the check missed %q, and should not have reported %q", missing, extra)
+			}
+		})
+	}
+}
+
 func subtract(all, some []string) []string {
 	return slices.DeleteFunc(slices.Clone(all), func(s string) bool { return slices.Contains(some, s) })
 }
