@@ -3,6 +3,7 @@ package released
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,6 +12,9 @@ import (
 	"time"
 
 	"golang.org/x/tools/txtar"
+
+	"github.com/provisionr/provisionr/client"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 const (
@@ -29,10 +33,10 @@ func recordedCommands() []string {
 	} {
 		lines = append(lines, "get "+kind+" -o wide", "get "+kind+" -o json")
 	}
-	for _, pool := range []string{"db", "halted", "undone", "canary", "app", "moved"} {
+	for _, pool := range []string{"db", "halted", "undone", "canary", "app", "moved", "store"} {
 		lines = append(lines, "rollout history "+pool+" -o json", "rollout status "+pool+" -o json")
 	}
-	return lines
+	return append(lines, "lock show app -o json")
 }
 
 // recordFolders creates a release's cluster.txtar, when the tests run with -record. It takes a cluster through many user actions, using
@@ -50,11 +54,7 @@ func recordFolders(t *testing.T) {
 	m.awaitOutput("dns keys -o json", "active")
 	m.runWithStdin("", "machine", "adopt", "metal-1", "--address", "10.78.0.9")
 	m.runWithStdin("", "token", "create", "ci", "--user", "ann")
-	saved := filepath.Join(t.TempDir(), "snapshot")
-	m.runWithStdin("", "cluster", "snapshot", "save", saved)
-	// Restore the snapshot, so that the recorded data has both a Raft snapshot and log entries after it.
-	m.runWithStdin("", "cluster", "snapshot", "restore", "--yes", saved)
-	m.awaitOutput("get events", "ClusterResumed")
+	m.restore()
 	m.runWithStdin(second, "apply", "--yes", "--no-wait", "-f", "-")
 	m.runWithStdin("", "delete", "pool", "old", "--yes")
 	m.runWithStdin("only for tests, too", "secret", "set", "db-password", "-")
@@ -63,10 +63,16 @@ func recordFolders(t *testing.T) {
 	m.rollouts()
 	m.workflows()
 	m.revocation()
+	m.safeguards()
+	m.leaving()
+	m.addRecord()
 	m.maintenance()
 
 	m.runWithStdin("", "machine", "reboot", "web-1", "--reason", "a new kernel")
-	index := m.awaitQuiet()
+	m.awaitQuiet()
+	// Saving a snapshot adds an entry to the log, so it comes before the output is recorded.
+	state := m.saveState()
+	index := fmt.Sprint(m.rows(state)[0].GetHeader().GetVersion().GetIndex())
 	recording := &txtar.Archive{Comment: []byte(comment)}
 	for _, line := range recordedCommands() {
 		out := []byte(m.runWithStdin("", strings.Fields(line)...))
@@ -90,13 +96,27 @@ func recordFolders(t *testing.T) {
 	}
 	pack(t, recording, agentFolder, agent)
 	recording.Files = append(recording.Files, txtar.File{Name: agentState, Data: compact(t, []byte(stateOf(t, agent)))})
-	pack(t, recording, stateFolder, m.saveState())
+	pack(t, recording, stateFolder, state)
 	if now := m.awaitQuiet(); now != index {
 		t.Fatalf("the state changed from %s to %s meanwhile: record again", index, now)
 	}
 	m.stop()
 	pack(t, recording, serverFolder, dir)
 	writeRecording(t, "cluster.txtar", txtar.Format(recording))
+}
+
+// restore restores a snapshot, so that the recorded data has both a Raft snapshot and log entries after it. One machine is newer than
+// the snapshot, and is taken back into its slot.
+func (m *member) restore() {
+	m.Helper()
+	saved := filepath.Join(m.TempDir(), "snapshot")
+	m.runWithStdin("", "wait", "pool/old")
+	m.runWithStdin("", "cluster", "snapshot", "save", saved)
+	m.runWithStdin("", "machine", "replace", "old-1", "--yes")
+	m.awaitOutput("get machines --gone -o wide", "old-1 .* gone")
+	m.runWithStdin("", "wait", "pool/old")
+	m.runWithStdin("", "cluster", "snapshot", "restore", "--yes", saved)
+	m.awaitOutput("get events", "ClusterResumed")
 }
 
 // rollouts leaves one rollout done, one halted, one rolled back and one waiting for approval. On the way, machines are replaced
@@ -150,8 +170,62 @@ func (m *member) revocation() {
 	m.runWithStdin("", "token", "create", "db", "--user", "bob", "--pool", "db")
 }
 
-// maintenance begins a bake, moves a pool, grows a disk, rolls out a network's settings and takes a secret's value back. It leaves a
-// machine held and a schedule suspended.
+// safeguards sets a default repository for backups, and grows a protected pool. It deletes another pool, and then its kept disk.
+func (m *member) safeguards() {
+	m.Helper()
+	m.runWithStdin(transferKey, "secret", "set", "backup-key", "-")
+	m.runWithStdin("", "backup", "default", "rest:http://127.0.0.1:1/backups")
+	m.runWithStdin(history(m.T, "fifth.yaml"), "apply", "--yes", "-f", "-")
+	m.runWithStdin("", "scale", "store", "2", "--wait")
+	m.runWithStdin("", "delete", "pool", "retired", "--yes", "--wait")
+	disk := m.awaitOutput("get disks", `(stage/\S+) .*retired-1`)[1]
+	m.runWithStdin("", "delete", "disk", disk, "--yes")
+}
+
+// leaving deletes a user who has made credentials, and has started and approved a run, which a pool's owner then takes over. It also
+// revokes a join token, and replaces the join key.
+func (m *member) leaving() {
+	m.Helper()
+	for _, user := range []string{"leaver", "team"} {
+		m.runWithStdin("", "user", "issue-cert", user, "--out", m.TempDir(), "--add-context", user)
+	}
+	m.runWithStdin("", "token", "create", "left", "--user", "bob", "--context", "leaver")
+	m.runWithStdin("", "cluster", "join-token", "--context", "leaver")
+	m.runWithStdin("", "workflow", "run", "release", "--detach", "--context", "leaver")
+	run := m.awaitOutput("workflow runs", `(release-\d+) .* waiting`)[1]
+	m.runWithStdin("", "workflow", "approve", run, "--yes", "--context", "leaver")
+	m.runWithStdin("", "delete", "user", "leaver", "--yes")
+	m.awaitOutput("workflow runs", run+" .* paused")
+	m.runWithStdin("", "workflow", "resume", run, "--context", "team")
+	m.awaitOutput("workflow runs", run+" .* waiting")
+
+	m.runWithStdin("", "cluster", "rotate-authority", "join", "--yes")
+	m.runWithStdin("", "cluster", "join-token")
+	token := m.awaitOutput("cluster join-token list -o json", `"id": "([^"]+)"`)[1]
+	m.runWithStdin("", "cluster", "join-token", "delete", token)
+	m.runWithStdin("", "machine", "adopt", "metal-1", "--address", "10.78.0.9")
+}
+
+// addRecord adds a DNS record through the API, so that it does not belong to its zone's manifest.
+func (m *member) addRecord() {
+	m.Helper()
+	config, err := client.LoadConfig("")
+	if err != nil {
+		m.Fatal(err)
+	}
+	c, err := client.Connect(config)
+	if err != nil {
+		m.Fatal(err)
+	}
+	defer c.Close()
+	record := &provisionrv1.StaticRecord{Name: "printer", Addresses: []string{"192.0.2.7"}}
+	if _, err := c.Infra.PutRecord(m.Context(), &provisionrv1.PutRecordRequest{Zone: "lab", Record: record}); err != nil {
+		m.Fatal(err)
+	}
+}
+
+// maintenance begins a bake, moves a pool with its data, reorders a pool's providers, grows a disk, rolls out a network's settings and
+// takes a secret's value back. It leaves a machine held and a schedule suspended.
 func (m *member) maintenance() {
 	m.Helper()
 	fourth := history(m.T, "fourth.yaml")
@@ -160,6 +234,7 @@ func (m *member) maintenance() {
 	m.awaitOutput("get events -o json", "ImageBaking") // Simulated machines never finish a bake.
 	fourth = strings.NewReplacer(
 		"provider: stage", "provider: west",
+		"providers: [stage, west]", "providers: [west, stage]",
 		"sizeGib: 10", "sizeGib: 20",
 		"ntpServers: [10.79.0.1]", "ntpServers: [10.79.0.2]",
 	).Replace(fourth)
@@ -180,7 +255,7 @@ func (m *member) awaitQuiet() string {
 	for same := 0; same < 20; same++ {
 		time.Sleep(100 * time.Millisecond)
 		info := m.runWithStdin("", "cluster", "info")
-		_, index, _ := strings.Cut(info, "log index")
+		_, index, _ := strings.Cut(info, "log index:")
 		index, _, _ = strings.Cut(index, "\n")
 		if index = strings.TrimSpace(index); index != last {
 			last, same = index, 0

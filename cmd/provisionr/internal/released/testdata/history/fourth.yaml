@@ -29,6 +29,8 @@ spec:
   commands: [{name: index, run: make-index, creates: /srv/index, runOn: [/etc/app/ports], before: [app]}]
   timers: [{name: dump, schedule: "30 2 * * mon-fri", run: dump}]
   ssh: {port: 2222}
+  endpoints: [{service: https, port: 443}]
+  packageLock: auto
   backups: {paths: [/srv/index], repository: /srv/backups, secret: db-password, keep: {last: 3}}
 ---
 apiVersion: provisionr/v1
@@ -39,6 +41,8 @@ spec:
   provider: stage
   perProvider: {stage: {network: lan}, west: {network: west}}
   os: {distribution: debian, release: "12"}
+  hardware: {disks: [{sizeGib: 5, keep: true}]}
+  filesystems: [{path: /srv/data, disk: 1}]
 ---
 apiVersion: provisionr/v1
 kind: Pool
