@@ -45,10 +45,16 @@ func (p *planner) shouldProbePorts(ps *poolState, m *provisionrv1.Machine) bool 
 	return p.CanProbePorts && p.storesFailures && state.Served(m) && !ended
 }
 
+// probedSinceStop reports whether a machine's ports have been tried since its provider last listed it as running, even without a result.
+func (p *planner) probedSinceStop(m *provisionrv1.Machine) bool {
+	known := p.memoryOf(m.GetMetadata().GetName())
+	return known.ProbedAt.After(known.DownSince)
+}
+
 // probeSinceStop returns what a machine's ports have answered since its provider last listed it as running, or nil.
 func (p *planner) probeSinceStop(m *provisionrv1.Machine) *PortProbe {
-	if known := p.memoryOf(m.GetMetadata().GetName()); known.ProbedAt.After(known.DownSince) {
-		return known.PortProbe
+	if p.probedSinceStop(m) {
+		return p.memoryOf(m.GetMetadata().GetName()).PortProbe
 	}
 	return nil
 }
@@ -62,6 +68,13 @@ func (p *planner) awaitsPortProbe(ps *poolState, m *provisionrv1.Machine) bool {
 func (p *planner) portsAnswer(ps *poolState, m *provisionrv1.Machine) bool {
 	k := p.probeSinceStop(m)
 	return p.shouldProbePorts(ps, m) && k != nil && len(k.Open)+len(k.Refused) > 0
+}
+
+// takesConnections reports whether a stopped machine has an open port. Unlike portsAnswer, it ignores refusals, which may come from a
+// firewall on the path.
+func (p *planner) takesConnections(m *provisionrv1.Machine) bool {
+	k := p.probeSinceStop(m)
+	return k != nil && len(k.Open) > 0
 }
 
 // PortsOf returns the TCP ports on which a machine may answer.

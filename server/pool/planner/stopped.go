@@ -77,7 +77,7 @@ func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair
 	}
 	// An outage does not postpone starting, because starting is harmless, and after a power cut all machines need it.
 	r.starts = p.Listings[m.GetSpec().GetProvider()].Capabilities.Start && !p.Snapshot.Paused(ps.pool)
-	r.starts = r.starts && !p.portsAnswer(ps, m) // It may be running on another host, from the same disks.
+	r.starts = r.starts && !p.takesConnections(m) // It may be running on another host, from the same disks.
 	r.at = later(r.at, p.startDeadline(ps, m))
 	return r
 }
@@ -152,6 +152,10 @@ func (p *planner) planStart(ps *poolState, m *provisionrv1.Machine, r repair) (f
 	// Wait until the stop is recorded in the machine's status, so that operators and workflows can see it.
 	if !findings.Stopped(m) || !p.due(next) {
 		return failed
+	}
+	// Try its ports first, in case it is running on another host.
+	if p.shouldProbePorts(ps, m) && !p.probedSinceStop(m) {
+		return false
 	}
 	// Try again only if the list that shows the machine as stopped is newer than the last attempt.
 	if listing.Started.After(asked) {

@@ -205,6 +205,20 @@ func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
 	})
 }
 
+// A machine that is listed as stopped but has an open port may be running on another host, from the same disks. A refusal may
+// come from a firewall, and must not keep the machine off.
+func TestStoppedMachineIsNotStartedWhileAPortIsOpen(t *testing.T) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		s.cloud.PowerOff(s.id)
+		time.Sleep(15 * time.Minute)
+		if n := s.cloud.Calls("start"); n > 0 {
+			t.Fatalf("got %d calls to start it, want none:\n%s", n, s.Describe())
+		}
+		s.ports.Store(&planner.PortProbe{Refused: []uint32{80}, ByPeer: true})
+		s.Until("it is started", func(*state.Snapshot) bool { return s.cloud.Calls("start") > 0 })
+	})
+}
+
 // Check results (proofs) from before a machine stopped must not make it ready again. The leader first waits for a new report.
 func TestStartedMachineIsNotReadyOnItsOldProofs(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
