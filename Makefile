@@ -337,7 +337,7 @@ fault-runs: ## Have FAULT_RUNS pools (default 2000) live through seeded faults a
 	@tools/fault-runs $${FAULT_RUNS:-2000}
 
 .PHONY: mutate
-mutate: ## Break 40 decisions one at a time, and count how many the short tests notice
+mutate: ## Break 80 decisions one at a time, and count how many the short tests notice
 	@go run -C tools ./mutate
 
 .PHONY: fuzz

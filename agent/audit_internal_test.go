@@ -55,3 +55,12 @@ func TestAdoptionEnforcesUnlessItLocksPeopleOut(t *testing.T) {
 		}
 	}
 }
+
+func TestFailedSearchForLockoutsCountsAsOne(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, "/etc/ssh/sshd_config/file", "") // A directory cannot be read as a configuration.
+	s := &desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{}}
+	if got := strings.Join(findLockouts(t.Context(), s, &h), "; "); !strings.Contains(got, "the sshd settings may lock people out") {
+		t.Errorf("got %q, want a possible lockout by sshd", got)
+	}
+}

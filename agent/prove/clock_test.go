@@ -33,6 +33,12 @@ func chrony(source, offset string) daemon {
 	}}
 }
 
+// unsynchronised makes a fake chrony report that it does not control the clock.
+func unsynchronised(d daemon) daemon {
+	d.outputs["chronyc -c -m"] = strings.Replace(d.outputs["chronyc -c -m"], "Normal", "Not synchronised", 1)
+	return d
+}
+
 func timesyncd(message string) daemon {
 	const server = "FallbackNTPServers=time.example\nServerName=time.example\nServerAddress=192.0.2.1\n"
 	return daemon{"systemd-timesyncd.service", map[string]string{"timedatectl show-timesync": server + message}}
@@ -65,6 +71,7 @@ func TestClockJudgesTheSourceInUse(t *testing.T) {
 		"only a pool":               {pools: "time.example", daemon: chrony(selected, "0"), answer: right, state: stateProven, found: "time.example"},
 		"a step that chrony missed": {daemon: chrony(selected, "0"), answer: wrong, state: stateFailed, found: "about 5s ahead of time.example"},
 		"only chrony is answered":   {daemon: chrony(selected, "0.001"), state: stateProven, found: "time.example"},
+		"chrony is not in sync":     {daemon: unsynchronised(chrony(selected, "0")), state: stateUnprovable, found: "does not answer"},
 		"an old estimate":           {daemon: chrony("^,*,192.0.2.1,2,6,377,900", "0"), state: stateUnprovable, found: "192.0.2.1 does not answer"},
 		"a source that fell silent": {daemon: chrony("^,*,192.0.2.1,2,6,0,900", "0"), answer: right, state: stateUnprovable, found: unusable},
 		"a rejected source":         {daemon: chrony("^,x,192.0.2.1,2,6,377,20", "0"), answer: right, state: stateUnprovable, found: unusable},

@@ -36,6 +36,14 @@ func TestWaitEndsWithTheLastMachine(t *testing.T) {
 	<-ended
 }
 
+func TestWaitDoesNotContinueWithAnotherPoolOfTheSameName(t *testing.T) {
+	c, _ := newClusterInRollout(t, false)
+	req := &provisionrv1.WaitRequest{Pool: "zk", Uid: "of-an-earlier-pool", Generation: 7}
+	if got, err := provisionrv1.NewPoolServiceClient(c.dialAs(viewer)).Wait(t.Context(), req); got.GetResult() != poolview.Deleted {
+		t.Errorf("got %v, %v, want deleted", got, err)
+	}
+}
+
 func TestWaitNamesTheRemediesOfAHalt(t *testing.T) {
 	c, _ := newClusterInRollout(t, false)
 	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Halted: new("zk-1 fails"), Failed: "zk-1", Failure: &provisionrv1.Failure{Cause: "a typo"}})

@@ -17,3 +17,15 @@ func TestLosesSSHIgnoresTheCaseOfEmails(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRemovingASignInLosesSSH(t *testing.T) {
+	admin := func(match *provisionrv1.OidcMatch) *provisionrv1.User {
+		return &provisionrv1.User{Spec: &provisionrv1.UserSpec{Role: provisionrv1.Role_ROLE_ADMIN, Oidc: match}}
+	}
+	for _, match := range []*provisionrv1.OidcMatch{{Groups: []string{"ops"}}, {Subjects: []string{"1234"}}, {Emails: []string{"ann@example.com"}}} {
+		with, without := admin(match), admin(nil)
+		if removed, added := LosesSSH(with, without), LosesSSH(without, with); !removed || added {
+			t.Errorf("%v: LosesSSH = %t if it is removed and %t if it is added, want true and false", match, removed, added)
+		}
+	}
+}

@@ -63,3 +63,18 @@ func TestProve(t *testing.T) {
 		})
 	}
 }
+
+func TestSocketOfAnotherProtocolOrPortDoesNotCount(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, "/proc/net/udp", "0: 00000000:0035 00000000:0000 07 0:0 0:0 0 0 0 4711 1\n") // port 53
+	hosttest.Write(t, h, "/proc/net/tcp", "0: 00000000:0050 00000000:0000 0A 0:0 0:0 0 0 0 4712 1\n") // port 80
+	p := New(&h)
+	p.dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+	s := &desired.State{
+		Machine: &agentv1.MachineComponent{Address: "10.0.0.7"},
+		Pool:    &agentv1.PoolComponent{PublishedPorts: []*agentv1.PublishedPort{{Protocol: "tcp", Port: 53}}},
+	}
+	if got := p.Prove(t.Context(), s)[0]; got.GetHolds() {
+		t.Errorf("got %v, want TCP port 53 to be closed", got)
+	}
+}

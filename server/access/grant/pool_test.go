@@ -41,6 +41,8 @@ func TestWhatAnOwnerMayChange(t *testing.T) {
 		absent, allowed = "absent", ""
 		ownKey          = "backups: {paths: [/a], environment: {KEY: own}"
 		download        = "downloads: [{path: /a}], "
+		ownURL          = "scaling: {max: 5, demand: {url: 'https://ci.example.com/queue'"
+		otherURL        = "scaling: {max: 5, demand: {url: 'https://db.example.com/'"
 	)
 	// Each case changes the spec of pool "web" from before to after. want is part of the expected error or hint.
 	for _, test := range []struct{ before, after, want string }{
@@ -67,6 +69,14 @@ func TestWhatAnOwnerMayChange(t *testing.T) {
 		{"", "scaling: {max: 5, demand: {url: 'https://ci.example.com/queue', secret: db-key}}", "secrets: [db-key]"},
 		{"", "scaling: {max: 5, demand: {url: 'https://db.example.com/'}}", "demandUrls"},
 		{"", "scaling: {max: 5, demand: {pool: db, command: [id]}}", "operator on pool db"},
+
+		// A source that an operator has set may be kept, but a change to any part of it is checked.
+		{otherURL + "}}", otherURL + "}}", allowed},
+		{otherURL + "}}", otherURL + ", field: other}}", "demandUrls"},
+		{otherURL + "}}", otherURL + ", user: other}}", "demandUrls"},
+		{ownURL + ", secret: web-ci}}", ownURL + ", secret: db-key}}", "secrets: [db-key]"},
+		{"scaling: {demand: {pool: db, command: [id]}}", "scaling: {demand: {pool: db, command: [ls]}}", "operator on pool db"},
+		{"scaling: {demand: {command: [id]}}", "scaling: {demand: {pool: db, command: [id]}}", "operator on pool db"},
 
 		// Backups: the pool must gain neither db's data nor KEY, the shared repository's storage credential.
 		{"", ownKey + ", startFrom: staging}", allowed},

@@ -100,6 +100,23 @@ func TestCollection(t *testing.T) {
 	})
 }
 
+// A restored snapshot may lack the lock that needs a file.
+func TestNoFileIsDeletedDuringARecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t, t.TempDir())
+		put(t, s, "newer")
+		tx := s.config.State.Begin()
+		tx.PutCluster(&provisionrv1.Cluster{Recovery: &provisionrv1.Recovery{}})
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		s.config.State.Publish()
+		go s.Run(t.Context())
+		time.Sleep(2*grace + time.Minute)
+		expectFiles(t, s, "newer")
+	})
+}
+
 func TestRefusedFileLeavesNothing(t *testing.T) {
 	digest := sha256.Sum256([]byte("content"))
 	for want, c := range map[string]struct {

@@ -26,6 +26,9 @@ func TestReplacementWaitsForItsPackages(t *testing.T) {
 		"an old answer":   {check: planner.InstallCheck{At: epoch, Generation: 1}, asks: true},
 		"an obstacle":     {check: withdrawn, warns: true},
 		"an old obstacle": {check: planner.InstallCheck{At: epoch, Generation: 1, Obstacle: withdrawn.Obstacle}, asks: true, warns: true},
+		// An answer says nothing about the packages of another generation.
+		"another generation's answer":   {check: planner.InstallCheck{At: now, Generation: 2}, asks: true},
+		"another generation's obstacle": {check: planner.InstallCheck{At: now, Generation: 2, Obstacle: withdrawn.Obstacle}, asks: true},
 		// A machine that is out of service is not worth preserving.
 		"a broken machine": {check: withdrawn, broken: true, deletes: true},
 		// The servers store the files of a package lock, so no check is needed.

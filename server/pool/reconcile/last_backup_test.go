@@ -171,6 +171,19 @@ func TestLastBackup(t *testing.T) {
 	}
 }
 
+// A move is taken back during its backup, and applied again ten minutes later. The successor must not lack those minutes.
+func TestSuccessorStartsFromAFreshBackup(t *testing.T) {
+	restores := func(s *provisionrv1.PoolSpec) { s.Backups.StartFrom, s.Safety.MaxSurge = "self", new(uint32(1)) }
+	withBackups(t, restores, func(b *backupWorld) {
+		b.move()
+		b.Until("the backup runs", func(s *state.Snapshot) bool { return state.LastBackupRuns(s.Machine(b.id)) })
+		b.change(1, plain)
+		time.Sleep(10 * time.Minute)
+		b.move()
+		b.wantGoneAfterTasks("last ready 1", "last ready 1", "last draining 2")
+	})
+}
+
 func TestLastBackupOutlivesItsLeader(t *testing.T) {
 	withBackups(t, plain, func(b *backupWorld) {
 		b.shrink()

@@ -6,6 +6,7 @@ import (
 	vim "github.com/vmware/govmomi/object"
 	"github.com/vmware/govmomi/simulator"
 	"github.com/vmware/govmomi/vim25"
+	"github.com/vmware/govmomi/vim25/types"
 
 	"github.com/provisionr/provisionr/server/provider"
 )
@@ -48,6 +49,24 @@ func TestCopiesAndOtherProvidersMachinesOutsideTheFolderAreNotListed(t *testing.
 		l.p = l.inFolder("f1")
 		if all := l.list(); len(all) > 0 {
 			t.Errorf("got %v, want nothing", all)
+		}
+	})
+}
+
+// A restored backup has the name, the tags and the folder's ID of its original. Only its instance UUID differs.
+func TestRestoredBackupOutsideTheFolderIsNotListed(t *testing.T) {
+	inLab(t, func(t *testing.T, l *lab) {
+		l.createVMInNewFolder("unrelated", nil) // creates folder f1
+		l.p = l.inFolder("f1")
+		original := l.launch(l.request(newWish()))
+		var settings []types.BaseOptionValue
+		l.Admin(t, func(_ *vim25.Client, objects *simulator.Registry) error {
+			settings = objects.Get(vmRef(original)).(*simulator.VirtualMachine).Config.ExtraConfig
+			return nil
+		})
+		l.createVMInNewFolder(l.p.nameOf("db-1", original.MachineID), settings)
+		if all := l.list(); len(all) != 1 || all[0] != original {
+			t.Errorf("got %v, want only %v", all, original)
 		}
 	})
 }

@@ -146,6 +146,17 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
+func TestNoWaitSucceedsWhileAPoolWideCheckFails(t *testing.T) {
+	w := newWaitFixture(&status{Phase: ready, ProvenGeneration: 2})
+	w.pool.Spec.Checks = []*provisionrv1.Check{{Name: "leader", On: "one"}}
+	for _, w.goal.Condition = range []provisionrv1.ConditionType{poolview.Available, poolview.UpToDate, poolview.Settled} {
+		got := new(poolview.Statuses).Verdict(w.Read(), w.goal, noon)
+		if got.Result == poolview.Reached || !strings.Contains(got.Message, "check leader") {
+			t.Errorf("%v: got %v (%s), want the check as the obstacle", w.goal.Condition, got.Result, got.Message)
+		}
+	}
+}
+
 func TestPoolWithAMachineBehindIsNotReady(t *testing.T) {
 	if got := newWaitFixture(&status{Phase: ready, ProvenGeneration: 1}).view().Status(); got.GetState() != poolview.StateProgressing {
 		t.Errorf("got %v, want a pool that is progressing although minSize machines are up to date", got)

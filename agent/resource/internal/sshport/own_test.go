@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/e2e/support/provetest"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // Extra returns the ports, besides the manifest's SSH port, that the firewall opens because the machine's own sshd configuration uses
@@ -39,6 +40,24 @@ func TestExtraPortsFollowTheMachine(t *testing.T) {
 		}
 		if got := Extra(provetest.State(), &h); !slices.Equal(got, c.want) {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestOwnPortIsOpenedUnlessARuleAllowsExactlyIt(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, ConfigPath, "Port 2222")
+	exact, wider := []*agentv1.PortRange{{First: 2222, Last: 2222}}, []*agentv1.PortRange{{First: 2222, Last: 2300}}
+	for rule, want := range map[*agentv1.FirewallRule]bool{
+		{Protocol: "tcp", Ports: exact}:             false,
+		{Protocol: "udp", Ports: exact}:             true,
+		{Protocol: "tcp", Ports: wider}:             true,
+		{Protocol: "tcp", Ports: exact, Drop: true}: true,
+	} {
+		s := provetest.State()
+		s.Pool.Firewall.Rules = []*agentv1.FirewallRule{rule}
+		if got := slices.Contains(Extra(s, &h), 2222); got != want {
+			t.Errorf("with the rule %v: opened = %t, want %t", rule, got, want)
 		}
 	}
 }

@@ -523,6 +523,14 @@ func (f *fakeServer) GetCluster(context.Context, *provisionrv1.GetClusterRequest
 	}, nil
 }
 
+// ResumeCluster acts as if the differences changed after each dry run. Like a real server, it accepts a request without a fingerprint.
+func (f *fakeServer) ResumeCluster(_ context.Context, req *provisionrv1.ResumeClusterRequest) (*provisionrv1.ResumeClusterResponse, error) {
+	if req.Fingerprint == "outdated" {
+		return nil, errs.New(errs.Conflict, "the differences have changed")
+	}
+	return &provisionrv1.ResumeClusterResponse{Recovery: &provisionrv1.Recovery{}, Fingerprint: "outdated"}, nil
+}
+
 func (f *fakeServer) ListMembers(context.Context, *provisionrv1.ListMembersRequest) (*provisionrv1.ListMembersResponse, error) {
 	return &provisionrv1.ListMembersResponse{Members: []*provisionrv1.MemberStatus{{
 		Member: &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: "s1"}, ApiAddress: "127.0.0.1:7443"}, Leader: true, Voter: true, Health: "alive", AppliedIndex: 4,

@@ -4,6 +4,7 @@ package host
 
 import (
 	"bufio"
+	"os"
 	"strings"
 	"testing"
 
@@ -65,4 +66,15 @@ func TestDownRemovesAStoppedClusterWithoutProtection(t *testing.T) {
 	s.runWithStdin("", "unprotect", "web", "--yes")
 	stop()
 	s.expect("removed the cluster", "provisionr dev down --data", s.path("dev"))
+}
+
+func TestDownSparesAClusterWhoseDataCannotBeRead(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	stop := s.startProtected()
+	stop()
+	if err := os.Truncate(s.path("dev/s1/identity/member.json"), 1); err != nil {
+		t.Fatal(err)
+	}
+	s.expect("cannot tell whether the cluster .* has protected pools", "! provisionr dev down --data dev")
 }
