@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
 )
 
 const (
@@ -27,6 +29,7 @@ const (
 )
 
 // daemonConf offers one tree as the module data (rsyncd.conf(5)). There is no chroot, because rsync must look up the names of owners.
+// The filter repeats those in [options], which an agent of 0.4.0 on the replacement lacks.
 const daemonConf = `log file = /dev/null
 reverse lookup = no
 [data]
@@ -37,6 +40,7 @@ use chroot = no
 numeric ids = no
 munge symlinks = no
 refuse options = copy-links copy-unsafe-links copy-dirlinks
+filter = -x ` + host.OwnersAttribute + ` -x system.*
 `
 
 // send runs on the old machine during a move of its disks, and serves their file systems to the replacement machine until ctx ends.

@@ -13,6 +13,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -163,6 +164,25 @@ func TestEachSideKeepsItsRecordOfOwners(t *testing.T) {
 	if _, err := unix.Getxattr(p.to, host.OwnersAttribute, got); string(got) != "new" {
 		t.Errorf("the replacement has the record %q (%v), want its own", got, err)
 	}
+}
+
+// An agent of 0.4.0 asks for all attributes. Once upgraded, it would take the old machine's IDs for those of its own files.
+func TestOlderAgentGetsNoRecordOfOwners(t *testing.T) {
+	p := newSerialPair(t)
+	defer func(current []string) { options = current }(options)
+	options = slices.DeleteFunc(slices.Clone(options), func(option string) bool { return strings.HasPrefix(option, "--filter") })
+	need.Available(t, "attributes that only root can set", unix.Setxattr(p.from, host.OwnersAttribute, []byte("old"), 0))
+	check(t, p.attempt(firstPass), p.attempt(finalPass))
+	if _, err := unix.Getxattr(p.to, host.OwnersAttribute, nil); !errors.Is(err, unix.ENODATA) {
+		t.Errorf("reading the replacement's record returns %v, want ENODATA", err)
+	}
+}
+
+func TestFiltersOfAttributesHideNoFiles(t *testing.T) {
+	p := newPair(t)
+	p.write("system.db", "rows")
+	check(t, p.attempt(firstPass))
+	p.expect("system.db", "rows")
 }
 
 func TestKeepsAttributes(t *testing.T) {
