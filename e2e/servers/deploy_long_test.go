@@ -172,24 +172,28 @@ func TestClusterChanges(t *testing.T) {
 	r.WaitForOutput("witness", "token", "list")
 }
 
-// TestClusterUpgrade tests `cluster upgrade` on servers of the previous release, which are installed at the paths of its package and
-// set up with its own commands.
-//
-// Safeguard: An upgrade stops at a server that does not start, and can be resumed, or taken back until it is finished.
-func TestClusterUpgrade(t *testing.T) {
-	last := version.Earlier[len(version.Earlier)-1]
-	r := newRack(t, "t-upgrade", 4)
+// setUpServers installs an earlier release on three hosts, at the paths of its package, and creates a cluster with its own commands.
+func (r *rack) setUpServers(release version.Release, flags string) {
 	for n := 1; n <= 3; n++ {
-		harness.RunOnHost(t, "sh", "-c", `tar -c -C "$0" . -C "$1" packaging | ssh -F "$2" "$3" tar -xC /tmp --no-overwrite-dir --one-top-level=old`,
-			releasetest.Dir(t, harness.Binary(""), last), harness.RepoRoot, r.path("ssh_config"), fmt.Sprintf("s%d.example.com", n))
+		harness.RunOnHost(r.t, "sh", "-c", `tar -c -C "$0" . -C "$1" packaging | ssh -F "$2" "$3" tar -xC /tmp --no-overwrite-dir --one-top-level=old`,
+			releasetest.Dir(r.t, harness.Binary(""), release), harness.RepoRoot, r.path("ssh_config"), fmt.Sprintf("s%d.example.com", n))
 		r.runOn(n, `cd /tmp/old && mv provisionr /usr/bin && install -Dt /usr/lib/provisionr provisionr-* && cd packaging &&
 			install -Dt /usr/share/provisionr root.conf && cp provisionr.service /usr/lib/systemd/system && systemd-sysusers - <sysusers.conf`)
 		entry := "--cluster prod"
 		if n > 1 {
 			entry = fmt.Sprintf("--join-address %s:7443 --join %s", r.hosts[1].Address, r.runOn(1, "provisionr cluster join-token 2>/dev/null"))
 		}
-		r.runOn(n, fmt.Sprintf("provisionr server setup --name s%d --advertise %s --audit-days 33 %s", n, r.hosts[n].Address, entry))
+		r.runOn(n, fmt.Sprintf("provisionr server setup --name s%d --advertise %s %s %s", n, r.hosts[n].Address, flags, entry))
 	}
+}
+
+// TestClusterUpgrade tests `cluster upgrade` on servers of the previous release.
+//
+// Safeguard: An upgrade stops at a server that does not start, and can be resumed, or taken back until it is finished.
+func TestClusterUpgrade(t *testing.T) {
+	last := version.Earlier[len(version.Earlier)-1]
+	r := newRack(t, "t-upgrade", 4)
+	r.setUpServers(last, "--audit-days 33")
 	if out := r.expectSuccess(clusterUp, "take --bootstrap from s1"); strings.Contains(out, "restart") {
 		t.Error("servers that match the file were restarted")
 	}
