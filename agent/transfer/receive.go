@@ -109,7 +109,8 @@ func (p *pass) complete(ctx context.Context) bool {
 			p.report(nil)
 		}
 	})
-	for pause := firstRetry; ; {
+	var retries backoff
+	for {
 		err := p.attempt(ctx)
 		_, short := errors.AsType[shortage](err)
 		switch {
@@ -122,13 +123,29 @@ func (p *pass) complete(ctx context.Context) bool {
 		case errors.Is(err, errEarly):
 			times.Sleep(ctx, firstRetry)
 			continue
+		}
+		pause := retries.next(p.took)
 		// A lack of space or inodes is reported at once, and other errors only if they persist.
-		case short, pause >= reportedRetry:
+		if short || pause >= reportedRetry {
 			p.report(func(c *agentv1.CopyProgress) { c.Error = text.Clip(err.Error(), maxError) })
 		}
 		times.Sleep(ctx, pause)
-		pause = min(2*pause, lastRetry)
 	}
+}
+
+// backoff has the last pause between attempts, and the last one that followed a long attempt.
+type backoff struct{ last, afterLong time.Duration }
+
+// next returns the pause after an attempt that has failed after the time took. A long attempt shows that an earlier outage, such as
+// the upgrade of the old machine's agent, has ended, so only the failures of other long attempts count against it.
+func (b *backoff) next(took time.Duration) time.Duration {
+	double := func(pause time.Duration) time.Duration { return min(max(2*pause, firstRetry), lastRetry) }
+	b.last = double(b.last)
+	if took >= clearErrorAfter {
+		b.afterLong = double(b.afterLong)
+		b.last = b.afterLong
+	}
+	return b.last
 }
 
 // report sends the progress after an edit, which may be nil.

@@ -298,3 +298,15 @@ func TestFinalPassReportsFailures(t *testing.T) {
 		})
 	}
 }
+
+func TestBackoffForgetsOnlyAnOutageThatHasEnded(t *testing.T) {
+	for earlier, want := range map[time.Duration]time.Duration{time.Millisecond: firstRetry, time.Hour: lastRetry} {
+		var b backoff
+		for range 20 {
+			b.next(earlier)
+		}
+		if got := b.next(time.Hour); got != want {
+			t.Errorf("after failed attempts of %s, the pause after a long one is %s, want %s", earlier, got, want)
+		}
+	}
+}
