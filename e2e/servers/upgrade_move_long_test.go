@@ -128,8 +128,7 @@ type previousRack struct {
 // startPreviousWithQemu starts three servers with the providers east and west and a ready [movingPool], whose manifest it returns.
 func startPreviousWithQemu(t *testing.T) (r previousRack, manifest string) {
 	last := version.Earlier[len(version.Earlier)-1]
-	// On a busy host, the kernel would switch to a clock source that is so slow to emulate that proofs time out.
-	image := harness.BuildImage(t, "tsc=reliable", "storage")
+	image := harness.BuildImage(t, "", "storage")
 	r = previousRack{newRack(t, "t-moving", 3), filepath.Join(releasetest.Dir(t, harness.Binary(""), last), "provisionr")}
 	harness.RunOnHost(t, "scp", "-F", r.path("ssh_config"), image.URL, "s1.example.com:/root/image.qcow2")
 	r.runOn(1, "apt-get -q update && apt-get -qy install qemu-system-x86 qemu-utils xorriso e2fsprogs")
