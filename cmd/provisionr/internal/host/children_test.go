@@ -28,12 +28,23 @@ func TestMain(m *testing.M) {
 		s := render.System()
 		os.Exit(cli.Main(NewRoot(s, SimKind(), static.Kind()), s, os.Args[1:]))
 	case os.Getenv("PLAY_SERVER") == "":
-		os.Exit(m.Run())
+		os.Exit(runWithOwnConfig(m))
 	case slices.Contains(os.Args, "join-token"):
 		fmt.Println("token: pvj_one_time")
 	default:
 		os.Exit(runFakeServer(os.Args[1:]))
 	}
+}
+
+// runWithOwnConfig runs the tests with an empty CLI configuration, because a new server would replace the user's current context.
+func runWithOwnConfig(m *testing.M) int {
+	dir, err := os.MkdirTemp("", "config")
+	if err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	os.Setenv("PROVISIONR_CONFIG", dir+"/config.yaml")
+	return m.Run()
 }
 
 // runFakeServer imitates `provisionr server`. A new server becomes ready immediately, but an existing member waits until a majority has
