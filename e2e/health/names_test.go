@@ -256,8 +256,15 @@ func TestNamesWithoutTheAgent(t *testing.T) {
 		run(setUp + lookUpAll)
 		run("kill -STOP $(systemctl show -P MainPID provisionr-agent)" + lookUpAll)
 		run("systemctl disable --now provisionr-agent provisionr-bootstrap" + lookUpAll)
+		oldInit := harness.FindInitPID(id)
 		_ = try("touch /run/before; systemctl reboot") // The reboot may end the shell.
-		d.Eventually("the machine has booted with names", 2*time.Minute, func() error { return try(bootedWithNames) })
+		d.Eventually("the machine has booted with names", 2*time.Minute, func() error {
+			// A shutdown suspends every process. nsenter would then suspend itself too, and its unreaped child would block the reboot.
+			if harness.FindInitPID(id) == oldInit {
+				return fmt.Errorf("machine %s is still shutting down", id)
+			}
+			return try(bootedWithNames)
+		})
 		run(lookUpAll)
 		run("systemctl enable --now provisionr-agent")
 		d.Eventually("the machine is proven again", time.Minute, func() error {
