@@ -22,7 +22,7 @@ spec:
   # httpProxy: http://10.218.0.1:3142
   # proxyEnvironment: true # also for services and logins, not only the package manager
   # noProxy: [localhost, .provisionr.internal, 10.218.0.0/24]
-  # packageMirrors: {"http://deb.debian.org/debian": "http://mirror.example.com/debian"}
+  # packageMirrors: {"http://deb.example.org/debian": "http://mirror.example.com/debian"}
 ---
 # The network that admins reach the machines through; see examples/vpn.yaml.
 apiVersion: provisionr/v1

@@ -11,9 +11,26 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"testing"
 	"time"
+
+	"github.com/provisionr/provisionr/server/provider/host/rootfs"
 )
+
+// DebianMirror returns the URL of this host's Debian archive. The package proxy lets machines use no other.
+func DebianMirror(t testing.TB) string {
+	t.Helper()
+	sources, err := rootfs.ReadSources(os.DirFS("/etc/apt"))
+	if err == nil {
+		sources, err = rootfs.SourcesOf(sources, rootfs.Default())
+	}
+	i := slices.IndexFunc(sources, func(s rootfs.Source) bool { return slices.Contains(s.Suites, rootfs.Default().Codename) })
+	if i < 0 {
+		t.Fatalf("cannot find Debian's archive in this host's apt sources: %v", err)
+	}
+	return sources[i].URL.String()
+}
 
 // ServeDownloads serves a keyring (archive.gpg), a script (hello) and an archive (app.tar.gz) on port 8099 of the machines' gateway. It
 // returns their SHA-256 sums by file name.

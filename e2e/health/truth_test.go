@@ -45,7 +45,7 @@ func TestTruth(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	sums := harness.ServeDownloads(t, d.Subnet.Gateway())
-	fill := strings.NewReplacer("GATEWAY", d.Subnet.Gateway(), "SUBNET", string(d.SecondSubnet),
+	fill := strings.NewReplacer("GATEWAY", d.Subnet.Gateway(), "SUBNET", string(d.SecondSubnet), "MIRROR", harness.DebianMirror(t),
 		"KEY_SUM", sums["archive.gpg"], "HELLO_SUM", sums["hello"], "APP_SUM", sums["app.tar.gz"])
 	score := &score{}
 	t.Cleanup(score.print)

@@ -16,7 +16,7 @@ import (
 )
 
 // fullPoolFormat is a pool with every assumption that works in a container. Its arguments are the gateway, the SHA-256 sums of the apt
-// key, a program and an archive, the pool's mode, and the NTP server.
+// key, a program and an archive, the pool's mode, the NTP server, and Debian's mirror.
 const fullPoolFormat = `
 apiVersion: provisionr/v1
 kind: Vpn
@@ -34,7 +34,7 @@ spec:
   variables: {ports: [80, 443]}
   verify: {profiles: [hadoop]}
   repositories:
-    - {name: further, uris: ["http://deb.debian.org/debian"], suites: [bookworm], components: [contrib],
+    - {name: further, uris: [%[7]q], suites: [bookworm], components: [contrib],
        signedByUrl: "http://%[1]s:8099/archive.gpg", signedBySha256: %[2]s}
   packages: [{name: tree, hold: true}, {name: telnet, absent: true}]
   downloads:
@@ -133,7 +133,8 @@ func testAssumptionsOn(t *testing.T, d *harness.Cluster, source machineSource) {
 	d.CLI("secret", "set", "token", "--from-file", value)
 	apply := func(mode string) {
 		t.Helper()
-		pool := fmt.Sprintf(fullPoolFormat, source.gateway, sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], mode, source.timeServer)
+		pool := fmt.Sprintf(fullPoolFormat, source.gateway, sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], mode, source.timeServer,
+			harness.DebianMirror(t))
 		d.CLI("apply", "-f", d.WriteManifest(pool+source.placement), "--yes", "--no-wait")
 	}
 	apply("enforce")

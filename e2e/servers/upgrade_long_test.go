@@ -86,7 +86,8 @@ func startPrevious(t *testing.T, r version.Release) *upgrade {
 	}
 	u.WaitForVoters()
 	sums := harness.ServeDownloads(t, u.Subnet.Gateway())
-	u.manifest = fmt.Sprintf(previousPool, u.Subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], upgradeSize)
+	u.manifest = fmt.Sprintf(previousPool, u.Subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], upgradeSize,
+		harness.DebianMirror(t))
 	if r.Level >= 6 {
 		u.manifest = withLevel6.Replace(u.manifest)
 	}

@@ -5,8 +5,8 @@ package servers
 import "strings"
 
 // previousPool is the format of the pool in TestUpgrade. It has every assumption that version 0.2.0 supports, a packaged service, and a
-// service that runs from an archive. Its arguments are the gateway, the SHA-256 sums of the apt key, a program and an archive, and the
-// size.
+// service that runs from an archive. Its arguments are the gateway, the SHA-256 sums of the apt key, a program and an archive, the size,
+// and Debian's mirror.
 const previousPool = `
 apiVersion: provisionr/v1
 kind: Vpn
@@ -23,7 +23,7 @@ spec:
   roles: [worker]
   verify: {profiles: [hadoop]}
   repositories:
-    - {name: further, uris: ["http://deb.debian.org/debian"], suites: [bookworm], components: [contrib],
+    - {name: further, uris: [%[6]q], suites: [bookworm], components: [contrib],
        signedByUrl: "http://%[1]s:8099/archive.gpg", signedBySha256: %[2]s}
   packages: [{name: nginx-light}, {name: tree, hold: true}, {name: telnet, absent: true}]
   downloads:

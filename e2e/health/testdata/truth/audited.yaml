@@ -13,7 +13,7 @@ spec:
   osPolicy: {unattendedUpgrades: security}
   verify: {profiles: [hadoop], hadoopConfig: /etc/hadoop}
   repositories:
-    - {name: further, uris: ["http://deb.debian.org/debian"], suites: [bookworm], components: [contrib],
+    - {name: further, uris: ["MIRROR"], suites: [bookworm], components: [contrib],
        signedByUrl: "http://GATEWAY:8099/archive.gpg", signedBySha256: KEY_SUM}
   packages: [{name: lighttpd}, {name: sl}, {name: ed, hold: true}, {name: busybox, absent: true}]
   downloads:
