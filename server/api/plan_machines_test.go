@@ -279,6 +279,21 @@ func TestUpgradeTimeoutVersionFallbackAndMissingBinary(t *testing.T) {
 	}
 }
 
+func TestSlowDownloadLeavesTheNewAgentItsTime(t *testing.T) {
+	c := newCluster(t)
+	c.commit(poolWithVariables("web", 1, nil))
+	c.addRunningMachine("web", 1)
+	c.agents.ask = func(ctx context.Context, _ string, _ *agentv1.Ask) (*agentv1.Answer, error) {
+		<-ctx.Done() // The download ends at the last moment.
+		return &agentv1.Answer{}, nil
+	}
+	const timeout = 200 * time.Millisecond
+	start := time.Now()
+	if got, _ := c.upgrade("web-1", timeout); time.Since(start) < 2*timeout {
+		t.Errorf("%q after %s, want %s for the download and as much for the new agent", got, time.Since(start), timeout)
+	}
+}
+
 // An upgrade fails as soon as the old agent reports a rollback, without waiting for the timeout. Earlier rollbacks are ignored.
 func TestUpgradeThatIsRolledBack(t *testing.T) {
 	c := newCluster(t)

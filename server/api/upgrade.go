@@ -94,13 +94,16 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 		r.State, r.Version = upgradeCurrent, m.GetStatus().GetAgent().GetVersion()
 		return r
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	preparing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	earlierRollback := lastRollback(s.State.Read(), id)
-	_, err := s.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{Sha256: agentHash, Version: s.Version}}})
+	_, err := s.Agents.Ask(preparing, id, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{Sha256: agentHash, Version: s.Version}}})
 	if err != nil && !errs.Is(err, errs.Canceled) {
 		return fail(err)
 	}
+	// The machine's watchdog starts only after the download, so the wait for its outcome starts then too.
+	ctx, cancel = context.WithTimeout(ctx, timeout)
+	defer cancel()
 	for {
 		changed := s.State.Watch(state.TableMachines, state.TableEvents)
 		snapshot := s.State.Read()
@@ -115,7 +118,7 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 			return fail(errs.New(errs.Unavailable, "%s", cmp.Or(rollback.GetFailure().GetCause(), rollback.GetMessage())))
 		}
 		if waitForChange(ctx, changed) != nil {
-			return fail(errs.New(errs.Timeout, "the new agent has not connected within %s: the machine rolls back to the old one", timeout).
+			return fail(errs.New(errs.Timeout, "the new agent has not connected within %s: unless it still does, the machine rolls back", timeout).
 				WithHint("`provisionr events` shows the reason once the old agent reconnects"))
 		}
 	}
