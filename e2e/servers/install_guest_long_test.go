@@ -126,7 +126,8 @@ func (s *site) bootGuest(disk, kernel, console, emulator string) *siteGuest {
 	args := strings.Fields(emulator + ` -nodefaults -display none -serial file:console -m 2048 -device virtio-rng-pci
 		-drive if=none,id=root,cache=unsafe,format=raw,file=disk -device nvme,drive=root,serial=root
 		-netdev tap,id=net,script=./attach,downscript=no -device virtio-net-pci,netdev=net,romfile=`)
-	const options = "rw quiet net.ifnames=0 mitigations=off norandmaps cloud-init=disabled systemd.journald.forward_to_console=1"
+	// Without tsc=reliable, an emulated kernel on a busy host switches to a clock that is very slow to emulate.
+	const options = "rw quiet net.ifnames=0 mitigations=off norandmaps tsc=reliable cloud-init=disabled systemd.journald.forward_to_console=1"
 	args = append(args, "-kernel", kernel, "-append", fmt.Sprintf("root=%s rootwait console=%s %s", rootfs.RootDevice, console, options))
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 	cmd.Dir, cmd.Stderr = g.dir, t.Output()
