@@ -45,6 +45,8 @@ func testVirtualMachine(t *testing.T, d *harness.Cluster) {
 	}
 	// The harness's QEMU wrapper adds this DMI string, which shows that the server ran the QEMU on its PATH.
 	d.CLI("exec", "vm-1", "--", "grep", "-q", "sysctl.extra", "/sys/firmware/dmi/tables/DMI")
+	// An emulated kernel must be told to keep its fast clock.
+	d.CLI("exec", "vm-1", "--", "sh", "-c", `[ "$(systemd-detect-virt --vm)" = kvm ] || grep tsc=reliable /proc/cmdline`)
 
 	// plan exits with 2 because there are changes, so only its output is checked.
 	twoMachines := d.WriteManifest(strings.Replace(vms, "size: 1", "size: 2", 1))

@@ -68,7 +68,7 @@ func (m machine) arguments(help string) []string {
 	}
 	args = append(args, m.userArgs(help)...)
 	if m.Image.Kernel != "" {
-		args = append(args, "-kernel", m.Image.Kernel, "-append", m.kernelArgs())
+		args = append(args, "-kernel", m.Image.Kernel, "-append", m.Image.Append)
 	}
 	args = append(args, m.diskArgs("root", filepath.Join(m.Dir, rootDisk), 0)...)
 	for n, path := range m.Disks {
@@ -105,15 +105,6 @@ func (m machine) accel() string {
 		return fmt.Sprintf("tcg,thread=multi,tb-size=%d", translationCacheMiB)
 	}
 	return m.Accelerator
-}
-
-// kernelArgs returns the kernel's command line. On a busy host, an emulated kernel would distrust its CPU's clock and switch for good
-// to one that is so slow to emulate that proofs time out.
-func (m machine) kernelArgs() string {
-	if m.Accelerator == tcg {
-		return m.Image.Append + " tsc=reliable"
-	}
-	return m.Image.Append
 }
 
 // cpu returns the CPU model. Under emulation, Provisionr's own image gets a minimal model, which is faster. A user's image gets all

@@ -57,6 +57,9 @@ func (p *Provider) ensureStarted(ctx context.Context, request *provisionrv1.Laun
 			return none, err
 		}
 	}
+	if o.image, err = image.PrepareBoot(ctx, o.image, o.accelerator == tcg); err != nil {
+		return none, err
+	}
 	id := request.GetMachineId()
 	lock, err := p.Machines.Lock(ctx, id)
 	if err != nil {

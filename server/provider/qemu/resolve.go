@@ -229,11 +229,7 @@ func (o *launchOptions) checkMemory() error {
 func (p *Provider) ensureImage(ctx context.Context, i *provisionrv1.Image, os *provisionrv1.OperatingSystem) (image.Image, error) {
 	if i.GetUrl() == "" {
 		release, _ := rootfs.Find(os.GetDistribution(), os.GetRelease()) // validated by checkSupported
-		built, err := p.builder.Ensure(ctx, release)
-		if err != nil {
-			return built, err
-		}
-		return image.WithLoader(ctx, built)
+		return p.builder.Ensure(ctx, release)
 	}
 	found, err := p.fetcher.Ensure(ctx, image.Source{URL: i.GetUrl(), SHA256: i.GetSha256()})
 	if err != nil {

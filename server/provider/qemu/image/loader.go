@@ -24,7 +24,7 @@ sleep 5
 reboot
 `
 
-// NoLoader returns a warning if this host lacks the GRUB files that [WithLoader] needs, and otherwise "".
+// NoLoader returns a warning if this host lacks the GRUB files that [PrepareBoot] needs, and otherwise "".
 func NoLoader() string {
 	if _, err := os.Stat(grubModules); err != nil {
 		return "new machines always boot their image's kernel, even after a kernel update: install grub-pc-bin on the provider's host"
@@ -32,14 +32,23 @@ func NoLoader() string {
 	return ""
 }
 
-// WithLoader makes a built image boot the kernel that is installed on the machine's own disk, so that an update of it takes effect. QEMU
-// starts GRUB in the place of a kernel. If [NoLoader] warns, the image is returned as it is.
-func WithLoader(ctx context.Context, i Image) (Image, error) {
+// PrepareBoot returns a built image with its final kernel and command line, and any other image as it is. Unless [NoLoader] warns, QEMU
+// starts GRUB in the place of a kernel. That boots the kernel on the machine's own disk, so that an update of it takes effect.
+func PrepareBoot(ctx context.Context, i Image, emulated bool) (Image, error) {
+	if i.Kernel == "" {
+		return i, nil
+	}
+	// GRUB has the command line built in, so each command line needs its own loader.
+	loader := filepath.Join(filepath.Dir(i.Path), "loader")
+	if emulated {
+		// On a busy host, the kernel would distrust its CPU's clock and switch to one that is so slow to emulate that proofs time out.
+		i.Append += " tsc=reliable"
+		loader += "-emulated"
+	}
 	if NoLoader() != "" {
 		return i, nil
 	}
-	dir := filepath.Dir(i.Path)
-	config, loader := filepath.Join(dir, "loader.cfg"), filepath.Join(dir, "loader")
+	config := loader + ".cfg"
 	lock, err := files.Acquire(ctx, loader+".lock", nil)
 	if err != nil {
 		return Image{}, err
