@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -40,6 +41,12 @@ type sandbox struct {
 	// conditional lets the headers of conditional writes through. By default they are removed, because the fuzzer's random values would
 	// make most requests fail before they reach a handler.
 	conditional bool
+	// caller is the admin in whose name requests are made.
+	caller struct {
+		sync.Mutex
+		user   *provisionrv1.User
+		secret string
+	}
 }
 
 // sandboxToken is a placeholder that ServeHTTP replaces with a real admin token.
@@ -102,18 +109,28 @@ func (s *sandbox) populate() {
 	s.must(err)
 }
 
-func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	// Each request gets an admin of its own, so that deleting users and reaching rate limits do not lock the next ones out.
-	if r.Header.Get("Authorization") == "Bearer "+sandboxToken {
-		name := "u-" + newID()
+// adminToken returns the secret of an admin's token. It replaces the admin if a request has changed or deleted it. An admin for each
+// request would be too slow, because each deletion scans the SSH revocations of all earlier ones.
+func (s *sandbox) adminToken() string {
+	c := &s.caller
+	c.Lock()
+	defer c.Unlock()
+	name := c.user.GetMetadata().GetName()
+	if now := s.store.Read(); now.User(name) != c.user || now.Token(name) == nil {
+		name = "u-" + newID()
 		secret, sum := auth.NewToken(name)
 		s.putUser(name, admin)
 		s.commit(state.ObjectOf(&provisionrv1.Token{
 			Metadata: &provisionrv1.Metadata{Name: name}, User: name, Role: admin, SecretSha256: sum, Expires: timestamppb.New(time.Now().Add(time.Hour)),
 		}))
-		defer s.Do(r.Context(), nil, "", deleteObject("users", name))
-		defer s.Do(r.Context(), nil, "", deleteObject("tokens", name))
-		r.Header.Set("Authorization", "Bearer "+secret)
+		c.user, c.secret = s.store.Read().User(name), secret
+	}
+	return c.secret
+}
+
+func (s *sandbox) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Header.Get("Authorization") == "Bearer "+sandboxToken {
+		r.Header.Set("Authorization", "Bearer "+s.adminToken())
 	}
 	if !s.conditional {
 		r.Header.Del(call.IfMatch)
