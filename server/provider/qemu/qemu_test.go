@@ -50,7 +50,7 @@ func TestArguments(t *testing.T) {
 		return all
 	}
 	for flag, want := range map[string]string{
-		"-accel": "tcg,thread=multi,tb-size=256", "-cpu": "qemu64", "-smp": "2", "-m": "512M", "-kernel": "/k",
+		"-accel": "tcg,thread=multi,tb-size=256", "-cpu": "qemu64", "-smp": "2", "-m": "512M", "-kernel": "/k", "-append": "root=/dev/nvme0n1",
 		"-runas": fmt.Sprintf("%[1]d:%[1]d", host.IDBase("m-1")), "-netdev": "tap,id=net,script=no,downscript=no,ifname=pvtx",
 	} {
 		if diff := cmp.Diff([]string{want}, valuesOf(flag)); diff != "" {
