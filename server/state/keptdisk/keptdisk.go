@@ -59,7 +59,7 @@ const (
 	Current    Content = "current"               // It has the slot's present data.
 	Superseded Content = "superseded"            // Verified copies have brought its data to a current disk.
 	Unfinished Content = "of an unfinished move" // It was made for a move that has not succeeded.
-	NotCopied  Content = "not copied"            // It is old, and may be the only disk with its data.
+	NotCopied  Content = "not copied"            // It is unused, and may be the only disk with its data.
 )
 
 // Content classifies the data on the disk.
@@ -77,8 +77,9 @@ func (d Disk) Content(s *state.Snapshot) Content {
 		return NotCopied
 	case d.inSet(s, data.GetProvider(), data.GetSet()) && isCurrent(data, d.GetNumber()):
 		return Current
-	// Set numbers grow with each move, and the slot has not switched to this set.
-	case d.GetSet() > data.GetSet():
+	// Set numbers grow with each move, and the slot has not switched to this set. A restored snapshot cannot tell whether an
+	// earlier move finished, so that move's disks may have the newest data.
+	case d.GetSet() > max(data.GetSet(), replace.LastSetBeforeRestore(s)):
 		return Unfinished
 	case !d.HasTwin && slices.ContainsFunc(data.GetCopied(), isCopied):
 		return Superseded

@@ -16,6 +16,11 @@ import (
 // sets cannot collide with sets that were created after the restored snapshot.
 const setsPerIncarnation = 1000
 
+// LastSetBeforeRestore returns the highest number that a disk set from before the latest restore can have, or 0 without a restore.
+func LastSetBeforeRestore(s *state.Snapshot) uint32 {
+	return uint32(max(s.Cluster().GetIncarnation(), 1)-1) * setsPerIncarnation
+}
+
 // Data returns the location of the kept disks that contain a slot's current data, or nil if none are known.
 //
 // A slot, such as db-1, is filled by successive machines, and its kept disks pass from each machine to the next. The kept disks form a
@@ -137,8 +142,7 @@ func (d *decision) decideSet(data *raftlogv1.DiskHome) {
 		d.Set = data.GetSet()
 		return
 	}
-	restores := uint32(max(d.s.Cluster().GetIncarnation(), 1) - 1)
-	used := max(data.GetSet(), restores*setsPerIncarnation)
+	used := max(data.GetSet(), LastSetBeforeRestore(d.s))
 	d.Begun = &raftlogv1.BegunSet{Set: data.GetBegun().GetSet(), Copied: d.CopiedPaths(), Disks: mounts(d.To, d.Pool)}
 	if resumes := d.Begun.Set > used && proto.Equal(d.Begun, data.GetBegun()); !resumes {
 		d.Begun.Set = setAfter(max(used, d.Begun.Set), d.Copies)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -18,7 +19,7 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 		holder := s.Machine(s.Slot(name).GetHolder())
 		// Compared means that the machine's agent has connected since the restore.
 		confirmed := state.Served(holder) && s.Compared(holder)
-		if s.Slot(name) == nil || home.GetReleased() || confirmed {
+		if home.GetReleased() || confirmed || stayedEmpty(s, home) {
 			continue
 		}
 		var suspicion string
@@ -40,4 +41,21 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 		})
 	}
 	return all
+}
+
+// stayedEmpty reports whether a slot is outside its pool, and nothing suggests that its data has moved since the snapshot. Such a slot
+// still matters otherwise, because it gets its disks back when the pool grows.
+func stayedEmpty(s *state.Snapshot, home *raftlogv1.DiskHome) bool {
+	if s.Slot(home.GetSlot()) != nil {
+		return false
+	}
+	name, index := state.SplitSlot(home.GetSlot())
+	for m := range s.MachinesAt(name, index) {
+		// The machine was running in the snapshot.
+		if m.GetStatus().GetSince().AsTime().UnixNano() >= s.RestoreID() {
+			return false
+		}
+	}
+	pool := s.Pool(name)
+	return pool == nil || state.UsesProvider(pool, home.GetProvider())
 }
