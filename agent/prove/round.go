@@ -81,14 +81,23 @@ func (p *Round) Resources(what string, kinds ...string) Verdict {
 		// Keep the failure that was already found.
 		case v.Failure != nil:
 		case errors.Is(o.Err, converge.ErrHeld) && o.Diff != "":
-			v = Failed(expected, o.Resource+": "+FirstLine(o.Diff), "the agent repairs it when the hold ends")
+			v = Failed(expected, o.Resource+": "+summary(o.Diff), "the agent repairs it when the hold ends")
 		case o.Err != nil && !errors.Is(o.Err, converge.ErrAudit):
 			v = Failed(expected, o.Resource+": "+FirstLine(o.Err.Error()), "see the machine's events")
 		case o.Diff != "" && !o.Changed:
-			v = Failed(expected, o.Resource+": "+FirstLine(o.Diff), Repairs)
+			v = Failed(expected, o.Resource+": "+summary(o.Diff), Repairs)
 		}
 	}
 	return v
+}
+
+// summary returns the first line of a diff. If that only introduces the changed lines, it becomes a sentence.
+func summary(diff string) string {
+	line, isHeading := strings.CutSuffix(FirstLine(diff), ":")
+	if isHeading {
+		return line + " differs"
+	}
+	return line
 }
 
 // UnlessFailing returns the observed verdict seen, unless a resource of the kind is [Failing]. In that case it returns the resources'
