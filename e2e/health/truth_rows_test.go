@@ -54,6 +54,16 @@ func unrepairableCases() []truthCase {
 	}
 }
 
+// peerCases returns the faults that only another machine sees. They need an enforcing pool, because in audit mode a machine's resolver
+// does not count against its peers.
+func peerCases() []truthCase {
+	return []truthCase{
+		{name: "stale address on a peer", proofs: "peer.dns", onPeer: true,
+			change: `echo "192.0.2.9 $self" | cat - /etc/hosts >/run/hosts; mount --bind -o ro /run/hosts /etc/hosts`, undo: "umount /etc/hosts",
+			detect: "getent ahosts $self | grep 192.0.2.9"},
+	}
+}
+
 // toleratedCases returns the differences that an enforcing agent must neither undo nor report.
 func toleratedCases() []truthCase {
 	return []truthCase{
@@ -225,9 +235,6 @@ func nameResolutionCases() []truthCase {
 		{name: "stale address of a peer", proofs: "resolver hadoop.namenode",
 			change: `prepend /etc/hosts "192.0.2.9 audited-2.${self#*.}"`,
 			detect: "getent ahosts audited-2.${self#*.} | grep 192.0.2.9"},
-		{name: "stale address on a peer", proofs: "peer.dns", onPeer: true,
-			change: `prepend /etc/hosts "192.0.2.9 $self"`,
-			detect: "getent ahosts $self | grep 192.0.2.9"},
 		{name: "name server that does not exist", proofs: "resolver hadoop.address",
 			change: "save /etc/resolv.conf; rm /etc/resolv.conf; echo nameserver 127.0.0.99 >/etc/resolv.conf",
 			detect: "! getent -s dns hosts $self"},

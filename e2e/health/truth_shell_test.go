@@ -69,7 +69,8 @@ func (l *truthPool) openShell(m harness.Machine) *shell {
 // run runs a script in the shell. If one of its commands fails, run returns an error with the script's output.
 func (s *shell) run(script string) error {
 	const exitMarker = "the script has exited with "
-	if err := s.out.SetReadDeadline(time.Now().Add(3 * time.Minute)); err != nil {
+	// Using up a disk's inodes takes an emulated machine up to four minutes.
+	if err := s.out.SetReadDeadline(time.Now().Add(10 * time.Minute)); err != nil {
 		return err
 	}
 	fmt.Fprintf(s.in, "(set -e; %s) </dev/null 2>&1; echo %s$?\n", script, exitMarker)

@@ -107,6 +107,7 @@ func truthPools() []*truthPool {
 		{pool: "kernel", cases: kernelCases(), timeout: 2 * time.Minute, audit: true, virtual: true},
 		{pool: "enforced", cases: slices.Concat(toleratedCases(), unrepairableCases()), timeout: time.Minute},
 		{pool: "audited", cases: slices.Concat(driftCases(), nameResolutionCases(), unmanagedSettingCases()), timeout: time.Minute, audit: true},
+		{pool: "peers", cases: peerCases(), timeout: time.Minute},
 	}
 }
 
