@@ -33,7 +33,9 @@ test("each page answers its question within two clicks of the overview", async (
       const direct = isShort() && !sample.includes(path);
       await page.goto(direct ? path : "/");
       for (const [i, name] of direct ? [] : clicks.entries()) {
-        await page.locator(i === 0 ? "body" : "#tabs, #workflows").getByRole("link", { name, exact: true }).click();
+        const link = page.locator(i === 0 ? "body" : "#tabs, #workflows").getByRole("link", { name, exact: true });
+        // In Firefox a click returns before its navigation, and the overview itself contains some of the answers.
+        await Promise.all([page.waitForEvent("load"), link.click()]);
       }
       await shows(page, answer);
     });
