@@ -322,7 +322,7 @@ simulate: ## Run the whole system under faults in virtual time: RUNS runs (defau
 .PHONY: walk
 walk: ## Let a random operator try features together for FOR (default 10m), after the property tests: new seeds, or SEED
 	@tools/properties
-	GOGC=800 go test -count=1 -v -timeout 0 -run TestSeeds ./e2e/walk -seeds 1 -seed $${SEED:-$$(date +%s)000} -for $${FOR:-10m}
+	GOGC=800 go test -vet=off -count=1 -v -timeout 0 -run TestSeeds ./e2e/walk -seeds 1 -seed $${SEED:-$$(date +%s)000} -for $${FOR:-10m}
 
 .PHONY: test-power
 test-power: build ## Take the power from a virtual machine while packages are installed (root, long)
