@@ -193,6 +193,7 @@ func (j *Job) loadPaths(ctx context.Context, n *journal) error {
 		if !j.hasData(p.Path) {
 			return fmt.Errorf("the script load left %s empty", p.Path)
 		}
+		selinux.CopyLabel(p.aside(), p.Path) // A path that is a file exists only now.
 		return nil
 	}))
 }
