@@ -257,6 +257,26 @@ func TestUpgradeAgents(t *testing.T) {
 	}
 }
 
+func TestUpgradeGoesOnPastMachinesThatComeAndGo(t *testing.T) {
+	c := newCluster(t)
+	c.commit(poolWithVariables("web", 4, nil))
+	c.addMachine("web", 1)
+	c.setPhase(c.beginLaunch("web", 1), provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_BOOTING)
+	first, deleted := c.addRunningMachine("web", 2), c.addRunningMachine("web", 3)
+	c.addRunningMachine("web", 4)
+	c.agents.ask = func(_ context.Context, id string, _ *agentv1.Ask) (*agentv1.Answer, error) {
+		if id == first {
+			c.setPhase(deleted, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_TERMINATING)
+		}
+		c.report(id, &provisionrv1.AgentStatus{Version: "v0"})
+		return &agentv1.Answer{}, nil
+	}
+	got, err := c.upgrade("pool/web", time.Minute)
+	if want := []string{"web-2 upgraded", "web-4 upgraded"}; !slices.Equal(got, want) {
+		t.Errorf("%q, error %v, want %q", got, err, want)
+	}
+}
+
 func TestUpgradeTimeoutVersionFallbackAndMissingBinary(t *testing.T) {
 	c := newCluster(t)
 	c.commit(poolWithVariables("web", 2, nil))

@@ -37,8 +37,8 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 		return err
 	}
 	// Include replacement machines that have not taken over their slot yet, or they would do so with the old agent.
-	every := func(*state.Snapshot, *provisionrv1.Machine) bool { return true }
-	chosen, err := s.selectMachines(stream.Context(), req.Selector, req.Selectors, every)
+	wanted := func(_ *state.Snapshot, m *provisionrv1.Machine) bool { return hasAgent(m) }
+	chosen, err := s.selectMachines(stream.Context(), req.Selector, req.Selectors, wanted)
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,11 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 			if stop.Load() || ctx.Err() != nil {
 				return
 			}
-			r := s.upgrade(ctx, m.GetMetadata().GetName(), chosen.NameOf(m), timeout)
+			id := m.GetMetadata().GetName()
+			if hasAgent(m) && !hasAgent(s.State.Read().Machine(id)) {
+				continue // It was deleted while it waited for its turn.
+			}
+			r := s.upgrade(ctx, id, chosen.NameOf(m), timeout)
 			if r.State == upgradeFailed {
 				stop.Store(true)
 			}
@@ -75,6 +79,15 @@ func (s *machineService) UpgradeAgents(req *provisionrv1.UpgradeAgentsRequest, s
 		}
 	})
 	return context.Cause(ctx)
+}
+
+// hasAgent reports whether a machine's agent has joined, and the machine has not been terminated since.
+func hasAgent(m *provisionrv1.Machine) bool {
+	switch m.GetStatus().GetPhase() {
+	case provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_TERMINATING:
+		return false
+	}
+	return m != nil && state.Living(m)
 }
 
 // upgrade upgrades the agent of one machine, and waits until the new agent connects or the upgrade fails.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
@@ -39,13 +40,17 @@ func (f *fakeServer) PlanMachines(_ context.Context, r *provisionrv1.PlanMachine
 	return out, nil
 }
 
-// UpgradeAgents streams one current and one upgraded agent. The selector "all" adds an agent that fails to reconnect.
+// UpgradeAgents streams one current and one upgraded agent. The selector "all" adds an agent that fails to reconnect, and a slot
+// that is left out.
 func (f *fakeServer) UpgradeAgents(r *provisionrv1.UpgradeAgentsRequest,
 	stream grpc.ServerStreamingServer[provisionrv1.UpgradeAgentsResponse]) error {
 	answers := []*provisionrv1.UpgradeAgentsResponse{
 		{Machine: "zk-1", State: "current", Version: "v2"}, {Machine: "zk-2", State: "upgraded", Version: "v2"},
 	}
 	if r.Selector == "all" {
+		if err := stream.SendHeader(metadata.Pairs("provisionr-left-out", "zk-4")); err != nil {
+			return err
+		}
 		answers = append(answers, &provisionrv1.UpgradeAgentsResponse{Machine: "zk-3", State: "failed", Error: "not connected within " + r.Timeout.AsDuration().String()})
 	}
 	for _, a := range answers {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
+	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -49,6 +51,10 @@ func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, select
 	if err != nil {
 		return err
 	}
+	header, _ := stream.Header() // Recv reports errors.
+	if slots := header.Get("provisionr-left-out"); len(slots) > 0 {
+		fmt.Fprintf(s.Err, "%s: left out, because no agent runs there now\n", render.Clean(fold.Names(slots)))
+	}
 	report := startUpgradeReport(s.Out, countSelected(ctx, c, selector), full)
 	defer report.finish()
 	for {
@@ -57,6 +63,7 @@ func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, select
 			if report.counts["failed"] > 0 {
 				return session.ExitError
 			}
+			report.total = len(report.results) // The estimate included the machines that were left out.
 			return nil
 		}
 		if err != nil {
