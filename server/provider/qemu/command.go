@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -58,7 +59,7 @@ func (m machine) arguments(help string) []string {
 		"-S", "-daemonize", "-pidfile", pidFile,
 		// The sandbox must allow fork, which -daemonize needs.
 		"-sandbox", "on,obsolete=deny,resourcecontrol=deny",
-		"-machine", "q35,usb=off,vmport=off", "-accel", m.accel(), "-cpu", m.cpu(),
+		"-machine", "q35,usb=off,vmport=off", "-accel", m.accel(help), "-cpu", m.cpu(),
 		"-smp", strconv.Itoa(int(m.CPUs)), "-m", strconv.Itoa(int(m.MemoryMiB)) + "M",
 		"-qmp", "unix:" + socketName + ",server=on,wait=off",
 		"-chardev", "file,id=console,append=on,path=" + consoleFile, "-serial", "chardev:console",
@@ -100,11 +101,19 @@ func overheadMiB(accelerator string) int64 {
 	return 96
 }
 
-func (m machine) accel() string {
-	if m.Accelerator == tcg {
-		return fmt.Sprintf("tcg,thread=multi,tb-size=%d", translationCacheMiB)
+// racyEmulator matches the help of QEMU before 8.1. With a thread for each processor, it can keep running the old translation of code
+// that another processor has just changed (fixed by QEMU's commit deba78709a). Linux patches its own code, and then hangs for good.
+var racyEmulator = regexp.MustCompile(`QEMU emulator version ([0-7]|8\.0)\.`)
+
+func (m machine) accel(help string) string {
+	if m.Accelerator != tcg {
+		return m.Accelerator
 	}
-	return m.Accelerator
+	threads := "multi"
+	if racyEmulator.MatchString(help) {
+		threads = "single"
+	}
+	return fmt.Sprintf("tcg,thread=%s,tb-size=%d", threads, translationCacheMiB)
 }
 
 // cpu returns the CPU model. Under emulation, Provisionr's own image gets a minimal model, which is faster. A user's image gets all

@@ -335,3 +335,11 @@ func TestRedactUnescapedPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestOldEmulatorsGetOneThread(t *testing.T) {
+	for version, want := range map[string]string{"7.2.22": "single", "8.0.4": "single", "8.1.0": "multi", "10.0.2": "multi"} {
+		if got := (machine{Accelerator: tcg}).accel("QEMU emulator version " + version); !strings.Contains(got, "thread="+want) {
+			t.Errorf("QEMU %s gets %q, want thread=%s", version, got, want)
+		}
+	}
+}
