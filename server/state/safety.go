@@ -17,3 +17,13 @@ const MaxProvenTogether = 2000
 // Served reports whether a machine has ever been ready, so that clients or data may depend on it. A machine's proven generation (the
 // version of the pool's spec that it was last verified to match) is 0 until then.
 func Served(m *provisionrv1.Machine) bool { return m.GetStatus().GetProvenGeneration() != 0 }
+
+// HasServed reports whether any slot of a pool has had a ready machine, even if that machine is gone.
+func (s *Snapshot) HasServed(pool string) bool {
+	for slot := range s.SlotsOf(pool) {
+		if slot.GetServed() || s.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
+			return true
+		}
+	}
+	return false
+}

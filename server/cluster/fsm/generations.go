@@ -39,7 +39,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 		if next.Undo == nil && a.moveIsComplete(present) {
 			a.proveRevision(present) // An undo of the next change would otherwise take the move back too.
 		}
-		hasEverServed := a.hasServed(name)
+		hasEverServed := a.HasServed(name)
 		if hasEverServed || a.emptyPoolMustWait(present, next) {
 			if a.needsWaves(present, next) {
 				// Wanted(present, nil) is the previously settled generation. Machines stay on it until a wave reaches them.
@@ -87,16 +87,6 @@ func (a *applier) recordRevision(pool *provisionrv1.Pool) {
 	if a.Revision(pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()) == nil {
 		a.Put(a.CurrentRevision(pool))
 	}
-}
-
-// hasServed reports whether any slot of a pool has served.
-func (a *applier) hasServed(pool string) bool {
-	for slot := range a.SlotsOf(pool) {
-		if slot.GetServed() || a.Machine(slot.GetHolder()).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
-			return true
-		}
-	}
-	return false
 }
 
 // emptyPoolMustWait reports whether a pause, a halt or a required approval applies to a pool in which no machine serves. Otherwise such

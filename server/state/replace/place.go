@@ -127,14 +127,15 @@ func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index ui
 // example, while generation 3 is paused, an empty slot is filled from generation 2. Generation 3 then applies to that machine and its
 // disks, which do not exist yet. See also [Successor].
 func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisionrv1.Machine {
-	slot := state.SlotNamed(pool.GetMetadata().GetName(), index)
+	name := pool.GetMetadata().GetName()
+	slot := state.SlotNamed(name, index)
 	holder := s.Machine(s.Slot(slot).GetHolder())
 	starts := holder.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(holder)
 	if starts && state.DisksOf(holder) == nil && s.DiskHome(slot) != nil {
 		return predictedMachine(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its data may be newer than the kept disks.
 	}
 	rolloutMayWait := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
-	settlesImmediately := !rolloutMayWait && !s.HasMachines(pool.GetMetadata().GetName())
+	settlesImmediately := !rolloutMayWait && !s.HasMachines(name) && !s.HasServed(name)
 	// There is no interim machine if new machines already get the newest generation, or are about to.
 	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || settlesImmediately {
 		return nil
