@@ -125,6 +125,9 @@ func (w Work) needsHold(m *provisionrv1.Machine) bool {
 		// Any other step that has already finished has ended the hold.
 		case i < at:
 			return false
+		// A move has told the agent to keep all services stopped (Standby), which a held agent would not act on.
+		case action == "replace" && m.GetStatus().GetStandby() != nil:
+			return false
 		// The current step disposes of the machine, so an earlier command's hold continues.
 		case action == "replace", action == "remove":
 		// Any other current step ends the hold, except a reboot that has not happened yet (the boot ID is unchanged).

@@ -31,6 +31,11 @@ func (p *planner) inMaintenanceOrGrace(m *provisionrv1.Machine) bool {
 	return known.InMaintenance || p.Snapshot.HoldOf(m) != nil || !p.due(known.MaintenanceEnded.Add(maintenanceGrace))
 }
 
+// drainsForRun reports whether a machine is draining while a workflow run waits for its replacement.
+func (p *planner) drainsForRun(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetPhase() == draining && p.works[m.GetMetadata().GetName()].Action == "replace"
+}
+
 // planHold plans to end m's hold (a period in which an operator forbids repairs and changes) once it has expired. It also warns about a
 // machine that went down during maintenance and has stayed down.
 func (p *planner) planHold(m *provisionrv1.Machine) {

@@ -194,8 +194,8 @@ func (ps *poolState) planReplacements(p *planner) {
 		case s.replacement == nil && s.Announced == "" && s.outdated == "":
 		// The holder is missing or leaving anyway, or cannot be replaced yet.
 		case s.holder == nil || !s.keepsName(), s.mustStay():
-		// A hold blocks the replacement, unless the provider is taking the spot machine back regardless.
-		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed:
+		// A hold blocks the replacement, unless the provider is taking the spot machine back regardless, or a run has asked for it.
+		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed && !p.drainsForRun(s.holder):
 		// The replacement is at another provider or in another network.
 		case s.replacement != nil && s.awaitsReplacement(s.holder) && s.Announced == "":
 			ps.advanceMove(p, s)
