@@ -307,16 +307,17 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	if s.cleared && (status.GetTurn() == nil || status.GetPhase() != ready) {
 		return s.moveTurn()
 	}
+	// The agent postpones disruptive changes, such as restarts, until it gets a turn. A machine that is to be replaced gets none for
+	// them, unless the copy of its data fails: one of them may mount the file system that the copy needs.
+	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 && (s.Cause == replace.None || p.copyFailure(s) != nil) {
+		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
+	}
 	if s.Cause != replace.None {
 		// A machine that does not work is left to repair, and one that gets a replacement waits for it.
 		if !poolview.Works(m) || s.Order != replace.DeleteFirst || s.mustStay() {
 			return rollout.Want{}
 		}
 		return rollout.Want{Kind: rollout.Replace, Reason: s.Why}
-	}
-	// The agent has postponed disruptive changes, such as restarts, until it gets a turn.
-	if waits := status.GetAgent().GetInterrupts(); len(waits) > 0 {
-		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
 	}
 	if why := ps.rebootReason(p, m); why != "" {
 		return rollout.Want{Kind: rollout.Reboot, Reason: why}
