@@ -120,7 +120,15 @@ func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index ui
 
 	settledLeavesMoreData := len(withNewest.With(LeftBehind)) < len(withSettled.With(LeftBehind))
 	settledBlocksUpgrade := withNewest.Block == nil && laterUpgrade.Block.Ambiguous()
-	return settledLeavesMoreData || settledBlocksUpgrade
+	return settledLeavesMoreData || settledBlocksUpgrade || mayHaveUnrecordedDisks(s, settled, withSettled.To, withNewest.To)
+}
+
+// mayHaveUnrecordedDisks reports whether a slot may have data on a kept disk that only the newer of two machines would attach. That is
+// possible if the settled generation comes from a restored snapshot, which knows nothing of the disks that were created after it.
+func mayHaveUnrecordedDisks(s *state.Snapshot, settled *provisionrv1.Pool, older, newer *provisionrv1.MachineSpec) bool {
+	isRestored := s.CurrentRevision(settled).GetAt().AsTime().UnixNano() < s.RestoreID()
+	notKeptByOlder := func(number uint32) bool { return !keeps(older, number) }
+	return isRestored && slices.ContainsFunc(state.KeptDisks(newer.GetHardware()), notKeptByOlder)
 }
 
 // Interim predicts the machine that a slot may get before a rollout brings it the pool's newest generation, or returns nil. For

@@ -37,7 +37,7 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 		return all, true
 	}
 	silent := notYetReported(s)
-	return slices.Concat(unconfirmedMoves(s), pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
+	return slices.Concat(unconfirmedMoves(s), unconfirmedNewDisks(s), pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
 }
 
 func machineDifference(m *provisionrv1.Machine, message, onResume string) *difference {

@@ -7,6 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // unconfirmedMoves returns a difference for each slot whose data may have been moved to other kept disks after the restored snapshot
@@ -39,6 +40,25 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 			OnResume: fmt.Sprintf("if %s has moved, it returns to the old disks at provider %s, without what was written since the move",
 				name, home.GetProvider()),
 		})
+	}
+	return all
+}
+
+// unconfirmedNewDisks returns a difference for each slot without a machine that had given up its kept disks at one provider, and is to have
+// kept disks at another. If it got those after the snapshot, the restored state does not know their set, and starts a new one.
+func unconfirmedNewDisks(s *state.Snapshot) (all []*difference) {
+	for home := range s.DiskHomes() {
+		name, slot := home.GetSlot(), s.Slot(home.GetSlot())
+		if !home.GetReleased() || slot == nil || s.Machine(slot.GetHolder()).GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING {
+			continue
+		}
+		if next := replace.Decide(s, replace.Slot{Pool: s.Pool(slot.GetPool()), Index: slot.GetIndex()}); next.Begun != nil {
+			all = append(all, &difference{
+				Kind: "slot", Name: name, Pool: slot.GetPool(), Loss: true,
+				Message:  "its machine is gone, and no agent has shown whether it got new kept disks; `provisionr get disks` lists them",
+				OnResume: fmt.Sprintf("if %s got kept disks after the snapshot, its next machine leaves the data behind and starts empty", name),
+			})
+		}
 	}
 	return all
 }
