@@ -61,7 +61,7 @@ func (s *Snapshot) InMaintenance(m *provisionrv1.Machine) bool {
 // RunHold returns the hold of the workflow run that has the machine's turn (its permission to interrupt services), or nil.
 func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
 	for _, w := range s.workInWaveSteps(m) {
-		if until, ok := w.holdsUntil(m); ok {
+		if until, ok := w.holdsUntil(m); ok && !s.stopsForReplacement(w, m) {
 			return &provisionrv1.Hold{
 				By: findings.RunAsHolder(w.Run.GetMetadata().GetName()), Reason: "step " + w.Step.GetName(),
 				Since: w.Machine.GetStarted(), Until: timestamppb.New(until),
@@ -69,6 +69,12 @@ func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
 		}
 	}
 	return nil
+}
+
+// stopsForReplacement reports whether a run is replacing a machine whose agent has been told to keep all services stopped for a move
+// (Standby). A held agent would not act on that. Holds affect how the log is applied, so this waits until all servers are upgraded.
+func (s *Snapshot) stopsForReplacement(w Work, m *provisionrv1.Machine) bool {
+	return s.FeatureLevel() >= LevelLosses && m.GetStatus().GetStandby() != nil && s.disruption(w) == "replace"
 }
 
 // workInWaveSteps returns the machine's part in the current step of each active workflow run, whatever the state of that part. It considers
@@ -124,9 +130,6 @@ func (w Work) needsHold(m *provisionrv1.Machine) bool {
 		case step.GetWait().GetFor() != nil, step.GetWait().GetCheck() != nil:
 		// Any other step that has already finished has ended the hold.
 		case i < at:
-			return false
-		// A move has told the agent to keep all services stopped (Standby), which a held agent would not act on.
-		case action == "replace" && m.GetStatus().GetStandby() != nil:
 			return false
 		// The current step disposes of the machine, so an earlier command's hold continues.
 		case action == "replace", action == "remove":
