@@ -232,21 +232,21 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 		return disk
 	}
 	// The next machine is at another provider, so the data can only be copied.
-	switch {
+	switch source := d.sourcePath(entry.GetPath(), mount, kept); {
 	// The disk is left behind: the move copies nothing, the target disk is not kept, or another disk's file system has taken its
 	// position.
 	case !d.Copies, !keeps(d.To, onto), displaced:
 	// The pool lists no file system for the disk, and only file systems can be copied.
 	case entry.GetDisk() == 0:
 		d.Block = d.unlistedBlock(disk)
-	case d.canSend(entry.GetPath(), mount, kept):
+	case source == entry.GetPath():
 		disk.Fate, disk.Path, disk.Onto = Copied, entry.GetPath(), onto
 	// The new spec lists a file system on the disk, but the source machine has none listed there.
 	case disk.Path == "":
 		d.Block = d.unlistedBlock(disk)
 	// The source machine has the disk mounted at a different path.
 	default:
-		d.Block = d.remountedBlock(disk, entry.GetPath())
+		d.Block = d.remountedBlock(Disk{Number: disk.Number, Path: cmp.Or(source, disk.Path), Label: disk.Label}, entry.GetPath())
 	}
 	return disk
 }
@@ -280,18 +280,21 @@ func hasFilesystemAt(pool *provisionrv1.Pool, path string) bool {
 	return slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path })
 }
 
-// canSend reports whether the source machine of a copy has the disk mounted at path. That depends on its proven generation, on which it
-// stays while it waits to be replaced.
-func (d *decision) canSend(path string, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) bool {
+// sourcePath returns where the source machine of a copy mounts the disk that its successor is to mount at path. That depends on its proven
+// generation, on which it stays while it waits to be replaced.
+func (d *decision) sourcePath(path string, mount *raftlogv1.Mount, kept []*raftlogv1.Mount) string {
 	generation := d.Old.GetStatus().GetProvenGeneration()
 	switch {
 	case d.Old == nil && d.row == nil:
-		return true
+		return path
 	case d.Via != nil, generation == 0:
 		generation = state.Wanted(d.newest, d.Old) // It has proven nothing yet, and may prove this generation before a later one.
 	}
 	proven := d.s.PoolAt(d.newest, generation)
-	entry, _ := filesystemFor(proven, mount, kept)
 	byDevice := func(f *provisionrv1.Filesystem) bool { return f.GetPath() == path && f.GetDevice() != "" }
-	return entry.GetPath() == path || slices.ContainsFunc(proven.GetSpec().GetFilesystems(), byDevice)
+	if slices.ContainsFunc(proven.GetSpec().GetFilesystems(), byDevice) {
+		return path
+	}
+	entry, _ := filesystemFor(proven, mount, kept)
+	return entry.GetPath()
 }
