@@ -35,11 +35,32 @@ func (s *session) servers(ctx context.Context, machineID string) ([]servers.Serv
 			opts.Tags += "," + tag(keyMachine, machineID)
 		}
 	}
-	all, err := allPages(ctx, servers.List(s.compute, opts), servers.ExtractServers)
+	all, err := s.allServers(ctx, opts)
 	if err != nil {
 		return nil, classify(err, "listing servers")
 	}
 	return slices.DeleteFunc(all, func(server servers.Server) bool { return !s.owns(&server, machineID) }), nil
+}
+
+// allServers returns each server of a list once. Nova briefly has two records of a server that it is scheduling, which can appear on
+// different pages. If both fall on one page, Nova drops one, takes the shortened page for the last, and omits the link to the next. So a
+// list with such a server is continued from its end.
+func (s *session) allServers(ctx context.Context, opts servers.ListOpts) (all []servers.Server, _ error) {
+	seen := map[string]bool{}
+	for mayContinue := true; mayContinue; {
+		found, err := allPages(ctx, servers.List(s.compute, opts), servers.ExtractServers)
+		if err != nil {
+			return nil, err
+		}
+		mayContinue = false
+		for _, server := range found {
+			if !seen[server.ID] {
+				all, mayContinue = append(all, server), mayContinue || isScheduling(&server)
+			}
+			seen[server.ID], opts.Marker = true, server.ID
+		}
+	}
+	return all, nil
 }
 
 // ports lists the cluster's ports, or those of one machine.
