@@ -37,6 +37,13 @@ func keepsAllMachines(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 			return false
 		}
 	}
+	// Machines that are newer than the snapshot exist too, even before they have been taken back.
+	for _, u := range s.LastRestore().GetUnknown() {
+		name, index := state.SplitSlot(u.GetSlot())
+		if !u.GetDeleted() && name == pool.GetMetadata().GetName() && !state.Stays(pool, index) {
+			return false
+		}
+	}
 	return true
 }
 
