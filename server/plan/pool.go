@@ -91,14 +91,21 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 			r.describeUndo(newPool, undone, o, messages.forSlot(o.slot), c)
 		}
 		removed := !o.stays && o.machine != nil
-		// Omit a machine that an earlier request scaled away and that is already being removed.
-		if removed && (state.Stays(before, o.machine.GetSpec().GetIndex()) || !isBeingRemoved(o.machine)) {
+		switch {
+		// An earlier request has shown this removal, which has begun. Keep its consent, because the removal can still be interrupted.
+		case removed && !state.Stays(before, o.To.GetIndex()) && isBeingRemoved(o.machine):
+			r.permitLoss(loss.Remove, o)
+		case removed:
 			r.describeMachineDeletion(newPool, o.machine, messages.forSlot(o.slot), c)
 			r.permitLoss(loss.Remove, o)
 			membersChange = true
 			if !o.Adopted {
 				deleted++
 			}
+		// A pool that shrinks in steps repairs its members until their step comes.
+		case !o.stays && state.IsMember(newPool, o.To.GetIndex()):
+			messages.forSlot(o.slot)(&c.Warnings, "SLOTS may get a machine while the pool shrinks in steps, which is then deleted")
+			r.permitLoss(loss.Remove, o)
 		}
 		// A replacement that is already starting (the heir) is deleted if its slot is scaled away or it does not match the new spec.
 		replacement := snapshot.Machine(snapshot.Slot(o.slot).GetHeir())
