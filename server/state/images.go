@@ -64,8 +64,10 @@ func (s *Snapshot) PinnedImage(p *provisionrv1.Pool, selector *provisionrv1.Imag
 	var latest *provisionrv1.MachineStatus
 	for m := range s.MachinesOf(p.GetMetadata().GetName()) {
 		status := m.GetStatus()
-		// Skip the leftover records of a deleted pool that had the same name.
-		own := !m.GetMetadata().GetCreated().AsTime().Before(p.GetMetadata().GetCreated().AsTime())
+		// Skip the leftover records of a deleted pool that had the same name. A live machine is older than its pool if both were lost
+		// in a restore, and the pool was applied again.
+		own := status.GetPhase() != provisionrv1.Phase_PHASE_GONE ||
+			!m.GetMetadata().GetCreated().AsTime().Before(p.GetMetadata().GetCreated().AsTime())
 		later := latest == nil || status.GetLaunchedAt().AsTime().After(latest.GetLaunchedAt().AsTime())
 		if p == nil || !own || !later {
 			continue
