@@ -208,6 +208,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}
+	out.NeverGetsTarget = s.Cause == replace.Changed && p.Snapshot.PoolOf(m).GetMetadata().GetGeneration() != out.Wanted
 	// Settles means that a workflow run has finished with the machine, whose turn may end once it is healthy.
 	if w, ok := p.works[id]; ok && w.Settles {
 		// Check results from before the workflow step ended are stale.

@@ -150,7 +150,7 @@ func (s Slot) blamesGeneration() bool {
 	case silent:
 		return s.Turn != nil
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
-		return true // An agent that cannot run a generation reports the failure under the previous generation.
+		return !s.NeverGetsTarget // An agent that cannot run a generation reports the failure under the previous generation.
 	}
 	// Until the agent has applied the generation, which may take long, proofs describe a machine that is half changed.
 	return s.Failure.GetGeneration() == s.Wanted

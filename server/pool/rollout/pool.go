@@ -135,6 +135,8 @@ type Slot struct {
 	Busy bool
 	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
 	IgnoresTurns bool
+	// NeverGetsTarget is set if the machine stays on an older generation until it is replaced, for example because it lacks a disk.
+	NeverGetsTarget bool
 	// ReplacementBlocked is why a machine that is due for replacement must stay, or nil: either its deletion is not permitted, or its
 	// successor could not install its packages. The rollout then waits without a deadline.
 	ReplacementBlocked *provisionrv1.Failure
