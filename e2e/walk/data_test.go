@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // disk models a data disk. To detect lost data, each machine's service keeps writing a unique number, the stamp, to its disks, and
@@ -19,6 +21,9 @@ type disk struct {
 	stamp int
 	// staleWriter is a machine whose writes to this disk are ignored, because the slot has since continued on another disk.
 	staleWriter *machine
+	// initializedBy is the disk's only writer, if that machine found it empty and has never been ready. It has then had no name and no
+	// clients, so the disk still counts as empty.
+	initializedBy *machine
 }
 
 // incompleteCopy is the stamp of a disk whose copy is incomplete.
@@ -84,9 +89,19 @@ func (w *walk) write(m *machine) {
 		} else if v.lastWriter != m && v.lastDisk != nil {
 			w.count("seen", "data that reached the next machine")
 		}
+		if onlyWriter := d.stamp == 0 || d.initializedBy == m; onlyWriter && w.neverReady(m) {
+			d.initializedBy = m
+		} else {
+			d.initializedBy = nil
+		}
 		w.stamp++
 		d.stamp, v.stamp, v.lastDisk, v.lastWriter = w.stamp, w.stamp, d, m
 	}
+}
+
+func (w *walk) neverReady(m *machine) bool {
+	stored := w.Read().Machine(m.id)
+	return stored != nil && !state.Served(stored)
 }
 
 func (m *machine) hasMounted(d *disk) bool {
@@ -104,10 +119,10 @@ func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 	switch {
 	case d.stamp == incompleteCopy:
 		w.fail("a service starts on half a copy", found, m.slot, m.id, d, v.stamp, v.lastDisk)
-	case d.stamp != 0 && !v.mayBeOutdated:
-		w.fail("outdated data returns unannounced", found, m.slot, m.id, d, v.stamp, v.lastDisk)
-	case d.stamp != 0:
+	case d.stamp != 0 && v.mayBeOutdated:
 		w.count("seen", "named returns of outdated data")
+	case d.stamp != 0 && d.initializedBy == nil:
+		w.fail("outdated data returns unannounced", found, m.slot, m.id, d, v.stamp, v.lastDisk)
 	case !v.lastDisk.kept: // The data was deleted with its machine: see checkDeletion.
 	case !v.mayBeLost:
 		w.fail("a service starts empty unannounced", found, m.slot, m.id, d, v.stamp, v.lastDisk)

@@ -65,7 +65,10 @@ type machine struct {
 	secret     string
 	generation uint64
 	receipt    *raftlogv1.Receipt
-	// ahead means that it runs a later generation than a restored snapshot has. configAtRestore is what it had been told to run.
+	// reconfiguredSinceSave means that it has been told to run something else since the last snapshot was saved.
+	reconfiguredSinceSave bool
+	// ahead means that it has been reconfigured, and runs a later generation than a restored snapshot has. configAtRestore is what it had
+	// been told to run.
 	ahead           bool
 	configAtRestore string
 	// provesAgain means that its next report has all proofs.
@@ -221,10 +224,12 @@ func (w *walk) fetchDesiredState(m *machine) bool {
 	if w.needsReceipts {
 		m.receipt = must(w.notary.Issue(m.seen, m.id, m.receipt))
 	}
+	defer w.noteRestoredRollout(m)
 	before, order := m.desired, m.own.GetCopy()
 	if m.desired = compiled.Desired(); bytes.Equal(before.GetHash(), m.desired.Hash) {
 		return true
 	}
+	config := m.wantedConfig()
 	m.own, m.pool = &agentv1.MachineComponent{}, &agentv1.PoolComponent{}
 	for _, ref := range m.desired.Components {
 		if into := map[string]proto.Message{"machine": m.own, "pool": m.pool}[ref.Name]; into != nil {
@@ -235,6 +240,7 @@ func (w *walk) fetchDesiredState(m *machine) bool {
 	for _, ref := range m.pool.Secrets {
 		m.secret = string(m.seen.SecretAt(ref.Name, ref.Revision).GetCiphertext())
 	}
+	m.reconfiguredSinceSave = m.reconfiguredSinceSave || config != m.wantedConfig()
 	if !proto.Equal(order, m.own.Copy) {
 		m.copied, m.copying = nil, 0
 	}
@@ -243,7 +249,7 @@ func (w *walk) fetchDesiredState(m *machine) bool {
 
 // wantedConfig returns what the service is to run with, or "" if it is to be stopped.
 func (m *machine) wantedConfig() string {
-	if !slices.ContainsFunc(m.pool.Services, func(s *agentv1.Service) bool { return s.Name == "app.service" && s.Running }) {
+	if !slices.ContainsFunc(m.pool.GetServices(), func(s *agentv1.Service) bool { return s.Name == "app.service" && s.Running }) {
 		return ""
 	}
 	file := m.pool.Files[slices.IndexFunc(m.pool.Files, func(f *agentv1.File) bool { return f.Path == "/etc/app.conf" })]

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 func (w *walk) protect(name string) error { return w.apply(name, "safety.protect: true") }
@@ -39,10 +40,19 @@ func (w *walk) checkProtection() {
 			w.fail("a protected pool is deleted", "%s", name)
 		case !stored.Spec.GetSafety().GetProtect():
 			w.fail("a protection is lifted unannounced", "%s", name)
-		case size < p.protectedSize:
+		case size < p.protectedSize && !w.onlyDropsEmptySlots(stored):
 			w.fail("a protected pool shrinks", "%s: from %d to %d", name, p.protectedSize, size)
 		default:
 			p.protectedSize = size
 		}
 	}
+}
+
+// onlyDropsEmptySlots reports whether a restored pool still has a slot for each of its machines. Protection then lets the operator repeat
+// a shrink that the restore has lost.
+func (w *walk) onlyDropsEmptySlots(stored *provisionrv1.Pool) bool {
+	return w.Read().Recovering() && !slices.ContainsFunc(w.machinesOf(stored.Metadata.Name), func(m *machine) bool {
+		_, index := state.SplitSlot(m.slot)
+		return !m.mayBeDeleted && !state.Stays(stored, index)
+	})
 }

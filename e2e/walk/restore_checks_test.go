@@ -26,6 +26,14 @@ func (w *walk) checkLaunch(m *machine) {
 	}
 }
 
+// noteRestoredRollout is called when m has received a desired state. If m already runs what the restored rollout has yet to change, it is
+// not ahead of the snapshot, and that rollout may go on.
+func (w *walk) noteRestoredRollout(m *machine) {
+	if m.ahead && m.wantedConfig() == m.configAtRestore {
+		m.ahead = m.desired.PoolGeneration >= w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration()
+	}
+}
+
 // checkReconfiguration is called when m's service restarts or stops. It fails the test if a restore has reverted m to an older
 // configuration without the operator's consent.
 func (w *walk) checkReconfiguration(m *machine, before string) {

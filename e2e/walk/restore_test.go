@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/restored"
 )
 
 // snapshot is a saved state, with what the operator knew of the pools at the time.
@@ -46,6 +47,9 @@ func (w *walk) saveState(string) error {
 	w.saved = &snapshot{w.Read(), map[string]pool{}}
 	for name, p := range w.pools {
 		w.saved.pools[name] = *p
+	}
+	for _, m := range w.machines {
+		m.reconfiguredSinceSave = false
 	}
 	return nil
 }
@@ -104,7 +108,7 @@ func (w *walk) rewindExpectations() {
 			p.deletionsAnnounced || then.deletionsAnnounced, p.mayHalt || then.mayHalt, p.maySkipDrain || then.maySkipDrain
 	}
 	for _, m := range w.machines {
-		m.ahead = m.serves() && m.generation > w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration()
+		m.ahead = m.serves() && m.reconfiguredSinceSave && m.generation > w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration()
 		if m.provesAgain = true; m.ahead {
 			m.configAtRestore = m.wantedConfig()
 		}
@@ -138,10 +142,14 @@ func (w *walk) resumeCluster(string) error {
 	if err != nil {
 		return err
 	}
+	differences := shown.Recovery.GetDifferences()
+	if shown.Recovery == nil { // The cluster has resumed before, and the command shows the machines that have connected since.
+		differences, _ = restored.Differences(w.Read())
+	}
 	if _, err := w.ResumeCluster(w.ctx, &provisionrv1.ResumeClusterRequest{Fingerprint: shown.Fingerprint}); err != nil {
 		return err
 	}
-	for _, d := range shown.Recovery.GetDifferences() {
+	for _, d := range differences {
 		w.log("  %s %s: %s; %s", d.Kind, d.Name, d.Message, d.OnResume)
 		if strings.Contains(d.OnResume, "until you approve its loss") {
 			w.slot(d.Name).needsApproval = true

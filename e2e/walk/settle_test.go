@@ -120,9 +120,10 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	if w.approveAfterRestore(commands) {
 		return
 	}
-	if e := correction(rollout); e != "" && tried[e] < 2 {
+	// A correction can be refused while another machine still moves, so it gets further tries once the rollout has halted.
+	if e := correction(rollout); e != "" && tried[e+" while "+rollout.State] < 2 {
 		w.count("waits", rollout.State+" until a corrected apply")
-		tried[e]++
+		tried[e+" while "+rollout.State]++
 		w.step("apply " + p.name + " " + e)
 		return
 	}
@@ -227,6 +228,9 @@ func (w *walk) checkHaltReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	}
 	if !p.mayHalt {
 		w.fail("a rollout halts without cause", "%s", rollout.Reason)
+	}
+	if s := w.Read(); s.Recovering() || time.Since(s.Cluster().GetLastRecovery().GetEnded().AsTime()) < time.Minute {
+		return // A restored cluster resumes no rollout until it has resumed itself.
 	}
 	// The halt may remain after a second fault in the same slot, because the servers may then suspect the change itself.
 	slot, kind := rollout.Failure.GetSlot(), rollout.Failure.GetFailure().GetKind()
