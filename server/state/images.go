@@ -49,7 +49,7 @@ func StoredImage(p *provisionrv1.Pool, selector *provisionrv1.ImageSelector) int
 }
 
 // PinnedImage returns the image that a pool's new machines get for a selector, or nil. If none is stored, as after an upgrade, it
-// returns the image of the most recently launched machine that has been in service.
+// returns the image of the most recently launched machine that has been in service. Baked images do not count, because they get deleted.
 func (s *Snapshot) PinnedImage(p *provisionrv1.Pool, selector *provisionrv1.ImageSelector) *provisionrv1.PinnedImage {
 	if selector == nil {
 		return nil
@@ -69,7 +69,7 @@ func (s *Snapshot) PinnedImage(p *provisionrv1.Pool, selector *provisionrv1.Imag
 		own := status.GetPhase() != provisionrv1.Phase_PHASE_GONE ||
 			!m.GetMetadata().GetCreated().AsTime().Before(p.GetMetadata().GetCreated().AsTime())
 		later := latest == nil || status.GetLaunchedAt().AsTime().After(latest.GetLaunchedAt().AsTime())
-		if p == nil || !own || !later {
+		if p == nil || !own || !later || status.GetLaunch().GetBakedFrom() != "" {
 			continue
 		}
 		if Served(m) && proto.Equal(s.SelectorOf(m.GetSpec().GetProvider(), m.GetSpec()), selector) {

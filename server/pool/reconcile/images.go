@@ -66,17 +66,17 @@ func (t *term) watchImages(ctx context.Context, name string) {
 }
 
 // checkImage records whether a newer image than the pinned one matches the pool's spec. It also stores the pin of a pool that predates
-// pinning.
+// pinning or has lost its pin in a restore. A pool with only baked machines gets the newest image, because they do not show their base.
 func (c executor) checkImage(ctx context.Context, name, providerName string) error {
 	s := c.Store.Read()
 	pool := state.At(s.Pool(name), providerName)
 	selector := s.SelectorOf(providerName, pool.GetSpec())
 	pinned := s.PinnedImage(pool, selector)
-	if pinned == nil {
+	if selector == nil || pinned == nil && !hasBakedMachine(s, name, providerName) {
 		return nil
 	}
 	pin := &raftlogv1.PinImage{Pool: name, Image: pinned, Replaces: pinned.GetId()}
-	if state.StoredImage(pool, selector) < 0 {
+	if pinned != nil && state.StoredImage(pool, selector) < 0 {
 		if err := c.pin(ctx, pin); err != nil {
 			return err
 		}
@@ -91,10 +91,22 @@ func (c executor) checkImage(ctx context.Context, name, providerName string) err
 	if err != nil {
 		return err
 	}
-	if pin.Image = state.WithNewest(pinned, state.ImageOf(selector, offer.GetChoices()...)); proto.Equal(pin.Image, pinned) {
+	if pin.Image = state.ImageOf(selector, offer.GetChoices()...); pinned != nil {
+		pin.Image = state.WithNewest(pinned, pin.Image)
+	}
+	if proto.Equal(pin.Image, pinned) {
 		return nil
 	}
 	return c.pin(ctx, pin)
+}
+
+func hasBakedMachine(s *state.Snapshot, pool, providerName string) bool {
+	for m := range s.MachinesOf(pool) {
+		if m.GetSpec().GetProvider() == providerName && m.GetStatus().GetLaunch().GetBakedFrom() != "" {
+			return true
+		}
+	}
+	return false
 }
 
 // bakedOffer returns the offer for launching m from its pool's baked image, which has the packages preinstalled, and the ID of the
