@@ -13,6 +13,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
@@ -141,6 +142,13 @@ func (a *applier) returningMachine(r *raftlogv1.Receipt) *provisionrv1.Machine {
 	status.SessionSeen, status.Comparison = true, &provisionrv1.Comparison{}
 	if state.Served(m) {
 		status.Phase, status.ProvenGeneration, status.ProvenAt = provisionrv1.Phase_PHASE_READY, state.Wanted(pool, nil), a.now
+		fits := func(p *provisionrv1.Pool) bool {
+			return replace.Decide(&a.Snapshot, replace.Slot{Pool: p, Index: m.Spec.GetIndex(), Old: m}).Differs == ""
+		}
+		// The restored rollout had reached this slot. Otherwise the machine would be due for replacement by one of the earlier kind.
+		if fits(pool) && !fits(a.PoolAt(pool, state.Wanted(pool, nil))) {
+			status.Release = pool.GetMetadata().GetGeneration()
+		}
 	}
 	if r.GetHolder() {
 		status.Standby = nil // It may have stopped its services for a move that the restore has lost.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -101,6 +103,7 @@ func pendingDeletions(s *state.Snapshot) (all []*difference) {
 	restoredAt := time.Unix(0, s.RestoreID())
 	for m := range s.Machines() {
 		pool := s.Pool(m.GetSpec().GetPool())
+		m = onceReady(s, pool, m)
 		if pool == nil || !state.Served(m) || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 			continue
 		}
@@ -123,4 +126,17 @@ func pendingDeletions(s *state.Snapshot) (all []*difference) {
 		all = append(all, d)
 	}
 	return all
+}
+
+// onceReady returns a slot's starting machine of the newest generation as it will be when it is ready, and any other machine unchanged.
+// A machine that was taken back is compared with its pool only then.
+func onceReady(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.Machine {
+	starts := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(m)
+	isHolder := s.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
+	if !starts || !isHolder || m.GetSpec().GetPoolGeneration() != pool.GetMetadata().GetGeneration() {
+		return m
+	}
+	m = proto.CloneOf(m)
+	m.Status.ProvenGeneration = state.Wanted(pool, m)
+	return m
 }
