@@ -197,6 +197,8 @@ func machineInRollout(snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolv
 		if detail := cmp.Or(poolview.LastBackupHint(snapshot, m), snapshot.DrainHint(m), message, s.GetReason()); detail != "" {
 			out.Reason += ": " + detail
 		}
+	case slot.Ahead:
+		out.State, out.Reason, out.Since = machineWaiting, state.AheadWait, nil
 	case interrupts != "":
 		out.State, out.Reason, out.Since = machineWaiting, interrupts, nil
 	// No wave has reached this machine yet.
@@ -351,6 +353,9 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		e.setState(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
 		e.Next = "the rollout continues when the hold ends"
 		e.Remedies = append(e.Remedies, findings.HoldRemedy(e.held.Name, e.held.Hold))
+	case waiter.GetReason() == state.AheadWait:
+		e.setState(RolloutWaiting, waiter.GetMachine()+": "+waiter.GetReason(), nil)
+		e.Next = "nothing until you act"
 	case wait != nil:
 		e.explainWait(RolloutWaiting, wait)
 	case findings.Audits(waiter.GetFailure()):

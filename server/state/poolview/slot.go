@@ -56,7 +56,9 @@ type Slot struct {
 	OnGeneration bool
 	// Unapplied says why the machine has left a change unapplied, or is empty: see [findings.Unapplied].
 	Unapplied string
-	// UpToDate is set if the machine is on the current generation and has left no change unapplied since.
+	// Ahead is set if the machine keeps a configuration that a restored snapshot lacks: see [state.Snapshot.Ahead].
+	Ahead bool
+	// UpToDate is set if the machine is on the current generation, has left no change unapplied since, and is not ahead.
 	UpToDate bool
 
 	// Turn is the machine's permission to interrupt its service, or nil.
@@ -112,7 +114,8 @@ func slotWith(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot, 
 	provedCurrent := out.Ready && out.Proven == p.GetMetadata().GetGeneration()
 	out.OnGeneration = provedCurrent && !awaitsMove(p, m) && out.Unbalanced == nil
 	out.Unapplied = findings.Unapplied(status.GetAgent(), out.Hold)
-	out.UpToDate = out.OnGeneration && out.Unapplied == ""
+	out.Ahead = s.Ahead(m)
+	out.UpToDate = out.OnGeneration && out.Unapplied == "" && !out.Ahead
 	comingUp := !out.Ready && !out.Down
 	out.Replacing = out.Leaving || (comingUp && hadEarlierMachine(s, slot))
 	return out

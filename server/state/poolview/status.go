@@ -217,6 +217,9 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 		c.down = slot.Name + ": " + status.GetReason() + findings.Countdown(slot.Failure)
 	// The cases below explain why a ready member of the pool is out of date, so skip all other slots.
 	case !slot.Ready || !slot.Member || slot.UpToDate:
+	case slot.Ahead:
+		c.deferred++
+		c.delay = cmp.Or(c.delay, slot.Name+": "+state.AheadWait)
 	// The rollout has not reached this machine yet.
 	case slot.Wanted != generation:
 		c.deferred++
