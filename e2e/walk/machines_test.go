@@ -186,7 +186,9 @@ func (w *walk) runAgent(m *machine) {
 	}
 	before := m.config
 	if m.converge(); before != "" && m.config != before {
-		w.checkDrained(m, "stops its service")
+		if before != badConfig { // A crashed service has no requests to finish.
+			w.checkDrained(m, "stops its service")
+		}
 		w.checkReconfiguration(m, before)
 	}
 	if before != "" && m.config != "" && m.config != before {

@@ -19,7 +19,7 @@ func (w *walk) recordProtection(p *pool, c *provisionrv1.Change) {
 	stored := w.Read().Pool(p.name).GetSpec()
 	lifts := slices.ContainsFunc(c.Losses, func(line string) bool { return strings.HasPrefix(line, "safety.protect is lifted") })
 	switch {
-	case lifts && stored.GetSize() < p.protectedSize && slices.ContainsFunc(c.Fields, isSize):
+	case lifts && stored.GetSize() < p.protectedSize && slices.ContainsFunc(c.Fields, isSize) && !w.onlyDropsEmptySlots(w.Read().Pool(p.name)):
 		w.fail("one change lifts a protection and shrinks", "%s: %q", p.name, c.Losses)
 	case lifts:
 		p.protected = false

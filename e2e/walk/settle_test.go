@@ -127,11 +127,11 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 		w.step("apply " + p.name + " " + e)
 		return
 	}
-	// If the rollout halts repeatedly, prefer undoing it to resuming again.
+	// At every third halt, undo the rollout instead of resuming it. The undo may be refused, for example during a move.
 	retried := fmt.Sprint("halts of ", p.name, " at ", rollout.GetGeneration())
 	order := []string{"machine release", "rollout resume", "delete disk"}
 	if rollout.GetState() == "halted" {
-		if tried[retried]++; tried[retried] > 2 {
+		if tried[retried]++; tried[retried]%3 == 0 {
 			order = []string{"machine release", "delete disk", "rollout undo", "rollout resume"}
 		}
 	}
