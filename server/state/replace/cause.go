@@ -29,9 +29,11 @@ const (
 // pool, it sets Growths (the disks to enlarge in place) instead.
 func (d *decision) decideCause() {
 	// A machine that was readopted after a restore of the cluster was created for a generation that the restore lost, so it must be
-	// compared even if its generation number matches. RestoreID is the time of the restore.
-	mayBeReadopted := d.s.RestoreID() != 0 && state.Served(d.Old) && d.Old.GetMetadata().GetCreated().AsTime().UnixNano() < d.s.RestoreID()
-	if mayBeReadopted || d.Old.GetSpec().GetPoolGeneration() != d.Pool.GetMetadata().GetGeneration() {
+	// compared even if its generation number matches. RestoreID is the time of the restore. The same holds for its successor, if that was
+	// launched with its spec at another provider to recover its data.
+	mayHaveLostSpec := d.s.RestoreID() != 0 && state.Served(d.Old) &&
+		(d.Old.GetMetadata().GetCreated().AsTime().UnixNano() < d.s.RestoreID() || d.s.Misplaced(d.Pool, d.Old) != "")
+	if mayHaveLostSpec || d.Old.GetSpec().GetPoolGeneration() != d.Pool.GetMetadata().GetGeneration() {
 		d.compareWithPool()
 	}
 	end, hasLifetime := state.EndOfLife(d.newest, d.Old)
