@@ -246,7 +246,11 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 		d.Block = d.unlistedBlock(disk)
 	// The source machine has the disk mounted at a different path.
 	default:
-		d.Block = d.remountedBlock(Disk{Number: disk.Number, Path: cmp.Or(source, disk.Path), Label: disk.Label}, entry.GetPath())
+		onSource := disk
+		if d.s.FeatureLevel() >= state.LevelLosses { // Refusals are stored, so servers of different releases must word them alike.
+			onSource.Path = cmp.Or(source, disk.Path)
+		}
+		d.Block = d.remountedBlock(onSource, entry.GetPath())
 	}
 	return disk
 }
