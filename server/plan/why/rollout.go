@@ -353,7 +353,7 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		e.setState(RolloutWaiting, e.held.Name+" is "+findings.Held(e.held.Hold), e.held.Hold.GetSince())
 		e.Next = "the rollout continues when the hold ends"
 		e.Remedies = append(e.Remedies, findings.HoldRemedy(e.held.Name, e.held.Hold))
-	case waiter.GetReason() == state.AheadWait:
+	case e.snapshot.Ahead(e.snapshot.Machine(waiter.GetId())):
 		e.setState(RolloutWaiting, waiter.GetMachine()+": "+waiter.GetReason(), nil)
 		e.Next = "nothing until you act"
 	case wait != nil:
