@@ -30,7 +30,11 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 		return provider.InGroup(record) && !provider.InGroup(recordOfSameGroup(before, record))
 	}
 	if poolview.Withdrawn(m) && slices.ContainsFunc(c.GetMemberships(), joins) {
-		return errs.New(errs.Conflict, "machine %s does not join a load balancer now", slot)
+		if a.Compared(m) || poolview.WithdrawnApartFromTurn(m) {
+			return errs.New(errs.Conflict, "machine %s does not join a load balancer now", slot)
+		}
+		// The turn is from a restored snapshot, and the machine has returned since. It must leave again before another interruption.
+		m.Status.Turn.Stage = provisionrv1.Turn_STAGE_RETURNING
 	}
 	m.Status.LoadBalancers = proto.CloneOf(c).GetMemberships()
 	a.Put(m)

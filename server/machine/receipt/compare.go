@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/restored"
@@ -70,17 +71,25 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 // lostMemberships returns a command that records the load balancers that a machine has joined since the snapshot, so that it is drained
 // from them before it is interrupted. It returns nil if there are none.
 func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Receipt) *raftlogv1.RecordMemberships {
-	recorded := m.GetStatus().GetLoadBalancers()
-	lost := slices.DeleteFunc(slices.Clone(r.GetMachine().GetStatus().GetLoadBalancers()), func(shown *provisionrv1.Membership) bool {
-		return slices.ContainsFunc(recorded, func(known *provisionrv1.Membership) bool {
-			return spec.GroupName(known.GetGroup()) == spec.GroupName(shown.GetGroup())
-		})
-	})
-	// Memberships are recovered only before the machine's first comparison, and not if it has been withdrawn from service.
-	if len(lost) == 0 || s.Compared(m) || poolview.Withdrawn(m) {
+	if s.Compared(m) || !restored.Newer(s, r) || poolview.WithdrawnApartFromTurn(m) {
 		return nil
 	}
-	return &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName(), Memberships: slices.Concat(recorded, lost)}
+	memberships, lost := slices.Clone(m.GetStatus().GetLoadBalancers()), false
+	for _, shown := range r.GetMachine().GetStatus().GetLoadBalancers() {
+		i := slices.IndexFunc(memberships, func(known *provisionrv1.Membership) bool {
+			return spec.GroupName(known.GetGroup()) == spec.GroupName(shown.GetGroup())
+		})
+		switch {
+		case i < 0:
+			memberships, lost = append(memberships, shown), true
+		case provider.InGroup(shown) && !provider.InGroup(memberships[i]):
+			memberships[i], lost = shown, true
+		}
+	}
+	if !lost {
+		return nil
+	}
+	return &raftlogv1.RecordMemberships{Id: m.GetMetadata().GetName(), Memberships: memberships}
 }
 
 // differences returns the sorted names of the parts of m's configuration that the desired state from c might roll back.

@@ -130,11 +130,14 @@ func healthyInAllGroups(s *state.Snapshot, m *provisionrv1.Machine) bool {
 
 // Withdrawn reports whether a machine may not join a load balancer, because it is being interrupted or removed.
 func Withdrawn(m *provisionrv1.Machine) bool {
-	status := m.GetStatus()
 	// A machine that has a turn stays out of its load balancers until the turn reaches the stage in which it rejoins them.
-	if turn := status.GetTurn(); turn != nil && turn.GetStage() != provisionrv1.Turn_STAGE_RETURNING {
-		return true
-	}
+	turn := m.GetStatus().GetTurn()
+	return (turn != nil && turn.GetStage() != provisionrv1.Turn_STAGE_RETURNING) || WithdrawnApartFromTurn(m)
+}
+
+// WithdrawnApartFromTurn reports whether a machine would be [Withdrawn] even if it had no turn.
+func WithdrawnApartFromTurn(m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
 	return status.GetPhase() >= draining || status.GetReboot() != nil || status.GetStandby() != nil || status.GetQuarantined() != ""
 }
 
