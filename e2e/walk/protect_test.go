@@ -53,6 +53,8 @@ func (w *walk) checkProtection() {
 func (w *walk) onlyDropsEmptySlots(stored *provisionrv1.Pool) bool {
 	return w.Read().Recovering() && !slices.ContainsFunc(w.machinesOf(stored.Metadata.Name), func(m *machine) bool {
 		_, index := state.SplitSlot(m.slot)
-		return !m.mayBeDeleted && !state.Stays(stored, index)
+		// An instance that had not joined before the restore never returns to its pool, so a shrink does not affect it.
+		belongs := m.receipt != nil || w.Read().Machine(m.id) != nil
+		return belongs && !m.mayBeDeleted && !state.Stays(stored, index)
 	})
 }
