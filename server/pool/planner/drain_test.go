@@ -56,6 +56,8 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 		})
 		return s
 	}
+	resumed := newTurnScene(0, command)
+	resumed.tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelLosses, LastRecovery: &provisionrv1.Recovery{Ended: timestamppb.New(now)}})
 	const drains = provisionrv1.Phase_PHASE_DRAINING
 	// The pool has size 0, so web-1 must go. want is the planned actions: "leave" runs beforeLeaving, and "survey" asks workers whether
 	// they are busy.
@@ -77,6 +79,7 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 		"workflow timed out":  {withWorkflow("failed", 6*time.Minute).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 		"runs its command":    {newTurnScene(0, command).machine(1, drains, draining(time.Minute)), []string{"leave m-web-1"}},
 		"command is over":     {withBeforeLeavingEnded(newTurnScene(0, command), now).machine(1, drains, draining(time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
+		"restored in a drain": {resumed.machine(1, drains, draining(6*time.Minute)), []string{"leave m-web-1"}},
 		"command never ends":  {newTurnScene(0, command).machine(1, drains, draining(6*time.Minute)), []string{"move m-web-1 to terminating: the pool was scaled to 0"}},
 	} {
 		t.Run(name, func(t *testing.T) {

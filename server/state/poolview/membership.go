@@ -1,7 +1,6 @@
 package poolview
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -182,7 +181,12 @@ func LeaveLimit(m *provisionrv1.Machine) time.Duration {
 
 // DrainedAt returns when a machine that was withdrawn at the time since finished leaving all its load balancers. For a group that it
 // has not left yet, the drain deadline is used instead.
+//
+// No drain advances while a restored cluster waits, so the deadlines of a drain, and of what follows it, start again when it resumes.
 func DrainedAt(s *state.Snapshot, m *provisionrv1.Machine, since time.Time) (at time.Time) {
+	if resumed := s.Cluster().GetLastRecovery().GetEnded(); resumed != nil && resumed.AsTime().After(since) {
+		since, at = resumed.AsTime(), resumed.AsTime()
+	}
 	for _, record := range m.GetStatus().GetLoadBalancers() {
 		left := record.GetSince().AsTime()
 		if !Drained(record) {
@@ -204,7 +208,9 @@ func drainDeadline(s *state.Snapshot, m *provisionrv1.Machine, record *provision
 	if record.GetState() == drainingOut { // A drain that began late gets its whole time.
 		return record.GetSince().AsTime().Add(DrainLimit(m))
 	}
-	since = cmp.Or(overlapsUntil(s, m), since)
+	if until := overlapsUntil(s, m); until.After(since) {
+		since = until
+	}
 	// The calls to the load balancer are failing, so allow no extra time for the drain to start.
 	if record.GetError() != "" {
 		return since.Add(DrainLimit(m))
