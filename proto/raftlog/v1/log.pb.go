@@ -2517,9 +2517,11 @@ type HandOver struct {
 	Heir   string `protobuf:"bytes,3,opt,name=heir,proto3" json:"heir,omitempty"`
 	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Reject the command if the pool's safety limits do not allow a working machine to be replaced.
-	InTurn        bool `protobuf:"varint,10,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	InTurn bool `protobuf:"varint,10,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`
+	// If set, the command fails unless this is still the pool's newest generation. A later change may have cancelled the replacement.
+	PoolGeneration uint64 `protobuf:"varint,11,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *HandOver) Reset() {
@@ -2585,6 +2587,13 @@ func (x *HandOver) GetInTurn() bool {
 		return x.InTurn
 	}
 	return false
+}
+
+func (x *HandOver) GetPoolGeneration() uint64 {
+	if x != nil {
+		return x.PoolGeneration
+	}
+	return 0
 }
 
 // AbortCopy returns a machine that has stopped its services for the final pass of a copy to service, and halts the rollout.
@@ -8219,14 +8228,15 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\rR\x05index\x12'\n" +
 	"\x0fpool_generation\x18\x04 \x01(\x04R\x0epoolGeneration\x12\x12\n" +
-	"\x04heir\x18\x05 \x01(\bR\x04heir\"\x81\x01\n" +
+	"\x04heir\x18\x05 \x01(\bR\x04heir\"\xb0\x01\n" +
 	"\bHandOver\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04heir\x18\x03 \x01(\tR\x04heir\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1d\n" +
 	"\ain_turn\x18\n" +
-	" \x01(\bB\x04\xb0\xed\x18\x06R\x06inTurn\"3\n" +
+	" \x01(\bB\x04\xb0\xed\x18\x06R\x06inTurn\x12-\n" +
+	"\x0fpool_generation\x18\v \x01(\x04B\x04\xb0\xed\x18\bR\x0epoolGeneration\"3\n" +
 	"\tAbortCopy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\">\n" +

@@ -27,6 +27,9 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 		return errs.New(errs.Conflict, "slot %s is not held by machine %s with machine %s as its replacement",
 			name, clip(c.GetHolder(), maxName), clip(c.GetHeir(), maxName))
 	}
+	if decidedFor := c.GetPoolGeneration(); decidedFor != 0 && decidedFor != a.Pool(slot.GetPool()).GetMetadata().GetGeneration() {
+		return errs.New(errs.Conflict, "%s is not handed over: its pool has changed since that was decided", name)
+	}
 	holder, err := a.editMachine(c.GetHolder())
 	if err != nil {
 		return err

@@ -127,7 +127,7 @@ func (s *slot) moveTurn() rollout.Want {
 // beginMove starts the turn of a holder that awaits a replacement.
 func (p *planner) beginMove(s *slot, step rollout.Step) {
 	if step.Kind == rollout.HandOver {
-		a := handOverAction(s, step.Reason)
+		a := p.handOverAction(s, step.Reason)
 		a.InTurn = true
 		p.add(a)
 		return

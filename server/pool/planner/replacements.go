@@ -84,14 +84,18 @@ func (s *slot) keepsName() bool {
 }
 
 // handOver plans that the replacement of a slot becomes its holder.
-func (p *planner) handOver(s *slot, reason string) { p.add(handOverAction(s, reason)) }
+func (p *planner) handOver(s *slot, reason string) { p.add(p.handOverAction(s, reason)) }
 
-func handOverAction(s *slot, reason string) Action {
+func (p *planner) handOverAction(s *slot, reason string) Action {
 	spec := s.holder.GetSpec()
-	return Action{
+	a := Action{
 		Op: HandOver, Pool: spec.GetPool(), Index: spec.GetIndex(), Machine: s.holder.GetMetadata().GetName(),
 		Replacement: s.replacement.GetMetadata().GetName(), Reason: reason,
 	}
+	if p.Snapshot.FeatureLevel() >= state.LevelLosses {
+		a.Generation = p.Snapshot.Pool(a.Pool).GetMetadata().GetGeneration()
+	}
+	return a
 }
 
 // planReplacement plans the next step of a replacement: a new machine that starts while the slot's current machine, the holder, still

@@ -110,6 +110,7 @@ func (c executor) command(a planner.Action) (*raftlogv1.Command, error) {
 	case planner.HandOver:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: &raftlogv1.HandOver{
 			Slot: fmt.Sprintf("%s-%d", a.Pool, a.Index), Holder: a.Machine, Heir: a.Replacement, Reason: a.Reason, InTurn: a.InTurn,
+			PoolGeneration: a.Generation,
 		}}}, nil
 	case planner.AbortCopy:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_AbortCopy{AbortCopy: &raftlogv1.AbortCopy{Id: a.Machine, Reason: a.Reason}}}, nil
