@@ -150,7 +150,7 @@ func (ps *poolState) generationOf(p *planner, index uint32) uint64 {
 	switch {
 	// The newest generation is already released to the whole pool.
 	case r.Settled == r.Generation:
-	// The settled generation would start the slot without its data, or put the data where the newest cannot use it.
+	// The settled generation would start the slot without its current data, or put the data where the newest cannot use it.
 	case replace.NeedsNewest(p.Snapshot, ps.poolAt(p, r.Generation), ps.poolAt(p, r.Settled), index):
 		return r.Generation
 	// The newest generation has failed, so it must not spread.

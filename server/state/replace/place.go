@@ -108,13 +108,17 @@ func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provi
 
 // NeedsNewest reports whether an empty slot must get its pool's newest generation immediately, even if the rollout is paused or halted.
 // New machines normally get the settled generation, the latest that was released to the whole pool. The exception applies if the slot
-// would then start without data that the pool keeps, or would put its data where the newest generation cannot use it.
+// would then start with outdated data, or without data that the pool keeps, or would put its data where the newest generation cannot
+// use it.
 func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index uint32) bool {
+	withNewest := Decide(s, Slot{Pool: newest, Index: index})
+	withSettled := Decide(s, Slot{Pool: settled, Index: index})
+	if len(withNewest.With(Returns)) < len(withSettled.With(Returns)) {
+		return true
+	}
 	if !keepsAny(newest.GetSpec().GetHardware()) {
 		return false
 	}
-	withNewest := Decide(s, Slot{Pool: newest, Index: index})
-	withSettled := Decide(s, Slot{Pool: settled, Index: index})
 	settledMachine := predictedMachine(withSettled.To, withSettled.Set, withSettled.To.GetPoolGeneration())
 	laterUpgrade := Decide(s, Slot{Pool: newest, Index: index, Old: settledMachine})
 
@@ -151,6 +155,9 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	if holder == nil && NeedsNewest(s, pool, s.PoolAt(pool, state.Wanted(pool, nil)), index) {
 		return nil
 	}
+	if holder != nil && !state.Stays(pool, index) {
+		return ReplacementIfLost(s, pool, index) // The slot is being scaled away, and is empty by the time that scaling adds it again.
+	}
 	next := Successor(s, pool, index)
 	if made := holder.GetSpec(); next == nil && keepsAny(made.GetHardware()) && holder.GetStatus().GetLaunch() == nil {
 		return predictedMachine(made, By(s, holder).Set, state.Wanted(pool, holder)) // It will get its disks regardless of the rollout.
@@ -184,6 +191,17 @@ func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provis
 		return nil
 	}
 	return predictedMachine(r.To, r.Set, generation)
+}
+
+// WithReturnedDisks predicts a slot's starting machine as it will be once it serves, if it takes up kept disks that the slot had given
+// up, for example when their provider was declared lost. Otherwise it returns nil.
+func WithReturnedDisks(s *state.Snapshot, pool *provisionrv1.Pool, slot *provisionrv1.Slot) *provisionrv1.Machine {
+	holder, home := s.Machine(slot.GetHolder()), Data(s, slot.GetMetadata().GetName())
+	made := holder.GetSpec()
+	if !home.GetReleased() || home.GetPoolUid() != pool.GetMetadata().GetUid() || home.GetProvider() != made.GetProvider() {
+		return nil
+	}
+	return predictedMachine(made, home.GetSet(), state.Wanted(pool, holder))
 }
 
 // predictedMachine returns a hypothetical machine as it will be once it serves. It is recognised by its lack of metadata.
