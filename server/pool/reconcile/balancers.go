@@ -43,12 +43,17 @@ func (t *term) balance(ctx context.Context) {
 			}
 		})
 	}
-	// Machines may still have to leave groups that their pool does not name any more.
-	for m := range t.Store.Read().Machines() {
-		if len(m.GetStatus().GetLoadBalancers()) > 0 {
-			start(m.GetSpec().GetPool())
+	// Machines may still have to leave groups that their pool does not name any more. After a restore, such a membership becomes known
+	// only when the machine's agent connects.
+	startForMembers := func() {
+		for m := range t.Store.Read().Machines() {
+			if len(m.GetStatus().GetLoadBalancers()) > 0 {
+				start(m.GetSpec().GetPool())
+			}
 		}
 	}
+	startForMembers()
+	again := time.Tick(balanceResting)
 	for ctx.Err() == nil {
 		changed := t.Store.Watch(state.TablePools)
 		for p := range t.Store.Read().Pools() {
@@ -59,6 +64,8 @@ func (t *term) balance(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-changed:
+		case <-again:
+			startForMembers()
 		case pool := <-ended:
 			delete(running, pool)
 		}
