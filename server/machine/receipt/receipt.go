@@ -17,6 +17,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
@@ -49,7 +50,7 @@ func (n *Notary) Issue(s *state.Snapshot, id string, last *raftlogv1.Receipt) (*
 	m := s.Machine(id)
 	r := &raftlogv1.Receipt{
 		Restore: s.RestoreID(), Index: last.GetIndex(), Machine: durableFields(m), Configuration: configuration,
-		Holder: s.Slot(m.GetSpec().GetSlot()).GetHolder() == id, Disks: s.DiskHome(m.GetSpec().GetSlot()),
+		Holder: s.Slot(m.GetSpec().GetSlot()).GetHolder() == id, Disks: replace.Data(s, m.GetSpec().GetSlot()),
 	}
 	// In a rollout the digests differ, and they are much quicker to compare than the record.
 	if maps.EqualFunc(configuration, last.GetConfiguration(), bytes.Equal) && proto.Equal(r, last) {

@@ -76,7 +76,25 @@ func Obstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
 	case pool.GetMetadata().GetDeleted() != nil:
 		return fmt.Sprintf("pool %s is being deleted", machineSpec.GetPool())
 	}
-	return cmp.Or(slotObstacle(s, r), addressObstacle(s, r))
+	return cmp.Or(slotObstacle(s, r), addressObstacle(s, r), diskObstacle(s, r))
+}
+
+// diskObstacle returns how a pool that was created again after the restore contradicts the kept disks of the receipt, or "". That
+// manifest was accepted without knowledge of the disks, and taking the machine back would record its file systems on the wrong ones.
+func diskObstacle(s *state.Snapshot, r *raftlogv1.Receipt) string {
+	pool := s.Pool(r.GetMachine().GetSpec().GetPool())
+	if pool.GetMetadata().GetCreated().AsTime().UnixNano() < s.RestoreID() || s.Misplaced(pool, r.GetMachine()) != "" {
+		return ""
+	}
+	for _, disk := range r.GetDisks().GetDisks() {
+		for _, f := range pool.GetSpec().GetFilesystems() {
+			if !disk.GetLeft() && f.GetPath() == disk.GetPath() && f.GetDisk() != 0 && f.GetDisk() != disk.GetNumber() {
+				return fmt.Sprintf("its %s is on kept disk %d, and the pool would mount disk %d there, so apply the manifest that it had",
+					disk.GetPath(), disk.GetNumber(), f.GetDisk())
+			}
+		}
+	}
+	return ""
 }
 
 // slotObstacle returns why another machine has a better claim to the slot, or "". A slot's holder is its current machine, and its heir
