@@ -148,6 +148,17 @@ func (r *Plan) describeRepairDuringRollout(pool *provisionrv1.Pool, o outcome, s
 	}
 }
 
+// describeUnknownInstances reports that a slot gets a new machine although an instance that a restore has lost may have its kept disks.
+// Until the cluster resumes, no machine is launched, and `cluster resume` lists those instances.
+func (r *Plan) describeUnknownInstances(o outcome, say slotReporter, c *provisionrv1.Change) {
+	hasKeptDisks := len(state.KeptDisks(o.To.GetHardware())) > 0
+	if hasKeptDisks && !r.Before.Recovering() && r.Before.HasUnidentifiedInstance() {
+		say(&c.Losses, "an instance that the restored snapshot lacks may be SLOTS: a new machine leaves the data behind "+
+			"unless it keeps the same disks at the same provider; see `provisionr status`")
+		r.recordLoss(DiskLeftBehind, c.Name, o.slot)
+	}
+}
+
 // Machines returns an empty MachinePlan for each machine that a pool has or would have, in order of index. If a machine cannot preview
 // the change, its Error field says why.
 func Machines(after *state.Snapshot, pool *provisionrv1.Pool) []*provisionrv1.MachinePlan {

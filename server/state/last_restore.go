@@ -69,6 +69,9 @@ func (s *Snapshot) KeepsInstance(id string) bool {
 	return s.Unaccounted(id) && !s.UnknownInstance(id).GetDeleted()
 }
 
+// HasUnidentifiedInstance reports whether the agent of an unknown instance has yet to show which slot it runs as.
+func (s *Snapshot) HasUnidentifiedInstance() bool { return s.UnknownInSlot("") }
+
 // UnknownInSlot reports whether an unknown instance runs under a slot's name, so that a new machine would duplicate it.
 func (s *Snapshot) UnknownInSlot(slot string) bool {
 	return slices.ContainsFunc(s.LastRestore().GetUnknown(), func(u *provisionrv1.UnknownInstance) bool {

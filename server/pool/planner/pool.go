@@ -189,7 +189,7 @@ func (p *planner) planFreeSlots(ps *poolState) {
 		if !s.member || s.row == nil || s.row.GetHolder() != "" || p.Snapshot.UnknownInSlot(s.row.GetMetadata().GetName()) {
 			continue
 		}
-		if generation := ps.generationOf(p, s.index); ps.hasRoom(p, s, generation) {
+		if generation := ps.generationOf(p, s.index); !p.awaitsNewerMachines() && ps.hasRoom(p, s, generation) {
 			p.add(Action{Op: Create, Pool: ps.name, Index: s.index, Generation: generation})
 		}
 	}

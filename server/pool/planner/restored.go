@@ -79,3 +79,9 @@ func (p *planner) planAheadOfRestore(m *provisionrv1.Machine) bool {
 	}
 	return true
 }
+
+// awaitsNewerMachines reports whether empty slots may still be claimed by machines that the restored snapshot lacks, because the cluster
+// was resumed before every agent had time to connect.
+func (p *planner) awaitsNewerMachines() bool {
+	return p.Snapshot.HasUnidentifiedInstance() && !p.due(time.Unix(0, p.Snapshot.RestoreID()).Add(longestBackOff))
+}
