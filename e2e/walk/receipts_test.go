@@ -19,6 +19,9 @@ func (server) MAC(purpose string, data []byte) ([]byte, error) {
 func (w *walk) showReceipt(m *machine) {
 	if c := receipt.TakeBack(w.Read(), m.receipt); c != nil && w.Do(c) == nil && w.Read().UnknownInstance(m.id) == nil {
 		w.count("seen", "machines taken back after a restore")
+		if !w.Read().Recovering() {
+			w.slot(m.slot).needsApproval = true // Neither a plan nor `cluster resume` could know whether it fits its pool.
+		}
 	}
 }
 

@@ -160,6 +160,9 @@ func (w *walk) resumeCluster(string) error {
 			w.acceptLosses(d.OnResume)
 		}
 		for _, m := range w.machines {
+			if m.provider == d.Name && strings.Contains(d.OnResume, "unless their slots have been filled") && w.Read().Machine(m.id) == nil {
+				m.mayBeDeleted = true
+			}
 			if m.slot == d.Name && strings.Contains(d.OnResume, "it gets the configuration that the servers have") {
 				m.ahead = false
 				w.count("seen", "named returns to an older configuration")

@@ -65,6 +65,9 @@ func (w *walk) settled(name string) bool {
 		return false
 	}
 	for _, m := range machines {
+		if _, index := state.SplitSlot(m.slot); !state.Stays(stored, index) {
+			return false // It is still leaving, so the count is right only because another machine is missing.
+		}
 		unbaked := stored.Spec.GetBake() && len(w.clouds[m.provider].Images()) == 0
 		if m.off || !m.reclaimed.IsZero() || m.desired.GetHold() != nil || unbaked || !w.isBalanced(m, stored.Spec) {
 			return false
@@ -213,6 +216,10 @@ func (w *walk) checkHalts() {
 // wait means that a plan did not list the loss.
 func (w *walk) checkLossesWerePlanned(p *pool) {
 	for m := range w.Read().MachinesOf(p.name) {
+		// A slot that is repaired during a halted move gets the earlier configuration. It rightly does not move back without approval.
+		if m.Spec.PoolGeneration > m.Status.ProvenGeneration && state.Served(m) {
+			continue
+		}
 		for _, warning := range m.Status.Warnings {
 			if strings.HasPrefix(warning.Cause, "nobody has approved") && !w.slot(m.Spec.Slot).needsApproval {
 				w.fail("no plan foresaw a loss", "%s", warning.Cause)
