@@ -148,6 +148,20 @@ func (r *Plan) describeRepairDuringRollout(pool *provisionrv1.Pool, o outcome, s
 	}
 }
 
+// describeLossBeforeFirstStart reports the additional losses if a slot that must move loses a machine that has never been ready. The
+// move then starts from all the kept disks on record, including those that this machine does not have.
+func (r *Plan) describeLossBeforeFirstStart(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
+	if !o.Misplaced || state.Served(o.machine) {
+		return
+	}
+	empty := outcome{slot: o.slot, stays: true}
+	empty.Decision = replace.Decide(r.After, replace.Slot{Pool: pool, Index: o.To.GetIndex()})
+	empty.baseline = replace.Decide(r.Before, replace.Slot{Pool: r.Before.Pool(c.Name), Index: o.To.GetIndex()})
+	if len(empty.With(replace.LeftBehind)) > len(o.With(replace.LeftBehind)) {
+		r.describeDisks(pool, empty, say, c)
+	}
+}
+
 // describeUnknownInstances reports that a slot gets a new machine although an instance that a restore has lost may have its kept disks.
 // Until the cluster resumes, no machine is launched, and `cluster resume` lists those instances.
 func (r *Plan) describeUnknownInstances(o outcome, say slotReporter, c *provisionrv1.Change) {
