@@ -343,6 +343,23 @@ func TestSetIsBoundedInTime(t *testing.T) {
 	})
 }
 
+// A machine that is busy, for example with the copy of a disk, can take seconds to answer its own connection.
+func TestSlowListenerDoesNotFailTheFirewall(t *testing.T) {
+	w := provetest.New(t, agent.Proofs()...)
+	synctest.Test(t, func(t *testing.T) {
+		w.Dial = func(context.Context, string, string) (net.Conn, error) {
+			caller, listener := net.Pipe()
+			time.AfterFunc(3*time.Second, func() { _, _ = listener.Write([]byte("m-1\n")) })
+			return caller, nil
+		}
+		set := w.Own(t.Context(), provetest.State())
+		got := set[slices.IndexFunc(set, func(p *agentv1.Proof) bool { return p.Assumption == "firewall" })]
+		if got.State != agentv1.ProofState_PROOF_STATE_PROVEN {
+			t.Errorf("the proof is %v, want it proven", got)
+		}
+	})
+}
+
 // A real time server that is ten seconds wrong makes the proof fail, on a machine that may set its clock and on one that may not.
 func TestClockBesideARealServer(t *testing.T) {
 	for _, c := range []struct {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
@@ -14,7 +15,7 @@ import (
 
 // proofs are the checks with which the agent verifies that the inbound and the egress rules are in effect.
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_FIREWALL, Covers: []string{"firewall"}, Judge: judgeInbound,
+	Name: agentv1.Proof_FIREWALL, Covers: []string{"firewall"}, Judge: judgeInbound, Patient: true,
 }, {
 	Name: agentv1.Proof_FIREWALL_EGRESS, Covers: []string{"firewall"}, Judge: judgeEgress,
 	Wanted: func(s *desired.State) bool {
@@ -24,6 +25,9 @@ var proofs = []prove.Proof{{
 
 // inPlace is the finding when the kernel has the agent's firewall table.
 const inPlace = "policy in place"
+
+// greetingTimeout bounds the wait for the agent's own listener, which competes with all other proofs for the processor of a busy machine.
+const greetingTimeout = 5 * time.Second
 
 // judgeInbound checks the local half of the firewall proof: the policy is loaded, and the agent listens on the canary port. Peers check
 // the other half, that the firewall blocks their connections to that port.
@@ -38,7 +42,7 @@ func judgeInbound(ctx context.Context, p *prove.Round) prove.Verdict {
 	if v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 		return v
 	}
-	reply, line := p.Connect(ctx, p.State.Machine.GetAddress(), prove.CanaryPort, prove.ProbeTimeout)
+	reply, line := p.Connect(ctx, p.State.Machine.GetAddress(), prove.CanaryPort, greetingTimeout)
 	if reply != prove.Connected || line != p.State.Machine.GetMachineId() {
 		found := fmt.Sprintf("the listener of the deny proof does not answer on port %d", prove.CanaryPort)
 		return prove.Failed(v.Expected, found, "check what uses the port on the machine, and the agent's log")
