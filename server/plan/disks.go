@@ -71,6 +71,7 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporte
 	}
 	if getsNewMachine && o.Block == nil {
 		r.describeUncopied(o, say, c)
+		r.describeForgotten(o, say, c)
 	}
 	if o.stays && state.FallsBack(pool) {
 		r.describeFallback(pool, o, getsNewMachine, say, c)
@@ -97,6 +98,28 @@ func (r *Plan) describeUncopied(o outcome, say slotReporter, c *provisionrv1.Cha
 		}
 		if slices.Contains(kept, d.GetNumber()) && !slices.ContainsFunc(listed, attached) && d.Content(r.Before) == keptdisk.NotCopied {
 			say(&c.Warnings, "disk %d of SLOTS starts empty: the old disk %s is not attached, and may be the only one with its data", d.GetNumber(), d.Name())
+		}
+	}
+}
+
+// describeForgotten reports the kept disks that a new slot has at other providers, but whose record a restore has lost because the slot
+// was filled and scaled away after the snapshot. Without that record, the data is not copied.
+func (r *Plan) describeForgotten(o outcome, say slotReporter, c *provisionrv1.Change) {
+	isNew := o.machine == nil && r.Before.DiskHome(o.slot) == nil && len(state.KeptDisks(o.To.GetHardware())) > 0
+	if !isNew || r.KeptDisks == nil || r.Before.LastRestore() == nil {
+		return
+	}
+	for provider := range r.Before.Providers() {
+		name := provider.GetMetadata().GetName()
+		if name == o.To.GetProvider() {
+			continue
+		}
+		listed, _ := r.KeptDisks(name) // A provider that does not answer must not stop the plan.
+		for _, d := range listed {
+			if d.GetSlot() == o.slot {
+				say(&c.Losses, "the next machine of SLOTS starts without the data on kept disk %d: the restored snapshot lacks it, and it stays at %s",
+					d.GetNumber(), name)
+			}
 		}
 	}
 }
