@@ -48,8 +48,11 @@ func (p *planner) removeMachine(ps *poolState, m *provisionrv1.Machine, why stri
 
 // drain terminates a draining machine once neither clients nor other members depend on it.
 func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
-	switch s := ps.slots[m.GetSpec().GetIndex()]; {
-	case !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()): // Wait for the drain.
+	s := ps.slots[m.GetSpec().GetIndex()]
+	// A machine stops its services for a move only once it has drained. A workflow or command that is added later must not prolong that.
+	stoppedForMove := s.awaitsReplacement(m) && m.GetStatus().GetStandby() != nil
+	switch {
+	case !stoppedForMove && !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()): // Wait for the drain.
 	case ps.needsReconfiguration(m) && !ps.allUpToDate(p): // Wait for the remaining members.
 	case !p.jobEnded(ps, m): // Wait for the running job.
 	// The slot is moving, so the machine stays until its replacement takes over. advanceMove continues from s.drained, unless the copy
