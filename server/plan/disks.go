@@ -25,10 +25,11 @@ import (
 func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
 	getsNewMachine := o.stays && (o.machine == nil || o.Differs != "")
 	machineOrProviderChanges := getsNewMachine || o.To.GetProvider() != o.baseline.To.GetProvider()
+	scalingMayAdd := !o.stays && o.To.GetIndex() <= pool.GetSpec().GetScaling().GetMax()
 	switch {
-	// Block is why the next machine cannot get the slot's data. Report it if the machine or provider changes, or if this request causes
-	// it.
-	case o.Block != nil && (machineOrProviderChanges || o.baseline.Block == nil):
+	// Block is why the next machine cannot get the slot's data. Report it if the machine or provider changes, if the slot can get a
+	// machine without a further plan, or if this request causes it.
+	case o.Block != nil && (machineOrProviderChanges || scalingMayAdd || o.baseline.Block == nil):
 		say(&c.Warnings, "the next machine of SLOTS has to wait: %s", o.Block)
 	case o.Via != nil && machineOrProviderChanges:
 		say(&c.Warnings, "the data of SLOTS is at %s: the next machine starts there, and then moves to %s", o.From, o.To.GetProvider())
