@@ -23,6 +23,7 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		s.checkReadiness(pool, add)
 		s.checkPlacement(pool, add)
 		s.checkLifetime(pool, add)
+		checkUnfinishedRollout(pool, add)
 	}
 	if s.level <= level030 && mountsKeptDisk(p) {
 		add("kept-disk-changes", "a change is refused if it gives a kept file system another disk number, or a new path and provider at once",
@@ -112,6 +113,15 @@ func (s *storedState) checkLifetime(pool *provisionrv1.Pool, add addDifference) 
 	if pool.GetSpec().GetTtl() != nil && (paused || held) {
 		add("ttl-paused", "if its ttl passes during the present pause or hold, it is deleted up to an hour after that ends, instead of at once",
 			"delete the pool yourself if it must go sooner")
+	}
+}
+
+// checkUnfinishedRollout reports a pool whose present rollout may end differently under 0.5.0.
+func checkUnfinishedRollout(pool *provisionrv1.Pool, add addDifference) {
+	if rollout := pool.GetRollout(); rollout != nil && rollout.GetSettled() < pool.GetMetadata().GetGeneration() {
+		add("unfinished-rollout", "its rollout no longer halts for a failed step on a machine that only waits to be replaced, "+
+			"and a repaired slot gets the newest generation if the previous one would bring back an outdated kept disk",
+			"nothing to do, or finish or undo the rollout before the upgrade")
 	}
 }
 

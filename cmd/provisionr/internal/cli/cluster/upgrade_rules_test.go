@@ -63,6 +63,12 @@ func TestUpgradeDifferences(t *testing.T) {
 	degraded := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED})
 	neverUpgraded := func(s *storedState) { s.events = []*provisionrv1.Event{{Reason: "ClusterInitialised"}} }
 	oldPool := func(s *storedState) { s.objects[1].GetPool().StartsByDefault = false }
+	settledAt := func(generation uint64) func(*storedState) {
+		return func(s *storedState) {
+			p := s.objects[0].GetPool()
+			p.Metadata.Generation, p.Rollout = 2, &provisionrv1.Rollout{Settled: generation}
+		}
+	}
 	invalid := func(s *storedState) { s.objects[0].GetPool().Spec.Mode = "other" }
 	for _, c := range []struct {
 		level    uint32             // The cluster's feature level: 5 is release 0.2.0, 6 is 0.3.0, 7 is 0.4.0 and 8 is newer.
@@ -142,6 +148,8 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 8, manifest: step("scale: {pool: a, size: '2'}"), want: ""},
 		// Some differences depend on a pool's present state or size.
 		{level: 7, manifest: pool(""), edit: degraded, want: "degraded-serves"},
+		{level: 7, manifest: pool(""), edit: settledAt(1), want: "unfinished-rollout"},
+		{level: 7, manifest: pool(""), edit: settledAt(2), want: ""},
 		{level: 7, manifest: pool("ttl: 2h"), edit: func(s *storedState) { s.paused = true }, want: "ttl-paused"},
 		{level: 7, manifest: declare("Pool", debian+"size: 21"), want: "batched-names"},
 		{level: 7, manifest: declare("Pool", debian+"size: 20"), want: ""},
