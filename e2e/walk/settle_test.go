@@ -217,7 +217,7 @@ func (w *walk) checkHalts() {
 func (w *walk) checkLossesWerePlanned(p *pool) {
 	for m := range w.Read().MachinesOf(p.name) {
 		// A slot that is repaired during a halted move gets the earlier configuration. It rightly does not move back without approval.
-		if m.Spec.PoolGeneration > m.Status.ProvenGeneration && state.Served(m) {
+		if p.mayHalt && m.Spec.PoolGeneration > m.Status.ProvenGeneration && state.Served(m) {
 			continue
 		}
 		for _, warning := range m.Status.Warnings {

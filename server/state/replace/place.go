@@ -113,6 +113,8 @@ func LastMachine(s *state.Snapshot, pool *provisionrv1.Pool, slot string) *provi
 func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index uint32) bool {
 	withNewest := Decide(s, Slot{Pool: newest, Index: index})
 	withSettled := Decide(s, Slot{Pool: settled, Index: index})
+	// This holds even if the newest generation leaves another disk behind. Its plan named that loss and the disk is not deleted, whereas
+	// nobody asked for services that start on a mix of current and outdated data.
 	if len(withNewest.With(Returns)) < len(withSettled.With(Returns)) {
 		return true
 	}
