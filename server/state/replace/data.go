@@ -113,21 +113,29 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 	if !keepsAny(machineSpec.GetHardware()) {
 		return nil
 	}
+	var inherited []*raftlogv1.Mount
+	if home := s.DiskHome(machineSpec.GetSlot()); state.DisksOf(m) == nil || sameSet(home, state.DisksOf(m)) {
+		inherited = home.GetDisks()
+	}
 	pool := s.Pool(machineSpec.GetPool())
 	appliedPool := s.PoolAt(pool, cmp.Or(m.GetStatus().GetProvenGeneration(), state.Wanted(pool, m)))
 	if state.Destination(appliedPool, m) != machineSpec.GetProvider() {
 		appliedPool = s.PoolAt(pool, machineSpec.GetPoolGeneration())
 	} else if state.Served(m) {
 		all, first := mounts(machineSpec, appliedPool), mounts(machineSpec, s.PoolAt(pool, machineSpec.GetPoolGeneration()))
+		// The agent still finds a file system that is no longer listed. The recorded label is the better guess, because the machine may
+		// never have applied its first generation.
 		for i, mount := range all {
-			mount.Label = cmp.Or(mount.Label, first[i].Label) // The agent still finds a file system that is no longer listed.
+			if s.FeatureLevel() >= state.LevelLosses {
+				mount.Label = cmp.Or(mount.Label, mountByNumber(inherited, mount.Number).GetLabel())
+			}
+			mount.Label = cmp.Or(mount.Label, first[i].Label)
 		}
 		return all
 	}
-	all, home := mounts(machineSpec, appliedPool), s.DiskHome(machineSpec.GetSlot())
-	inherits := state.DisksOf(m) == nil || sameSet(home, state.DisksOf(m))
+	all := mounts(machineSpec, appliedPool)
 	for _, mount := range all {
-		if known := mountByNumber(home.GetDisks(), mount.Number); known != nil && inherits {
+		if known := mountByNumber(inherited, mount.Number); known != nil {
 			mount.Path, mount.Label = known.GetPath(), known.GetLabel()
 		}
 	}
