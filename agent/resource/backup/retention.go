@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// keptFor is how long two kinds of snapshots are retained regardless of backups.keep: the last one of a replaced machine, and the
+	// keptFor is how long two kinds of snapshots are retained regardless of backups.keep: the last two of a replaced machine, and the
 	// last one before the data shrank sharply.
 	keptFor = 30 * 24 * time.Hour
 	// makerTag is the prefix of the tag machine=ID@TIME: the machine that made a snapshot, and the Unix time of that machine's first
@@ -85,6 +85,10 @@ func (j *Job) protectedSnapshots(all []snapshot, now time.Time) map[string]strin
 			if i+1 < len(ofSlot) && s.maker() != ofSlot[i+1].maker() {
 				_, since, _ := strings.Cut(ofSlot[i+1].maker(), "@")
 				keep(s, unixTime(since), "of an earlier machine")
+				// The machine may have been replaced because of damaged data, which its last backup then contains.
+				if i > 0 && s.maker() != "" && ofSlot[i-1].maker() == s.maker() {
+					keep(ofSlot[i-1], unixTime(since), "but one of an earlier machine")
+				}
 			}
 			keep(s, s.shrankAfter, "before the data shrank")
 		}

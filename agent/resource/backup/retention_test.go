@@ -23,12 +23,14 @@ func TestSnapshotsAreKeptForTheStatedTime(t *testing.T) {
 	first, second := []string{"uid=u1", "machine=m1@0"}, []string{"uid=u1", fmt.Sprint("machine=m2@", now.Unix())}
 	all := []snapshot{
 		{ID: "before-upgrade", Tags: []string{"uid=u1"}},
+		{ID: "early", Tags: first},
+		{ID: "undamaged", Tags: first},
 		{ID: "replaced", Tags: first},
 		{ID: "large", Tags: second, shrankAfter: now},
 		{ID: "whole", Tags: second, Paths: paths},
 		{ID: "partial", Tags: second, Paths: paths, Lacks: paths},
 	}
-	for later, want := range map[time.Duration]string{keptFor - time.Hour: "large replaced whole", keptFor: "whole"} {
+	for later, want := range map[time.Duration]string{keptFor - time.Hour: "large replaced undamaged whole", keptFor: "whole"} {
 		if got := strings.Join(slices.Sorted(maps.Keys(job.protectedSnapshots(all, now.Add(later)))), " "); got != want {
 			t.Errorf("after %s, %q are kept, want %q", later, got, want)
 		}
