@@ -88,6 +88,7 @@ If no server is left, use "provisionr server restore".`,
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "restored %s\n", args[0])
+			fmt.Fprintf(o.Streams.Err, "note: %s\n", afterwards)
 			return nil
 		}),
 	}
