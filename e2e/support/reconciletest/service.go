@@ -15,6 +15,8 @@ type service struct {
 	files int
 	// upAt is when its latest restart finishes.
 	upAt time.Time
+	// crashed is set by CrashService.
+	crashed bool
 }
 
 // convergeService restarts a machine's service if its number of files has changed. If needsTurn is set, the machine has no permission
@@ -46,7 +48,14 @@ func (w *World) crashes(id string) bool {
 	defer w.mu.Unlock()
 	s := w.services[id]
 	after, willCrash := w.Crashes[s.files]
-	return willCrash && !time.Now().Before(s.upAt.Add(after))
+	return s.crashed || (willCrash && !time.Now().Before(s.upAt.Add(after)))
+}
+
+// CrashService puts a machine's service in a crash loop until its configuration changes.
+func (w *World) CrashService(id string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.services[id] = service{files: w.services[id].files, crashed: true}
 }
 
 // Down returns the slots that the servers have taken out of service for a restart, reboot or replacement. It ignores broken machines.

@@ -13,12 +13,12 @@ import (
 // resetLastBackup prepares for a machine's "last backup", the final backup before it is deleted. It is called when the machine starts
 // to drain or terminate, and the caller stores m.
 //
-// It clears earlier attempts, and sets LastBackup.Draining if the machine works and can make the backup. This must be recorded now:
+// It clears earlier attempts, and sets LastBackup.Draining if the machine can and should make the backup. This must be recorded now:
 // once the machine drains, its phase does not show whether it was working, and once it is replaced, its agent stops reporting on
 // backups.
 func (a *applier) resetLastBackup(m *provisionrv1.Machine) {
 	m.Status.LastBackup = nil
-	if poolview.Works(m) && a.CanMakeLastBackup(m) {
+	if poolview.FitForLastBackup(&a.Snapshot, m) {
 		m.Status.LastBackup = &provisionrv1.LastBackup{Draining: true}
 	}
 }

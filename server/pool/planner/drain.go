@@ -21,13 +21,13 @@ const (
 
 // exitPhase returns the next phase of a machine that is being removed: draining, in which it is out of service but keeps running until
 // its clients and jobs are done, or terminating, in which it is deleted. The machine drains if it still serves although it is degraded,
-// could be running a job, or could have data that the setting rollout.mustDrain protects.
+// could be running a job, could have data that the setting rollout.mustDrain protects, or needs a last backup.
 func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1.Phase {
 	// state.Served relies on a field that the previous release did not record, so check the phase as well.
 	phase := m.GetStatus().GetPhase()
 	mayHaveData := state.Served(m) || phase == ready || phase == degraded
 	mustDrainData := mayHaveData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns
-	if poolview.Mismatched(m) || mayRunJob(ps.pool, m) || mustDrainData {
+	if poolview.Mismatched(m) || mayRunJob(ps.pool, m) || mustDrainData || poolview.GetsLastBackup(p.Snapshot, m) {
 		return draining
 	}
 	return terminating

@@ -50,7 +50,8 @@ func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
 	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, restoreWithin) {
 		return false
 	}
-	if len(p.backupsOf(m).GetStop()) > 0 { // The backup interrupts the slot, so it needs disruption budget like a hand-over.
+	// A backup that interrupts the slot needs disruption budget like a hand-over.
+	if len(p.backupsOf(m).GetStop()) > 0 && poolview.Works(m) {
 		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(p, s) {
 			return true
 		}

@@ -132,10 +132,14 @@ func (b *backupWorld) wantGoneAfterTasks(tasks ...string) {
 	}
 }
 
+// restoresEarly has a successor start from a backup while the old machine still runs.
+func restoresEarly(s *provisionrv1.PoolSpec) {
+	s.Backups.StartFrom, s.Safety.MaxSurge = "self", new(uint32(1))
+}
+
 // Safeguard: A working machine is backed up before a planned replacement, move or deletion.
 func TestLastBackup(t *testing.T) {
 	const inService, drained, besideSuccessor = "last ready 1", "last draining 1", "last draining 2"
-	restores := func(s *provisionrv1.PoolSpec) { s.Backups.StartFrom, s.Safety.MaxSurge = "self", new(uint32(1)) }
 	stops := func(s *provisionrv1.PoolSpec) { s.Backups.Stop = []string{"db"} }
 	ownDisk := func(s *provisionrv1.PoolSpec) { s.Backups.Repository = "/backups" }
 	retires := func(s *provisionrv1.PoolSpec) {
@@ -152,8 +156,8 @@ func TestLastBackup(t *testing.T) {
 		// A machine that is replaced is backed up twice: while it serves, so that a failure is harmless, and after its clients have
 		// left.
 		"replacement":     {plain, (*backupWorld).replace, []string{inService, drained}},
-		"early successor": {restores, (*backupWorld).replace, []string{inService, besideSuccessor}},
-		"move":            {restores, (*backupWorld).move, []string{inService, besideSuccessor}},
+		"early successor": {restoresEarly, (*backupWorld).replace, []string{inService, besideSuccessor}},
+		"move":            {restoresEarly, (*backupWorld).move, []string{inService, besideSuccessor}},
 		// The data passes to the successor, so the first backup is enough.
 		"move with a copy": {withData, (*backupWorld).move, []string{"last ready 2"}},
 		// A backup that stops services puts the machine on hold, so that the agent does not restart them.
@@ -171,10 +175,34 @@ func TestLastBackup(t *testing.T) {
 	}
 }
 
+// A failing check does not make the data worthless, and may pass again a second later.
+func TestLastBackupOfAFailingMachine(t *testing.T) {
+	for name, c := range map[string]struct {
+		pool   specChange
+		action func(*backupWorld)
+		want   []string
+	}{
+		"shrink":          {plain, (*backupWorld).shrink, []string{"last draining 1"}},
+		"deleted pool":    {plain, (*backupWorld).deletePool, []string{"last degraded 1"}},
+		"replacement":     {plain, (*backupWorld).replace, []string{"last draining 1"}},
+		"early successor": {restoresEarly, (*backupWorld).replace, []string{"last draining 1"}},
+		"move":            {restoresEarly, (*backupWorld).move, []string{"last degraded 1", "last draining 2"}},
+		"kept disk":       {withData, (*backupWorld).replace, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBackups(t, c.pool, func(b *backupWorld) {
+				b.CrashService(b.id)
+				b.Until("it fails", func(*state.Snapshot) bool { return b.phase() == "degraded" })
+				c.action(b)
+				b.wantGoneAfterTasks(c.want...)
+			})
+		})
+	}
+}
+
 // A move is taken back during its backup, and applied again ten minutes later. The successor must not lack those minutes.
 func TestSuccessorStartsFromAFreshBackup(t *testing.T) {
-	restores := func(s *provisionrv1.PoolSpec) { s.Backups.StartFrom, s.Safety.MaxSurge = "self", new(uint32(1)) }
-	withBackups(t, restores, func(b *backupWorld) {
+	withBackups(t, restoresEarly, func(b *backupWorld) {
 		b.move()
 		b.Until("the backup runs", func(s *state.Snapshot) bool { return state.LastBackupRuns(s.Machine(b.id)) })
 		b.change(1, plain)
@@ -229,6 +257,9 @@ func TestDeadMachineMakesNoLastBackup(t *testing.T) {
 		b.Break(func(string) bool { return true })
 		b.Connect(b.id, false)
 		b.Until("it is down", func(*state.Snapshot) bool { return b.phase() != "ready" })
+		if lines := poolview.LastBackups(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "no last backup of db-1") {
+			t.Errorf("a plan says %q, want a warning that no last backup is made", lines)
+		}
 		b.deletePool()
 		b.wantGoneAfterTasks()
 	})

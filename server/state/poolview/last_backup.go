@@ -17,7 +17,7 @@ import (
 // be nil.
 func GetsLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
-	canBackUp := s.CanMakeLastBackup(m) && (Works(m) || s.LastBackupHold(m) != nil)
+	canBackUp := FitForLastBackup(s, m)
 	if status.GetPhase() == draining {
 		canBackUp = status.GetLastBackup().GetDraining() // Set if the machine could make a backup when it began to drain.
 	}
@@ -29,6 +29,20 @@ func GetsLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	newest, applied := s.Pool(m.GetSpec().GetPool()), s.PoolOf(m)
 	hasBackups := spec.BackedUp(newest.GetSpec()) && spec.BackedUp(applied.GetSpec())
 	return hasBackups && applied.GetSpec().GetMode() != "audit" && !OnOwnDisk(s, applied)
+}
+
+// FitForLastBackup reports whether the state of a machine that is not yet draining calls for a last backup. A machine whose services
+// fail is backed up only if its data would otherwise be lost, because the backup delays the slot's recovery.
+func FitForLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
+	if !s.CanMakeLastBackup(m) {
+		return false
+	}
+	if Works(m) || s.LastBackupHold(m) != nil {
+		return true
+	}
+	phase := m.GetStatus().GetPhase()
+	isConnected := phase == degraded || phase == provisionrv1.Phase_PHASE_CONVERGING
+	return isConnected && state.Served(m) && !DataOutlives(s, m)
 }
 
 // DataOutlives reports whether the data that a machine backs up still exists once the machine is gone: on replicas, on kept disks, or
@@ -114,10 +128,13 @@ func RestoresEarly(pool *provisionrv1.Pool, d replace.Decision) bool {
 // LastBackups returns lines that say which of the slots get a last backup, and which successors will nevertheless miss the latest
 // writes.
 func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
-	var saved, overlapping []string
+	var saved, silent, overlapping []string
 	for _, slot := range slots {
 		m := s.Machine(s.Slot(slot).GetHolder())
 		if !GetsLastBackup(s, m) {
+			if m.GetStatus().GetPhase() == unreachable && s.CanMakeLastBackup(m) {
+				silent = append(silent, slot)
+			}
 			continue
 		}
 		saved = append(saved, slot)
@@ -129,6 +146,9 @@ func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
 	}
 	if saved != nil {
 		lines = append(lines, "a last backup of "+text.Few(saved)+" is made first")
+	}
+	if silent != nil {
+		lines = append(lines, "no last backup of "+text.Few(silent)+" can be made while the agent is disconnected")
 	}
 	if overlapping != nil {
 		lines = append(lines, "the successor of "+text.Few(overlapping)+" restores that backup while the old machine still serves, "+
