@@ -120,6 +120,9 @@ func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut 
 	w.recordProtection(p, c)
 	p.deletionsAnnounced = p.deletionsAnnounced || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), announcesDeletionRule.MatchString)
 	for _, line := range c.Warnings {
+		if strings.HasPrefix(line, "if the rollout fails") {
+			w.acceptLosses(line)
+		}
 		for _, name := range slotsIn(line) {
 			s := w.slot(name)
 			s.mayWait = s.mayWait || strings.Contains(line, "has to wait")

@@ -69,7 +69,7 @@ func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say slot
 	}
 	if back := decide(r.After, undone, m); back.Differs != "" {
 		say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to revision %d: SLOTS would be replaced because %s, and %s",
-			undone.GetMetadata().GetGeneration(), back.Differs, back.Lost())
+			undone.GetMetadata().GetGeneration(), back.Differs, back.Lost()+back.Surprises())
 	}
 }
 
