@@ -27,6 +27,9 @@ const (
 	Timeout = 2 * time.Second
 	// ProbeTimeout bounds one connection.
 	ProbeTimeout = time.Second
+	// OwnPortTimeout bounds the wait for a listener on the machine itself, which competes with all proofs for the processor. On a busy
+	// or emulated machine, connecting and greeting can each take more than ProbeTimeout.
+	OwnPortTimeout = 5 * time.Second
 	// maxText bounds each text of a proof, in bytes.
 	maxText = 512
 	// CanaryPort has a listener that no rule allows, to prove that the firewall blocks.
@@ -79,7 +82,7 @@ func New(c Config) (*Prover, error) {
 	system := &net.Resolver{PreferGo: true}
 	return &Prover{
 		Config: c,
-		Dial:   (&net.Dialer{Timeout: ProbeTimeout}).DialContext,
+		Dial:   new(net.Dialer).DialContext,
 		Lookup: func(ctx context.Context, name string) ([]netip.Addr, error) {
 			return system.LookupNetIP(ctx, "ip", name)
 		},

@@ -298,6 +298,20 @@ func TestSilenceIsReusedOnlyIfThePeerAnswers(t *testing.T) {
 	})
 }
 
+func TestBusyMachineHasTimeToConnectToItself(t *testing.T) {
+	w := provetest.New(t)
+	synctest.Test(t, func(t *testing.T) {
+		w.Dial = func(ctx context.Context, _, _ string) (net.Conn, error) {
+			time.Sleep(2 * prove.ProbeTimeout)
+			conn, listener := net.Pipe()
+			return conn, errors.Join(ctx.Err(), listener.Close())
+		}
+		if reply, _ := w.Connect(t.Context(), "127.0.0.1", prove.CanaryPort, prove.OwnPortTimeout); reply != prove.Connected {
+			t.Errorf("the reply is %v, want a connection", reply)
+		}
+	})
+}
+
 func TestSampleLooksAtEveryMachineEquallyOften(t *testing.T) {
 	for _, size := range []int{1, 2, 20, 21, 50} {
 		seen := make(map[string]int)
@@ -337,8 +351,8 @@ func TestSetIsBoundedInTime(t *testing.T) {
 		before := time.Now()
 		w.Own(t.Context(), provetest.State())
 		w.Peers(t.Context(), provetest.State())
-		if took := time.Since(before); took > 2*prove.Timeout {
-			t.Errorf("two rounds took %s, want at most %s", took, 2*prove.Timeout)
+		if took, limit := time.Since(before), prove.OwnPortTimeout+prove.Timeout; took > limit {
+			t.Errorf("two rounds took %s, want at most %s", took, limit)
 		}
 	})
 }

@@ -40,8 +40,9 @@ const (
 )
 
 // Connect dials a TCP port and waits up to readTimeout for its first line, which it returns. If readTimeout is zero, it reads nothing.
+// Dialing may take as long as reading, and at least ProbeTimeout.
 func (p *Prover) Connect(ctx context.Context, address string, port uint32, readTimeout time.Duration) (Reply, string) {
-	dialing, cancel := context.WithTimeout(ctx, ProbeTimeout)
+	dialing, cancel := context.WithTimeout(ctx, max(ProbeTimeout, readTimeout))
 	defer cancel()
 	conn, err := p.Dial(dialing, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))
 	var timeout net.Error

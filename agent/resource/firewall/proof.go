@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"time"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
@@ -26,9 +25,6 @@ var proofs = []prove.Proof{{
 // inPlace is the finding when the kernel has the agent's firewall table.
 const inPlace = "policy in place"
 
-// greetingTimeout bounds the wait for the agent's own listener, which competes with all other proofs for the processor of a busy machine.
-const greetingTimeout = 5 * time.Second
-
 // judgeInbound checks the local half of the firewall proof: the policy is loaded, and the agent listens on the canary port. Peers check
 // the other half, that the firewall blocks their connections to that port.
 func judgeInbound(ctx context.Context, p *prove.Round) prove.Verdict {
@@ -42,9 +38,13 @@ func judgeInbound(ctx context.Context, p *prove.Round) prove.Verdict {
 	if v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
 		return v
 	}
-	reply, line := p.Connect(ctx, p.State.Machine.GetAddress(), prove.CanaryPort, greetingTimeout)
+	reply, line := p.Connect(ctx, p.State.Machine.GetAddress(), prove.CanaryPort, prove.OwnPortTimeout)
 	if reply != prove.Connected || line != p.State.Machine.GetMachineId() {
 		found := fmt.Sprintf("the listener of the deny proof does not answer on port %d", prove.CanaryPort)
+		if reply == prove.Silent || reply == prove.NoGreeting {
+			return prove.Failed(v.Expected, fmt.Sprint(found, " within ", prove.OwnPortTimeout),
+				"check whether the machine is overloaded, or another firewall drops its own connections")
+		}
 		return prove.Failed(v.Expected, found, "check what uses the port on the machine, and the agent's log")
 	}
 	return prove.Proven(v.Expected, inPlace)

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -83,16 +84,16 @@ func (l *listening) Guard() converge.Guard {
 
 // awaitBanner connects until sshd answers. A refusal is tried again, because the port is closed during a reload.
 func awaitBanner(ctx context.Context, address string) error {
-	dialer := net.Dialer{Timeout: bannerTimeout}
+	dialer := net.Dialer{Timeout: prove.OwnPortTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
-	for began := time.Now(); err != nil && time.Since(began) < bannerTimeout && times.Sleep(ctx, maxReloadTime/10); {
+	for began := time.Now(); err != nil && time.Since(began) < prove.OwnPortTimeout && times.Sleep(ctx, maxReloadTime/10); {
 		conn, err = dialer.DialContext(ctx, "tcp", address)
 	}
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	if err := conn.SetDeadline(time.Now().Add(bannerTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(prove.OwnPortTimeout)); err != nil {
 		return err
 	}
 	if line, _ := bufio.NewReader(io.LimitReader(conn, maxBanner)).ReadString('\n'); !strings.HasPrefix(line, "SSH-") {

@@ -26,13 +26,8 @@ var proofs = []prove.Proof{{
 	},
 }}
 
-const (
-	// bannerTimeout bounds the wait for sshd's first line. It starts a process for each connection, which takes more than
-	// a second on a machine that is emulated or busy.
-	bannerTimeout = 5 * time.Second
-	// maxReloadTime is the longest time that sshd's port is closed while it re-executes for a reload.
-	maxReloadTime = 2 * time.Second
-)
+// maxReloadTime is the longest time that sshd's port is closed while it re-executes for a reload.
+const maxReloadTime = 2 * time.Second
 
 // proveBanner proves that sshd answers on the machine's own address.
 func proveBanner(ctx context.Context, p *prove.Round) prove.Verdict {
@@ -47,13 +42,13 @@ func proveBanner(ctx context.Context, p *prove.Round) prove.Verdict {
 	}
 	const remedy = "see systemctl status ssh on the machine"
 	began := time.Now()
-	reply, line := p.Connect(ctx, address, port, bannerTimeout)
+	reply, line := p.Connect(ctx, address, port, prove.OwnPortTimeout)
 	// sshd may be reloading, so retry a refused connection for a short time.
 	for reply == prove.Refused && time.Since(began) < maxReloadTime {
 		if !times.Sleep(ctx, maxReloadTime/10) {
 			break
 		}
-		reply, line = p.Connect(ctx, address, port, bannerTimeout)
+		reply, line = p.Connect(ctx, address, port, prove.OwnPortTimeout)
 	}
 	switch {
 	case reply == prove.Connected && strings.HasPrefix(line, "SSH-2.0-"):
@@ -62,7 +57,8 @@ func proveBanner(ctx context.Context, p *prove.Round) prove.Verdict {
 	case reply == prove.Connected:
 		return prove.Failed(expected, "something answers that is not sshd", remedy)
 	case reply == prove.NoGreeting:
-		return prove.Failed(expected, fmt.Sprintf("it accepts connections but sends nothing within %s", bannerTimeout), remedy+", and whether the machine is overloaded")
+		return prove.Failed(expected, fmt.Sprintf("it accepts connections but sends nothing within %s", prove.OwnPortTimeout),
+			remedy+", and whether the machine is overloaded")
 	case reply == prove.Refused:
 		return prove.Failed(expected, "nothing listens", remedy)
 	default:

@@ -25,7 +25,7 @@ const (
 	failed = agentv1.ProofState_PROOF_STATE_FAILED
 )
 
-// The proof waits up to bannerTimeout for sshd's banner, because an emulated or busy machine is slow to send it.
+// The proof waits up to prove.OwnPortTimeout for sshd's banner, because an emulated or busy machine is slow to send it.
 func TestSSHBanner(t *testing.T) {
 	for name, c := range map[string]struct {
 		after time.Duration
@@ -35,8 +35,8 @@ func TestSSHBanner(t *testing.T) {
 		took  time.Duration
 	}{
 		"slow sshd":        {4 * time.Second, "SSH-2.0-OpenSSH_9.2\r\n", proven, "SSH-2.0-OpenSSH_9.2", 4 * time.Second},
-		"slower":           {bannerTimeout + time.Second, "SSH-2.0-OpenSSH_9.2\r\n", failed, "sends nothing within 5s", bannerTimeout},
-		"half a banner":    {0, "SSH-2.0-Open", failed, "sends nothing within 5s", bannerTimeout},
+		"slower":           {prove.OwnPortTimeout + time.Second, "SSH-2.0-OpenSSH_9.2\r\n", failed, "sends nothing within 5s", prove.OwnPortTimeout},
+		"half a banner":    {0, "SSH-2.0-Open", failed, "sends nothing within 5s", prove.OwnPortTimeout},
 		"another protocol": {3 * time.Second, "220 mail\r\n", failed, "not sshd", 3 * time.Second},
 	} {
 		w := provetest.New(t, proofs...)
