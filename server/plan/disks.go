@@ -62,6 +62,9 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporte
 		case d.Fate == replace.Returns && (getsNewMachine || causedByRequest):
 			reportLoss(DiskReturned, o.To.GetProvider(),
 				"the next machine of SLOTS gets the outdated kept %s back, unless you have deleted it: see `provisionr audit cloud %s`")
+		// The current machine has a disk of its own in this position. It was never ready, so the kept disk still counts as current.
+		case d.Fate == replace.Reattached && getsNewMachine && slices.Contains(o.Disks, replace.Disk{Number: d.Number, Fate: replace.Deleted}):
+			say(&c.Losses, "the present machine of SLOTS was launched with another disk, so the data may be outdated on kept %s", d)
 		// The new spec keeps this disk, but the current machine was launched without that setting.
 		case d.Fate == replace.Deleted && o.stays && !o.Misplaced && slices.Contains(state.KeptDisks(o.To.GetHardware()), d.Number):
 			say(&c.Warnings, "keep applies only to new machines: %s of SLOTS is still deleted with the machine, so copy its data first", d)
