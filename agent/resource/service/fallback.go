@@ -133,7 +133,8 @@ func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error
 // stopAutoRestarts keeps systemd from restarting the unit while its files are restored. Such a run could read either version, and would
 // need another restart. Errors are ignored, because that extra restart is their only consequence.
 func (s *service) stopAutoRestarts(ctx context.Context) {
-	if u, err := s.host.Units.Unit(ctx, s.want.Name); err == nil && u.Changing() {
+	// In a crash loop, a simple service is active from each start until it has read its files and exits.
+	if d, err := s.host.Units.Inspect(ctx, s.want.Name); err == nil && (d.Changing() || d.Restarts > 0 && d.Runs()) {
 		_ = s.host.Units.StopAlone(ctx, s.want.Name)
 		s.host.Units.ResetFailed(ctx, s.want.Name)
 	}

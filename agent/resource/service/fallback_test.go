@@ -261,13 +261,17 @@ func TestUnitThatCameBackByItselfIsNotRestarted(t *testing.T) {
 }
 
 func TestSystemdStartsNoRunWhileFilesAreRestored(t *testing.T) {
-	r := newValidatingRig(t)
-	r.monitor = r.state().Monitor(&r.host)
-	r.setFiles("/etc/site", "a", "/etc/port", "81")
-	r.expectSuccess("restart web")
-	r.editUnit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Restarts = "activating", "auto-restart", 2 })
-	if _, err := r.monitor.Look(t.Context(), "web.service"); err != nil {
-		t.Fatal(err)
+	for active, sub := range map[string]string{"activating": "auto-restart", "active": "running"} {
+		t.Run(active, func(t *testing.T) {
+			r := newValidatingRig(t)
+			r.monitor = r.state().Monitor(&r.host)
+			r.setFiles("/etc/site", "a", "/etc/port", "81")
+			r.expectSuccess("restart web")
+			r.editUnit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Restarts, d.Since = active, sub, 3, time.Now() })
+			if _, err := r.monitor.Look(t.Context(), "web.service"); err != nil {
+				t.Fatal(err)
+			}
+			r.expectRollback("stop web, start web")
+		})
 	}
-	r.expectRollback("stop web, start web")
 }
