@@ -58,6 +58,9 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 		if hold := m.GetStatus().GetHold(); hold != nil {
 			message += "; first, " + findings.HoldLine(slot, hold)
 		}
+		if snapshot := s.State.Read(); snapshot.Paused(snapshot.Pool(m.GetSpec().GetPool())) {
+			message += "; its pool is paused, so the replacement waits while the machine is ready"
+		}
 		if run := s.State.Read().RunOutsideTurns(m); run != "" {
 			message += "; that does not wait for run " + run + ", which is working on it without waves"
 		}

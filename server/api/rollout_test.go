@@ -351,6 +351,17 @@ func TestReplaceMachine(t *testing.T) {
 	check(&provisionrv1.ReplaceMachineRequest{Name: "zk-2", Cancel: true}, false, "")
 }
 
+func TestReplaceMachineMentionsAPause(t *testing.T) {
+	c, _ := newClusterInRollout(t, false)
+	conn := c.dialAs(operator)
+	_, err := provisionrv1.NewRolloutServiceClient(conn).PauseRollout(t.Context(), &provisionrv1.PauseRolloutRequest{Pool: "zk"})
+	c.must(err)
+	got, err := provisionrv1.NewMachineServiceClient(conn).ReplaceMachine(t.Context(), &provisionrv1.ReplaceMachineRequest{Name: "zk-2"})
+	if err != nil || !strings.Contains(got.Message, "its pool is paused") {
+		t.Errorf("ReplaceMachine = %v, %v, want a message about the pause", got, err)
+	}
+}
+
 // Safeguard: Removing a machine takes the one that was named, and first says what is lost with it.
 func TestRemoveMachine(t *testing.T) {
 	c, _ := newClusterInRollout(t, false)
