@@ -200,6 +200,18 @@ func TestLastBackupOfAFailingMachine(t *testing.T) {
 	}
 }
 
+func TestLastBackupOfDamagedDataCanBeSkipped(t *testing.T) {
+	withBackups(t, restoresEarly, func(b *backupWorld) {
+		b.CrashService(b.id)
+		b.Until("it fails", func(*state.Snapshot) bool { return b.phase() == "degraded" })
+		if lines := poolview.LastBackups(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "`provisionr delete machine db-1`") {
+			t.Errorf("a plan says %q, want the command that skips the backup", lines)
+		}
+		b.Remove("machines", b.id)
+		b.wantGoneAfterTasks()
+	})
+}
+
 // A move is taken back during its backup, and applied again ten minutes later. The successor must not lack those minutes.
 func TestSuccessorStartsFromAFreshBackup(t *testing.T) {
 	withBackups(t, restoresEarly, func(b *backupWorld) {

@@ -128,7 +128,7 @@ func RestoresEarly(pool *provisionrv1.Pool, d replace.Decision) bool {
 // LastBackups returns lines that say which of the slots get a last backup, and which successors will nevertheless miss the latest
 // writes.
 func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
-	var saved, silent, overlapping []string
+	var saved, silent, failing, overlapping []string
 	for _, slot := range slots {
 		m := s.Machine(s.Slot(slot).GetHolder())
 		if !GetsLastBackup(s, m) {
@@ -143,16 +143,23 @@ func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
 		if hasSuccessor(pool, m) && RestoresEarly(pool, decision) && !DataOutlives(s, m) {
 			overlapping = append(overlapping, slot)
 		}
+		if hasSuccessor(pool, m) && pool.GetSpec().GetBackups().GetStartFrom() != "" && m.GetStatus().GetPhase() == degraded && !Works(m) {
+			failing = append(failing, slot)
+		}
 	}
 	if saved != nil {
 		lines = append(lines, "a last backup of "+text.Few(saved)+" is made first")
 	}
-	if silent != nil {
-		lines = append(lines, "no last backup of "+text.Few(silent)+" can be made while the agent is disconnected")
+	if failing != nil {
+		lines = append(lines, "the successor of "+text.Few(failing)+" restores that backup, "+
+			"so if the failure comes from damaged data, skip it with `provisionr delete machine "+failing[0]+"`")
 	}
 	if overlapping != nil {
 		lines = append(lines, "the successor of "+text.Few(overlapping)+" restores that backup while the old machine still serves, "+
 			"so it lacks what is written later; set safety.maxSurge to 0 to stop the old machine first")
+	}
+	if silent != nil {
+		lines = append(lines, "no last backup of "+text.Few(silent)+" can be made while the agent is disconnected")
 	}
 	return lines
 }
