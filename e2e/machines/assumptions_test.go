@@ -274,7 +274,7 @@ spec:
 func checkFullPoolDrift(t *testing.T, d *harness.Cluster) {
 	for _, c := range []struct {
 		// resource is the start of the resource's name in events. damage and inspect are scripts, and inspect prints want after the
-		// repair.
+		// repair. The damage must be a single step, because the agent may begin its repair between two.
 		resource, damage, inspect, want string
 	}{
 		{"file//etc/full/content", "echo spoiled >/etc/full/content", "cat /etc/full/content", "as desired\n"},
@@ -284,10 +284,10 @@ func checkFullPoolDrift(t *testing.T, d *harness.Cluster) {
 		{"file//etc/full", "chmod 777 /etc/full", "stat -c %a /etc/full", "750\n"},
 		{"file//etc/full/none", "touch /etc/full/none", "ls /etc/full/none 2>/dev/null || echo gone", "gone\n"},
 		{"download//usr/local/bin/hello", "echo exit 1 >/usr/local/bin/hello", "hello", "hello\n"},
-		{"download//opt/app", "rm -r /opt/app", "/opt/app/bin/app", "app\n"},
+		{"download//opt/app", "mv /opt/app /opt/moved", "/opt/app/bin/app", "app\n"},
 		{"user/ada", "rm /home/ada/.ssh/authorized_keys", "wc -l </home/ada/.ssh/authorized_keys", "1\n"},
 		{"user/ada", "gpasswd -d ada crew", "id -nG ada", "ada crew\n"},
-		{"package/", "apt-mark unhold tree; dpkg --remove tree", "dpkg-query -W -f '${db:Status-Want} ${db:Status-Status}' tree", "hold installed"},
+		{"package/", "dpkg --force-hold --remove tree", "dpkg-query -W -f '${db:Status-Want} ${db:Status-Status}' tree", "hold installed"},
 		{"hosts/", "echo 127.0.1.1 $(hostname -f) >>/etc/hosts", "grep -c 127.0.1.1 /etc/hosts", "0\n"},
 		{"sshd/", "rm /etc/ssh/sshd_config.d/10-provisionr.conf", "sshd -T | grep '^passwordauthentication'", "passwordauthentication no\n"},
 		{"firewall/", "nft flush ruleset", "nft list chain inet provisionr input | grep -q 8080 && echo there", "there\n"},
