@@ -352,7 +352,7 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 func recoveringFailure(m *provisionrv1.Machine, missing *provisionrv1.Failure) *provisionrv1.Failure {
 	return &provisionrv1.Failure{
 		Kind:  provisionrv1.FailureKind_FAILURE_KIND_STARTING,
-		Cause: cmp.Or(missing.GetCause(), m.GetStatus().GetAgent().GetMessage(), "no proof fails any more, but it has yet to be proven again"),
+		Cause: cmp.Or(missing.GetCause(), m.GetStatus().GetAgent().GetMessage(), "it is recovering, and has yet to be proven again"),
 		Next:  "it is ready once its agent has converged and all proofs hold",
 	}
 }
