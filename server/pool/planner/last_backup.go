@@ -50,8 +50,8 @@ func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
 	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, restoreWithin) {
 		return false
 	}
-	// A backup that interrupts the slot needs disruption budget like a hand-over.
-	if len(p.backupsOf(m).GetStop()) > 0 && poolview.Works(m) {
+	// A backup that interrupts the slot waits like a hand-over: for disruption budget, and for the end of a pause.
+	if len(p.backupsOf(m).GetStop()) > 0 && !ps.replacesAsRepair(m) {
 		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(p, s) {
 			return true
 		}

@@ -249,12 +249,17 @@ func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 		p.handOver(s, s.Announced)
 	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(ps.pool):
 		// A pause is how an operator keeps a silent machine.
-	case !poolview.Works(s.holder) && !ps.withholdsReplacement(s.holder):
+	case ps.replacesAsRepair(s.holder):
 		p.handOver(s, s.outdated)
 	case ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() && ps.mayHandOver(p, s):
 		ps.editSlotView(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
 		p.handOver(s, cmp.Or(s.outdated, returnReason))
 	}
+}
+
+// replacesAsRepair reports whether m may be interrupted for its replacement at once, because it does not work anyway.
+func (ps *poolState) replacesAsRepair(m *provisionrv1.Machine) bool {
+	return !poolview.Works(m) && !ps.withholdsReplacement(m)
 }
 
 // mayHandOver reports whether the rollout lets a replacement take over from a ready machine. The slot that halted it may proceed, because its

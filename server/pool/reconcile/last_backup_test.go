@@ -109,6 +109,23 @@ func (b *backupWorld) replace() {
 	}
 }
 
+func (b *backupWorld) crash() {
+	b.CrashService(b.id)
+	b.Until("it fails", func(*state.Snapshot) bool { return b.phase() == "degraded" })
+}
+
+func (b *backupWorld) disconnect() {
+	b.Break(func(string) bool { return true })
+	b.Connect(b.id, false)
+}
+
+// setPause pauses all rollouts, or resumes them if reason is empty.
+func (b *backupWorld) setPause(reason string) {
+	if err := b.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Paused: &reason}}}); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
 func (b *backupWorld) phase() string {
 	return state.PhaseName(b.Read().Machine(b.id).GetStatus().GetPhase())
 }
@@ -125,6 +142,11 @@ func (b *backupWorld) untilStatusSays(want string) {
 func (b *backupWorld) wantGoneAfterTasks(tasks ...string) {
 	b.t.Helper()
 	b.Until("the machine is gone", func(*state.Snapshot) bool { return b.phase() == "gone" })
+	b.wantTasks(tasks...)
+}
+
+func (b *backupWorld) wantTasks(tasks ...string) {
+	b.t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !slices.Equal(b.tasks, tasks) {
@@ -191,8 +213,7 @@ func TestLastBackupOfAFailingMachine(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, c.pool, func(b *backupWorld) {
-				b.CrashService(b.id)
-				b.Until("it fails", func(*state.Snapshot) bool { return b.phase() == "degraded" })
+				b.crash()
 				c.action(b)
 				b.wantGoneAfterTasks(c.want...)
 			})
@@ -200,11 +221,69 @@ func TestLastBackupOfAFailingMachine(t *testing.T) {
 	}
 }
 
+func TestLastBackupOfAFailingMachineThatIsReplacedInAPause(t *testing.T) {
+	withBackups(t, plain, func(b *backupWorld) {
+		b.setPause("a freeze")
+		b.replace()
+		time.Sleep(time.Minute)
+		b.wantTasks()
+		b.CrashService(b.id)
+		b.wantGoneAfterTasks("last draining 1")
+	})
+}
+
+// The first attempt fails. The second falls due an hour later, when the pool is paused and one of the machine's services fails.
+func TestLastBackupStopsNoServiceInAPause(t *testing.T) {
+	stops := func(s *provisionrv1.PoolSpec) { restoresEarly(s); s.Backups.Stop = []string{"db"} }
+	withBackups(t, stops, func(b *backupWorld) {
+		b.failing.Store(true)
+		b.change(1, func(s *provisionrv1.PoolSpec) { s.Hardware = &provisionrv1.Hardware{MemoryMib: 4096} })
+		b.untilStatusSays("the repository is full")
+		b.setPause("a freeze")
+		b.crash()
+		time.Sleep(70 * time.Minute)
+		b.wantTasks("last ready 1 held")
+	})
+}
+
+func TestFailedLastBackupKeepsAFailingMachine(t *testing.T) {
+	for name, c := range map[string]struct {
+		outcome func(*backupWorld)
+		want    []string
+	}{
+		"until it succeeds": {func(b *backupWorld) { b.failing.Store(false) }, []string{"last draining 1", "last draining 1"}},
+		"until it dies":     {(*backupWorld).disconnect, []string{"last draining 1"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBackups(t, plain, func(b *backupWorld) {
+				b.crash()
+				b.failing.Store(true)
+				b.replace()
+				b.untilStatusSays("the repository is full")
+				c.outcome(b)
+				b.wantGoneAfterTasks(c.want...)
+			})
+		})
+	}
+}
+
+func TestUndoDuringTheLastBackupKeepsAFailingMachine(t *testing.T) {
+	withBackups(t, plain, func(b *backupWorld) {
+		b.crash()
+		b.shrink()
+		b.untilStatusSays("db-1 is making its last backup")
+		b.change(1, plain)
+		time.Sleep(time.Minute)
+		if phase := b.phase(); phase == "draining" || b.Read().Slot("db-1").GetHolder() != b.id {
+			t.Errorf("the machine is %s, want it back in its slot", phase)
+		}
+	})
+}
+
 func TestLastBackupOfDamagedDataCanBeSkipped(t *testing.T) {
 	withBackups(t, restoresEarly, func(b *backupWorld) {
-		b.CrashService(b.id)
-		b.Until("it fails", func(*state.Snapshot) bool { return b.phase() == "degraded" })
-		if lines := poolview.LastBackups(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "`provisionr delete machine db-1`") {
+		b.crash()
+		if lines := poolview.LastBackups(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "`provisionr delete machine "+b.id+"`") {
 			t.Errorf("a plan says %q, want the command that skips the backup", lines)
 		}
 		b.Remove("machines", b.id)
@@ -266,8 +345,7 @@ func TestFailedLastBackupOfAKeptDiskDoesNotBlockReplacement(t *testing.T) {
 
 func TestDeadMachineMakesNoLastBackup(t *testing.T) {
 	withBackups(t, plain, func(b *backupWorld) {
-		b.Break(func(string) bool { return true })
-		b.Connect(b.id, false)
+		b.disconnect()
 		b.Until("it is down", func(*state.Snapshot) bool { return b.phase() != "ready" })
 		if lines := poolview.LastBackups(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "no last backup of db-1") {
 			t.Errorf("a plan says %q, want a warning that no last backup is made", lines)

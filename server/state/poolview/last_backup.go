@@ -152,7 +152,7 @@ func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
 	}
 	if failing != nil {
 		lines = append(lines, "the successor of "+text.Few(failing)+" restores that backup, "+
-			"so if the failure comes from damaged data, skip it with `provisionr delete machine "+failing[0]+"`")
+			"so if the failure comes from damaged data, skip it with `provisionr delete machine "+s.Slot(failing[0]).GetHolder()+"`")
 	}
 	if overlapping != nil {
 		lines = append(lines, "the successor of "+text.Few(overlapping)+" restores that backup while the old machine still serves, "+
