@@ -23,9 +23,10 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		s.checkReadiness(pool, add)
 		s.checkPlacement(pool, add)
 		s.checkLifetime(pool, add)
-		checkUnfinishedRollout(pool, add)
+		s.checkUnfinishedRollout(pool, add)
 	}
-	if s.level <= level030 && mountsKeptDisk(p) {
+	// 0.4.0 refused these changes too, except while machines were starting at a provider that had been declared lost.
+	if mountsKeptDisk(p) && (s.level <= level030 || s.level == level040 && slices.ContainsFunc(s.machinesOf(pool), isStarting)) {
 		add("kept-disk-changes", "a change is refused if it gives a kept file system another disk number, or a new path and provider at once",
 			"add and remove disks only at the end of hardware.disks, and change the provider before the path")
 	}
@@ -45,6 +46,11 @@ func (s *storedState) machinesOf(pool *provisionrv1.Pool) (machines []*provision
 		}
 	}
 	return machines
+}
+
+func isStarting(m *provisionrv1.Machine) bool {
+	phase := m.GetStatus().GetPhase()
+	return phase > provisionrv1.Phase_PHASE_UNSPECIFIED && phase < provisionrv1.Phase_PHASE_READY
 }
 
 // mountsKeptDisk reports whether one of a pool's file systems is on a kept disk.
@@ -117,9 +123,13 @@ func (s *storedState) checkLifetime(pool *provisionrv1.Pool, add addDifference) 
 }
 
 // checkUnfinishedRollout reports a pool whose present rollout may end differently under 0.5.0.
-func checkUnfinishedRollout(pool *provisionrv1.Pool, add addDifference) {
-	if rollout := pool.GetRollout(); rollout != nil && rollout.GetSettled() < pool.GetMetadata().GetGeneration() {
+func (s *storedState) checkUnfinishedRollout(pool *provisionrv1.Pool, add addDifference) {
+	if slices.ContainsFunc(s.machinesOf(pool), func(m *provisionrv1.Machine) bool {
+		proven := m.GetStatus().GetProvenGeneration()
+		return proven > 0 && proven < pool.GetMetadata().GetGeneration()
+	}) {
 		add("unfinished-rollout", "its rollout no longer halts for a failed step on a machine that only waits to be replaced, "+
+			"a move no longer waits for a dropped file system that was never mounted, "+
 			"and a repaired slot gets the newest generation if the previous one would bring back an outdated kept disk",
 			"nothing to do, or finish or undo the rollout before the upgrade")
 	}

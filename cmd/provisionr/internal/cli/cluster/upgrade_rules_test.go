@@ -61,12 +61,13 @@ func TestUpgradeDifferences(t *testing.T) {
 		return machine(&provisionrv1.MachineStatus{Agent: &provisionrv1.AgentStatus{Version: "any", Level: level}})
 	}
 	degraded := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED})
+	booting := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_BOOTING})
 	neverUpgraded := func(s *storedState) { s.events = []*provisionrv1.Event{{Reason: "ClusterInitialised"}} }
 	oldPool := func(s *storedState) { s.objects[1].GetPool().StartsByDefault = false }
-	settledAt := func(generation uint64) func(*storedState) {
+	provenAt := func(generation uint64) func(*storedState) {
 		return func(s *storedState) {
-			p := s.objects[0].GetPool()
-			p.Metadata.Generation, p.Rollout = 2, &provisionrv1.Rollout{Settled: generation}
+			s.objects[0].GetPool().Metadata.Generation = 2
+			machine(&provisionrv1.MachineStatus{ProvenGeneration: generation})(s)
 		}
 	}
 	invalid := func(s *storedState) { s.objects[0].GetPool().Spec.Mode = "other" }
@@ -148,8 +149,9 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 8, manifest: step("scale: {pool: a, size: '2'}"), want: ""},
 		// Some differences depend on a pool's present state or size.
 		{level: 7, manifest: pool(""), edit: degraded, want: "degraded-serves"},
-		{level: 7, manifest: pool(""), edit: settledAt(1), want: "unfinished-rollout"},
-		{level: 7, manifest: pool(""), edit: settledAt(2), want: ""},
+		{level: 7, manifest: pool(""), edit: provenAt(1), want: "unfinished-rollout"},
+		{level: 7, manifest: pool(""), edit: provenAt(2), want: ""},
+		{level: 7, manifest: disk("keep: true", ""), edit: booting, want: "needs-filesystems kept-disk-changes"},
 		{level: 7, manifest: pool("ttl: 2h"), edit: func(s *storedState) { s.paused = true }, want: "ttl-paused"},
 		{level: 7, manifest: declare("Pool", debian+"size: 21"), want: "batched-names"},
 		{level: 7, manifest: declare("Pool", debian+"size: 20"), want: ""},
