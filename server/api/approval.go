@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -65,6 +66,42 @@ func (b *base) writeAsApproved(ctx context.Context, req approvableRequest, r pla
 		return nil, err
 	}
 	return b.write(ctx, req.GetRequestId(), p.Command)
+}
+
+// catchUpWithRollouts updates the plan p of a request without a fingerprint, which approves whatever is planned when it is committed.
+// The providers' checks take seconds. If a slot gets another machine meanwhile, p would neither list nor permit its replacement.
+func (b *base) catchUpWithRollouts(ctx context.Context, r plan.Request, p *plan.Plan) {
+	now := b.State.Read()
+	isOutdated := func(c *provisionrv1.Change) bool {
+		return c.Kind == "Pool" && p.Command.GetConsents()[c.Name] != nil && onlyMachinesChanged(p.Before, now, c.Name)
+	}
+	if !slices.ContainsFunc(p.Changes, isOutdated) {
+		return
+	}
+	r.Ask = nil
+	latest, err := b.feasiblePlan(ctx, now, r)
+	if err != nil {
+		return // The commit reports a refusal, and a loss without a consent waits for an operator.
+	}
+	for i, c := range p.Changes[:len(p.Objects)] {
+		if isOutdated(c) && latest.Command.Consents[c.Name] != nil {
+			p.TakeLossesFrom(latest, i)
+		}
+	}
+}
+
+// onlyMachinesChanged reports whether one of a pool's slots has got another machine, while nobody has changed the pool itself.
+func onlyMachinesChanged(before, now *state.Snapshot, pool string) bool {
+	was, is := before.Pool(pool).GetMetadata(), now.Pool(pool).GetMetadata()
+	if was.GetUid() != is.GetUid() || was.GetGeneration() != is.GetGeneration() {
+		return false
+	}
+	for slot := range now.SlotsOf(pool) {
+		if slot.GetHolder() != before.Slot(state.SlotNamed(pool, slot.GetIndex())).GetHolder() {
+			return true
+		}
+	}
+	return false
 }
 
 // writeAsApprovedAndRespond commits a command that scales a pool or deletes an object, and returns the RPC's response. It makes a plan

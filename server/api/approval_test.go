@@ -2,13 +2,17 @@ package api
 
 import (
 	"context"
+	"slices"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 )
 
 // approvedRequests has one function for each kind of change to pool web. The function plans the change, and returns a callback that
@@ -113,6 +117,60 @@ func TestOnlyTheApprovedMachineLeaves(t *testing.T) {
 		t.Errorf("got %v, want a refusal: web-2 would go instead of web-3", err)
 	}
 	c.wantSize("web", 3)
+}
+
+// A move is taken back without a fingerprint. While that is being planned, the new machine of db-1 takes over.
+func TestApplyCoversAHandOverDuringItsPlan(t *testing.T) {
+	for name, edited := range map[string]bool{"same pool": false, "pool edited meanwhile": true} {
+		t.Run(name, func(t *testing.T) {
+			duringNextPlan := make(chan func(), 1)
+			c, _, _ := twoClouds(t, func(config *Config) {
+				future := config.Future
+				config.Future = func(s *state.Snapshot, caller *provisionrv1.Caller, cmd *raftlogv1.Command) (*state.Snapshot, error) {
+					select {
+					case f := <-duringNextPlan:
+						f()
+					default:
+					}
+					return future(s, caller, cmd)
+				}
+			})
+			c.addDBPool("provider: east")
+			moveTo := func(provider string) *provisionrv1.Change {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				req := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{c.poolWith("db", "provider: "+provider)}}
+				resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(ctx, req)
+				c.must(err)
+				firstWave := &raftlogv1.ReleaseGeneration{
+					Pool: "db", Generation: c.store.Read().Pool("db").GetMetadata().GetGeneration(),
+					Machines: []string{c.store.Read().Slot("db-1").GetHolder()},
+				}
+				c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: firstWave}})
+				return resp.Changes[0]
+			}
+			moveTo("west")
+			const id = "m-replacement"
+			create := &raftlogv1.CreateMachine{Id: id, Pool: "db", Index: 1, PoolGeneration: 2, Heir: true}
+			c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_CreateMachine{CreateMachine: create}})
+			duringNextPlan <- func() {
+				handOver := &raftlogv1.HandOver{Slot: "db-1", Holder: c.store.Read().Slot("db-1").GetHolder(), Heir: id}
+				c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_HandOver{HandOver: handOver}})
+				c.setPhase(c.beginLaunch("db", 1), provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
+				c.markProven(id, 2)
+				if edited {
+					c.commit(c.poolWith("db", "provider: west, timezone: UTC"))
+				}
+			}
+
+			listed := slices.Contains(moveTo("east").Machines, "replace db-1")
+			s := c.store.Read()
+			permitted := loss.Recorded(s, s.Machine(id), time.Now()).Permission(s, time.Now()) != loss.None
+			if want := !edited; listed != want || permitted != want {
+				t.Errorf("the replacement of db-1 is listed: %v, and permitted: %v; want %v", listed, permitted, want)
+			}
+		})
+	}
 }
 
 func TestDeletionFingerprintsAreValidInPlannedOrder(t *testing.T) {

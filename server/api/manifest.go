@@ -126,6 +126,7 @@ func (s *manifestService) apply(ctx context.Context, req approvableRequest, r pl
 	case req.GetFingerprint() == "" && p.Rejected != nil:
 		return nil, p.Rejected
 	case req.GetFingerprint() == "":
+		s.catchUpWithRollouts(ctx, r, p)
 		// Propose the command even if it will be refused or changes nothing, so that a retry gets its original result.
 		version, err = s.write(ctx, req.GetRequestId(), p.Command)
 	default:

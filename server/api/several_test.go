@@ -21,8 +21,8 @@ import (
 
 // twoClouds returns a cluster with the fake providers east and west. Each has a network that is routed to the other provider's network
 // and to the local network.
-func twoClouds(t *testing.T) (c *cluster, east, west *fakeCloud) {
-	c = newCluster(t)
+func twoClouds(t *testing.T, options ...func(*Config)) (c *cluster, east, west *fakeCloud) {
+	c = newCluster(t, options...)
 	for name, cidr := range map[string]string{"east": "10.1.0.0/16", "west": "10.2.0.0/16"} {
 		c.commit(c.objectWith("Provider", name, "aws: {region: eu-central-1}"))
 		other := map[string]string{"east": "west", "west": "east"}[name]

@@ -80,6 +80,15 @@ func (r *Plan) permitLoss(kind loss.Kind, o outcome) {
 	loss.Allow(r.consentsOf(o.To.GetPool()), kind, provisionrv1.Permission_PERMISSION_PLAN, 0, o.To.GetIndex())
 }
 
+// TakeLossesFrom makes the i-th change, which is of a pool, list and permit the losses of a later plan of the same request. It keeps what
+// the providers have reported.
+func (r *Plan) TakeLossesFrom(later *Plan, i int) {
+	c, current := r.Changes[i], later.Changes[i]
+	fromProviders := slices.DeleteFunc(c.Losses, func(line string) bool { return !slices.Contains(r.providerLosses, line) })
+	c.Machines, c.Losses = current.Machines, slices.Concat(current.Losses, fromProviders)
+	r.Command.Consents[c.Name] = later.Command.Consents[c.Name]
+}
+
 // Fingerprint returns a hash of the plan's effects and the cluster's ID. A client sends it back to confirm the plan; see [Plan.Bind].
 // If providers reported losses, a dot and a hash of those losses follow.
 func (r *Plan) Fingerprint() string {
