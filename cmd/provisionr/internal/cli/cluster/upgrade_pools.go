@@ -124,10 +124,14 @@ func (s *storedState) checkLifetime(pool *provisionrv1.Pool, add addDifference) 
 
 // checkUnfinishedRollout reports a pool whose present rollout may end differently under 0.5.0.
 func (s *storedState) checkUnfinishedRollout(pool *provisionrv1.Pool, add addDifference) {
-	if slices.ContainsFunc(s.machinesOf(pool), func(m *provisionrv1.Machine) bool {
+	newest := pool.GetMetadata().GetGeneration()
+	unsettled := pool.GetRollout() != nil && pool.GetRollout().GetSettled() < newest
+	// A generation counts as settled when its last wave starts. From then on, only the machines show that the rollout is unfinished.
+	behind := func(m *provisionrv1.Machine) bool {
 		proven := m.GetStatus().GetProvenGeneration()
-		return proven > 0 && proven < pool.GetMetadata().GetGeneration()
-	}) {
+		return proven > 0 && proven < newest
+	}
+	if unsettled || slices.ContainsFunc(s.machinesOf(pool), behind) {
 		add("unfinished-rollout", "its rollout no longer halts for a failed step on a machine that only waits to be replaced, "+
 			"a move no longer waits for a dropped file system that was never mounted, "+
 			"and a repaired slot gets the newest generation if the previous one would bring back an outdated kept disk",

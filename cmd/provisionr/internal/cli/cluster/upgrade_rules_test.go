@@ -64,10 +64,11 @@ func TestUpgradeDifferences(t *testing.T) {
 	booting := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_BOOTING})
 	neverUpgraded := func(s *storedState) { s.events = []*provisionrv1.Event{{Reason: "ClusterInitialised"}} }
 	oldPool := func(s *storedState) { s.objects[1].GetPool().StartsByDefault = false }
-	provenAt := func(generation uint64) func(*storedState) {
+	secondGeneration := func(settled, proven uint64) func(*storedState) {
 		return func(s *storedState) {
-			s.objects[0].GetPool().Metadata.Generation = 2
-			machine(&provisionrv1.MachineStatus{ProvenGeneration: generation})(s)
+			p := s.objects[0].GetPool()
+			p.Metadata.Generation, p.Rollout = 2, &provisionrv1.Rollout{Settled: settled}
+			machine(&provisionrv1.MachineStatus{ProvenGeneration: proven})(s)
 		}
 	}
 	invalid := func(s *storedState) { s.objects[0].GetPool().Spec.Mode = "other" }
@@ -149,8 +150,9 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 8, manifest: step("scale: {pool: a, size: '2'}"), want: ""},
 		// Some differences depend on a pool's present state or size.
 		{level: 7, manifest: pool(""), edit: degraded, want: "degraded-serves"},
-		{level: 7, manifest: pool(""), edit: provenAt(1), want: "unfinished-rollout"},
-		{level: 7, manifest: pool(""), edit: provenAt(2), want: ""},
+		{level: 7, manifest: pool(""), edit: secondGeneration(1, 0), want: "unfinished-rollout"},
+		{level: 7, manifest: pool(""), edit: secondGeneration(2, 1), want: "unfinished-rollout"},
+		{level: 7, manifest: pool(""), edit: secondGeneration(2, 2), want: ""},
 		{level: 7, manifest: disk("keep: true", ""), edit: booting, want: "needs-filesystems kept-disk-changes"},
 		{level: 7, manifest: pool("ttl: 2h"), edit: func(s *storedState) { s.paused = true }, want: "ttl-paused"},
 		{level: 7, manifest: declare("Pool", debian+"size: 21"), want: "batched-names"},
