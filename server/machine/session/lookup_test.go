@@ -65,9 +65,13 @@ func startResolver(t *testing.T) (m *testServer, resolver string, newest netip.A
 	address := netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 62, rand.N[byte](255), rand.N[byte](255)}), 6262)
 	names, err := stub.New(stub.Config{Addr: address, Logger: logger, ServerTimeout: 10 * time.Millisecond})
 	must(err)
+	hasState := make(chan struct{}, 1)
 	l, err := link.New(link.Config{
 		Identity: id, Store: store, Outbox: link.NewOutbox(), Runner: host.Processes{}, Logger: logger, Verify: func(context.Context) {},
-		Desired: func(s *agentstate.State) { _ = names.Set(s) },
+		Desired: func(s *agentstate.State) {
+			_ = names.Set(s)
+			wake(hasState)
+		},
 	})
 	must(err)
 	names.OnMissingPeer(l.AwaitNames)
@@ -76,11 +80,15 @@ func startResolver(t *testing.T) (m *testServer, resolver string, newest netip.A
 	running.Go(func() { _ = names.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 
-	addressOf := func(id string) string {
-		return dnszone.FirstAddress(m.log.store.Read(), m.log.store.Read().Machine(id))
+	// Waiting with a lookup could make the agent request names too early. It would then rely on pushes for a minute.
+	select {
+	case <-hasState:
+	case <-time.After(waitTimeout):
+		t.Fatal("the agent received no state")
 	}
-	awaitAnswer(t, address.String(), "web-1.p.internal.", dns.TypeA, addressOf("m-web-1"))
-	return m, address.String(), netip.MustParseAddr(addressOf(m.log.launch(t, "web", largeSize+1)))
+	launched := m.log.launch(t, "web", largeSize+1)
+	snapshot := m.log.store.Read()
+	return m, address.String(), netip.MustParseAddr(dnszone.FirstAddress(snapshot, snapshot.Machine(launched)))
 }
 
 func awaitAnswer(t *testing.T, resolver, name string, kind uint16, want string) {
