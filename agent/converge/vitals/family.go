@@ -238,7 +238,8 @@ func (m member) condition(now time.Time) (kind agentv1.FailureKind, until time.T
 // required parts is down.
 func serves(family []member) bool {
 	root, parts := family[0], family[1:]
-	if !root.Runs() {
+	// Whenever systemd restarts a unit in a crash loop, it restarts the parts too. They do not count as serving between two crashes.
+	if !root.Runs() || root.looping && root.Restarts > 0 {
 		return false
 	}
 	if slices.ContainsFunc(parts, func(p member) bool { return p.runs() && !p.looping && !p.isWrapper() }) {

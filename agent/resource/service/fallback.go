@@ -133,8 +133,9 @@ func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error
 // stopAutoRestarts keeps systemd from restarting the unit while its files are restored. Such a run could read either version, and would
 // need another restart. Errors are ignored, because that extra restart is their only consequence.
 func (s *service) stopAutoRestarts(ctx context.Context) {
-	// In a crash loop, a simple service is active from each start until it has read its files and exits.
-	if d, err := s.host.Units.Inspect(ctx, s.want.Name); err == nil && (d.Changing() || d.Restarts > 0 && d.Runs()) {
+	// In a crash loop, a simple service is active from each start until it has read its files and exits. Just before each start, it
+	// is inactive with a queued job.
+	if d, err := s.host.Units.Inspect(ctx, s.want.Name); err == nil && (d.Changing() || d.Restarts > 0 && (d.Runs() || d.Queued)) {
 		_ = s.host.Units.StopAlone(ctx, s.want.Name)
 		s.host.Units.ResetFailed(ctx, s.want.Name)
 	}

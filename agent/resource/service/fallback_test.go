@@ -261,13 +261,20 @@ func TestUnitThatCameBackByItselfIsNotRestarted(t *testing.T) {
 }
 
 func TestSystemdStartsNoRunWhileFilesAreRestored(t *testing.T) {
-	for active, sub := range map[string]string{"activating": "auto-restart", "active": "running"} {
-		t.Run(active, func(t *testing.T) {
+	for name, momentOfLoop := range map[string]func(*host.Detail){
+		"waiting":             func(d *host.Detail) { d.Active, d.Sub = "activating", "auto-restart" },
+		"queued":              func(d *host.Detail) { d.Active, d.Sub, d.Queued = "inactive", "dead", true },
+		"running":             func(*host.Detail) {},
+		"running with a part": func(d *host.Detail) { d.Parts = []string{"part.service"} },
+	} {
+		t.Run(name, func(t *testing.T) {
 			r := newValidatingRig(t)
+			r.units.SetDetail("part.service", host.Detail{Unit: host.Unit{Load: "loaded", Active: "active", Sub: "running"}})
 			r.monitor = r.state().Monitor(&r.host)
 			r.setFiles("/etc/site", "a", "/etc/port", "81")
 			r.expectSuccess("restart web")
-			r.editUnit("web.service", func(d *host.Detail) { d.Active, d.Sub, d.Restarts, d.Since = active, sub, 3, time.Now() })
+			r.editUnit("web.service", func(d *host.Detail) { d.Restarts, d.Since = 3, time.Now() })
+			r.editUnit("web.service", momentOfLoop)
 			if _, err := r.monitor.Look(t.Context(), "web.service"); err != nil {
 				t.Fatal(err)
 			}
