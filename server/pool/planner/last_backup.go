@@ -50,6 +50,10 @@ func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
 	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, restoreWithin) {
 		return false
 	}
+	// A repair is about to drain the holder, which is backed up then. A backup begun now would be cancelled, or be taken for that one.
+	if ps.view.Budget.MayReplace() && slices.ContainsFunc(ps.lost, func(l lostMachine) bool { return l.machine == m }) {
+		return true
+	}
 	// A backup that interrupts the slot waits like a hand-over: for disruption budget, and for the end of a pause.
 	if len(p.backupsOf(m).GetStop()) > 0 && !ps.replacesAsRepair(m) {
 		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(p, s) {
