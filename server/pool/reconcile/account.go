@@ -147,6 +147,9 @@ func nudge(kick chan<- struct{}) {
 }
 
 // list lists a provider immediately, then at each interval and on request, until ctx ends.
+//
+// The first list can come before a server has started the provider, and no machine is launched until a list succeeds. So until the
+// provider has answered, if only with a refusal, the interval starts short and doubles with each failure.
 func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <-chan struct{}) {
 	current := pace{t.ListInterval, listRest, listTimeout}
 	timer := time.NewTimer(0)
@@ -154,13 +157,20 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 	var last time.Time
 	kicked, expected := false, 0
 	outages := outageRecorder{executor: executor{Loop: t.Loop}, name: name}
+	answered, failures := false, 0
+	interval := func() time.Duration {
+		if answered {
+			return current.interval
+		}
+		return planner.Backoff(failures, current.rest, current.interval)
+	}
 	for {
-		wait := current.interval
+		wait := interval()
 		select {
 		case <-ctx.Done():
 			return
 		case current = <-pacing:
-			wait = current.interval
+			wait = interval()
 		case <-kick:
 			kicked = true
 		case <-timer.C:
@@ -178,13 +188,18 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 		l, err := t.listOnce(ctx, name, last, current.timeout, expected)
 		executor{Loop: t.Loop}.compareListing(ctx, name, l, restore)
 		expected = len(l.Instances)
+		if err != nil && provider.KindOf(err) == provider.Unknown {
+			failures++
+		} else {
+			answered = true
+		}
 		select {
 		case t.results <- result{listing: &listResult{name, l}, at: last, err: err}:
 		case <-ctx.Done():
 			return
 		}
 		outages.observe(ctx, err, time.Now())
-		timer.Reset(max(current.rest, time.Until(last.Add(current.interval))))
+		timer.Reset(max(current.rest, time.Until(last.Add(interval()))))
 	}
 }
 

@@ -12,8 +12,10 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/reconcile"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/provider/sim"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // unlistable is a provider whose List fails while fault is set, with a different message each time.
@@ -62,6 +64,25 @@ func TestALastingOutageOfAProviderIsRecorded(t *testing.T) {
 		last := outageAfter("", time.Minute)
 		if !strings.Contains(last.GetCause(), "refused") || last.GetEnded() == nil || !last.GetSince().AsTime().Equal(first.GetSince().AsTime()) {
 			t.Errorf("got %v, want it ended, with its last cause and its beginning", last)
+		}
+	})
+}
+
+// The first list can come before a server has started a new provider. Launches then do not wait for the next regular list.
+func TestLaunchFollowsTheStartOfAProvider(t *testing.T) {
+	cloud, fault := &providertest.Cloud{}, &atomic.Value{}
+	fault.Store("the provider does not run on this server")
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"local": unlistable{cloud.Provider(reconciletest.ClusterID), fault}},
+		Loop:      func(c *reconcile.Config) { c.ListInterval = 10 * time.Second },
+	}, func(ctx context.Context, w *reconciletest.World) {
+		w.Start(ctx, nil)
+		w.Pool("web", 1)
+		time.Sleep(500 * time.Millisecond)
+		fault.Store("")
+		took := w.Until("the launch begins", func(s *state.Snapshot) bool { return s.MachineNamed("web-1").GetStatus().GetLaunch() != nil })
+		if took > time.Second {
+			t.Errorf("the launch began %s after the provider had started, want at most a second", took)
 		}
 	})
 }
