@@ -30,10 +30,13 @@ type Adoption struct {
 // AdoptMachine returns a shell command that makes an existing machine join a pool, in the slot that the request names.
 func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.AdoptMachineRequest) (*provisionrv1.AdoptMachineResponse, error) {
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
+	snapshot := s.State.Read()
+	if errs.Is(err, errs.NotFound) && wantsAdoptedMachine(snapshot, req.Name) {
+		return nil, slotNotPrepared(req.Name)
+	}
 	if err != nil {
 		return nil, err
 	}
-	snapshot := s.State.Read()
 	if err := checkAdoptable(snapshot, m); err != nil {
 		return nil, err
 	}
@@ -62,6 +65,22 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 	return &provisionrv1.AdoptMachineResponse{Command: command, Machine: m, Audit: req.Audit}, nil
 }
 
+// wantsAdoptedMachine reports whether a pool with a static provider should have this slot. The slot gets its machine's record a moment
+// after the pool is applied.
+func wantsAdoptedMachine(snapshot *state.Snapshot, slot string) bool {
+	name, number := state.SplitSlot(slot)
+	pool := snapshot.Pool(name)
+	return slot == state.SlotNamed(name, number) && state.IsMember(pool, number) && pool.GetMetadata().GetDeleted() == nil &&
+		spec.ProviderKind(snapshot.Provider(pool.GetSpec().GetProvider())) == "static"
+}
+
+// slotNotPrepared is of the kind Unavailable, so that clients retry for a few seconds.
+func slotNotPrepared(slot string) error {
+	pool, _ := state.SplitSlot(slot)
+	return errs.New(errs.Unavailable, "cannot adopt %s yet: its slot is still being prepared", slot).
+		WithHint("try again in a moment; `provisionr why %s` shows what the pool waits for", pool)
+}
+
 // checkAdoptable returns an error unless the machine belongs to a static provider and is waiting to join.
 func checkAdoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 	slot, status := m.GetSpec().GetSlot(), m.GetStatus()
@@ -81,7 +100,7 @@ func checkAdoptable(snapshot *state.Snapshot, m *provisionrv1.Machine) error {
 			return nil
 		}
 	case provisionrv1.Phase_PHASE_PENDING:
-		return errs.New(errs.Unavailable, "cannot adopt %s yet: its slot is still being prepared", slot).WithHint("try again in a second")
+		return slotNotPrepared(slot)
 	}
 	return errs.New(errs.Conflict, "cannot adopt %s: the slot is not waiting for a machine", slot).
 		WithHint("`provisionr describe machine %s` shows its state", slot)

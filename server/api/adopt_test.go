@@ -25,13 +25,16 @@ func TestAdoptMachine(t *testing.T) {
 	}}})
 	c.commit(poolAt("db", 2, "metal"))
 	c.commit(pool("web", 1))
-	id, other := c.addMachine("db", 1), c.addMachine("db", 2)
-	_ = c.addMachine("web", 1)
 	api := provisionrv1.NewMachineServiceClient(c.dialAs(admin))
 	adopt := func(name, address string) (*provisionrv1.AdoptMachineResponse, error) {
 		r, err := api.AdoptMachine(t.Context(), &provisionrv1.AdoptMachineRequest{Name: name, Address: address})
 		return r, errs.FromRPC(err)
 	}
+	if _, err := adopt("db-1", "192.0.2.7"); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("adoption right after the apply: got %v, want Unavailable, which clients retry", err)
+	}
+	id, other := c.addMachine("db", 1), c.addMachine("db", 2)
+	_ = c.addMachine("web", 1)
 	if _, err := adopt("db-1", "192.0.2.7"); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("adoption before the launch: got %v, want Unavailable", err)
 	}
