@@ -76,9 +76,8 @@ func wantsAdoptedMachine(snapshot *state.Snapshot, slot string) bool {
 
 // slotNotPrepared is of the kind Unavailable, so that clients retry for a few seconds.
 func slotNotPrepared(slot string) error {
-	pool, _ := state.SplitSlot(slot)
 	return errs.New(errs.Unavailable, "cannot adopt %s yet: its slot is still being prepared", slot).
-		WithHint("try again in a moment; `provisionr why %s` shows what the pool waits for", pool)
+		WithHint("try again in a moment; `provisionr why %s` shows what it waits for", slot)
 }
 
 // checkAdoptable returns an error unless the machine belongs to a static provider and is waiting to join.
