@@ -71,7 +71,7 @@ func wantsAdoptedMachine(snapshot *state.Snapshot, slot string) bool {
 	name, number := state.SplitSlot(slot)
 	pool := snapshot.Pool(name)
 	return slot == state.SlotNamed(name, number) && state.IsMember(pool, number) && pool.GetMetadata().GetDeleted() == nil &&
-		spec.ProviderKind(snapshot.Provider(pool.GetSpec().GetProvider())) == "static"
+		isStatic(snapshot, pool.GetSpec().GetProvider())
 }
 
 // slotNotPrepared is of the kind Unavailable, so that clients retry for a few seconds.

@@ -85,7 +85,7 @@ func (s *manifestService) checkWithProvidersAndMachines(ctx context.Context, p *
 func (s *manifestService) enforcingLosses(ctx context.Context, after *state.Snapshot, pool string) (lines []string) {
 	machines := slices.DeleteFunc(plan.Machines(after, after.Pool(pool)), func(p *provisionrv1.MachinePlan) bool {
 		m := after.Machine(p.Id)
-		return !isStatic(after, m) || !m.GetStatus().GetSessionSeen() || !state.Living(m)
+		return !isStatic(after, m.GetSpec().GetProvider()) || !m.GetStatus().GetSessionSeen() || !state.Living(m)
 	})
 	var bytesLeft atomic.Int64
 	bytesLeft.Store(maxPreviewBytes)

@@ -61,7 +61,7 @@ func (s *machineService) findAdopted(ctx context.Context, name string) (*provisi
 	switch slot := m.GetSpec().GetSlot(); {
 	case err != nil:
 		return nil, err
-	case !isStatic(s.State.Read(), m):
+	case !isStatic(s.State.Read(), m.GetSpec().GetProvider()):
 		return nil, errs.New(errs.Unsupported, "%s was not adopted: provider %s launched it", slot, m.GetSpec().GetProvider()).
 			WithHint("this is only for machines of a static provider")
 	case !m.GetStatus().GetSessionSeen():
@@ -73,6 +73,6 @@ func (s *machineService) findAdopted(ctx context.Context, name string) (*provisi
 	return m, nil
 }
 
-func isStatic(snapshot *state.Snapshot, m *provisionrv1.Machine) bool {
-	return spec.ProviderKind(snapshot.Provider(m.GetSpec().GetProvider())) == "static"
+func isStatic(snapshot *state.Snapshot, providerName string) bool {
+	return spec.ProviderKind(snapshot.Provider(providerName)) == "static"
 }
