@@ -188,7 +188,7 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 		l, err := t.listOnce(ctx, name, last, current.timeout, expected)
 		executor{Loop: t.Loop}.compareListing(ctx, name, l, restore)
 		expected = len(l.Instances)
-		if err != nil && provider.KindOf(err) == provider.Unknown {
+		if provider.KindOf(err) == provider.Unknown {
 			failures++
 		} else {
 			answered = true
