@@ -31,7 +31,8 @@ type Adoption struct {
 func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.AdoptMachineRequest) (*provisionrv1.AdoptMachineResponse, error) {
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Name)
 	snapshot := s.State.Read()
-	if errs.Is(err, errs.NotFound) && wantsAdoptedMachine(snapshot, req.Name) {
+	vacant := errs.Is(err, errs.NotFound) || m.GetMetadata().GetDeleted() != nil
+	if vacant && wantsAdoptedMachine(snapshot, req.Name) {
 		return nil, slotNotPrepared(req.Name)
 	}
 	if err != nil {
@@ -66,7 +67,7 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 }
 
 // wantsAdoptedMachine reports whether a pool with a static provider should have this slot. The slot gets its machine's record a moment
-// after the pool is applied.
+// after the pool is applied, or after its previous machine is gone.
 func wantsAdoptedMachine(snapshot *state.Snapshot, slot string) bool {
 	name, number := state.SplitSlot(slot)
 	pool := snapshot.Pool(name)

@@ -84,6 +84,11 @@ func TestAdoptMachine(t *testing.T) {
 	if _, err := adopt(id, ""); !errs.Is(err, errs.Conflict) {
 		t.Errorf("adoption of a terminating machine: got %v, want Conflict", err)
 	}
+	_, err = api.DeleteMachine(t.Context(), &provisionrv1.DeleteMachineRequest{Name: "db-2"})
+	c.must(err)
+	if _, err := adopt("db-2", "192.0.2.8"); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("adoption right after the slot's machine was deleted: got %v, want Unavailable, which clients retry", err)
+	}
 }
 
 // A quoted word passes through the shell unchanged, whatever characters it contains.
