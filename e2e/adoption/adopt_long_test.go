@@ -86,7 +86,6 @@ func changedLines(before, after string) (changed []string) {
 // the agent, in audit mode, has reported a difference from the desired state.
 func adoptMachine(t *testing.T, b *harness.UnmanagedMachine, d *harness.Cluster, args ...string) {
 	t.Helper()
-	d.WaitForOutput("curl", args...)
 	b.Shell(t, d.CLI(args...))
 	d.WaitForOutput("not changed in audit mode", "describe", "machine", args[2])
 }
@@ -248,7 +247,7 @@ func TestAdoptByScript(t *testing.T) {
 		echo PasswordAuthentication yes >/etc/ssh/sshd_config.d/20-own.conf`)
 	d.CLI("apply", "-f", d.WriteManifest(harness.MinimalStaticPoolManifest(machine)), "--yes", "--no-wait")
 	adopt := func(flags ...string) {
-		line := d.WaitForOutput("curl", append([]string{"machine", "adopt", "db-1", "--address", machine.Address}, flags...)...)
+		line := d.CLI(append([]string{"machine", "adopt", "db-1", "--address", machine.Address}, flags...)...)
 		machine.Shell(t, "runuser -u alice sh <<'END'\n"+line+"\nEND")
 	}
 	leave := func() {
@@ -363,6 +362,7 @@ func TestAdoptedByRelease(t *testing.T) {
 	// The agent of that release proves its clock only against servers that the manifest names.
 	pool := harness.MinimalStaticPoolManifest(machine) + "  ntp: {servers: [" + labtest.Address(machine.Subnet) + "]}\n"
 	d.CLI("apply", "-f", d.WriteManifest(pool), "--yes", "--no-wait")
+	// That release refuses an adoption that comes too soon after the apply.
 	d.WaitForOutput("curl", "machine", "adopt", "db-1", "--address", machine.Address)
 	machine.Shell(t, d.CLI("machine", "adopt", "db-1"))
 	d.WaitReady("db", 1)

@@ -36,11 +36,7 @@ func TestStatic(t *testing.T) {
 	machine.Shell(t, "echo Port 2222 >/etc/ssh/sshd_config.d/own.conf && systemctl restart ssh")
 	d.CLI("apply", "-f", d.WriteManifest(machine.Subnet.Fill(harness.StaticPoolManifest)+"  users: [{name: ops, admin: true}]\n"),
 		"--yes", "--no-wait")
-	var installCommand string
-	d.Eventually("the slot waits for its machine", time.Minute, func() (err error) {
-		installCommand, err = d.TryCLI(doctest.Args(t, "reference/providers/static.md: machine adopt", "192.0.2.11", machine.Address)...)
-		return err
-	})
+	installCommand := d.CLI(doctest.Args(t, "reference/providers/static.md: machine adopt", "192.0.2.11", machine.Address)...)
 	if strings.Count(installCommand, "\n") != 1 || len(installCommand) > 300 ||
 		!strings.Contains(installCommand, fmt.Sprintf("https://%s:%d/boot/v1/adopt/", machine.Subnet.Gateway(), d.Port)) {
 		t.Errorf("the install command is %q, want one line of at most 300 bytes with the server's URL", installCommand)
@@ -107,7 +103,10 @@ func TestStatic(t *testing.T) {
 		examplePrefix, testPrefix := "192.0.2.", string(machine.Subnet)+"."
 		example := d.WriteManifest(machine.FillAddresses(t, string(harness.ReadFile(t, filepath.Join(harness.RepoRoot, "examples/static.yaml")))))
 		d.RunScript(t, doctest.Line(t, "reference/providers/static.md: apply", "examples/static.yaml", example))
-		d.WaitForOutput("curl", doctest.Args(t, "reference/providers/static.md: machine adopt", examplePrefix, testPrefix)...)
+		line := d.CLI(doctest.Args(t, "reference/providers/static.md: machine adopt", examplePrefix, testPrefix)...)
+		if !strings.Contains(line, "curl") {
+			t.Error("machine adopt printed no command that downloads the agent")
+		}
 		d.RunScript(t, doctest.Line(t, "how-to/tools/ssh-and-ansible.md: machine userdata", examplePrefix, testPrefix)+
 			" && grep -q '#cloud-config' user-data")
 	})
