@@ -86,3 +86,31 @@ func TestLaunchFollowsTheStartOfAProvider(t *testing.T) {
 		}
 	})
 }
+
+// lockedOut is a provider that rejects the credentials of every list, and counts the lists.
+type lockedOut struct {
+	*sim.Provider
+	lists *atomic.Int32
+}
+
+func (l lockedOut) List(context.Context) iter.Seq2[provider.Instance, error] {
+	l.lists.Add(1)
+	return func(yield func(provider.Instance, error) bool) {
+		yield(provider.Instance{}, provider.Errorf(provider.Unauthorized, "the password is wrong"))
+	}
+}
+
+// A cloud may lock an account after several failed sign-ins, so a refusal gets no quick retries.
+func TestARefusedFirstListIsNotRepeatedEarly(t *testing.T) {
+	cloud, lists := &providertest.Cloud{}, &atomic.Int32{}
+	reconciletest.Run(t, reconciletest.Config{
+		Providers: map[string]provider.Provider{"local": lockedOut{cloud.Provider(reconciletest.ClusterID), lists}},
+		Loop:      func(c *reconcile.Config) { c.ListInterval = 10 * time.Second },
+	}, func(ctx context.Context, w *reconciletest.World) {
+		w.Start(ctx, nil)
+		time.Sleep(9 * time.Second)
+		if got := lists.Load(); got != 1 {
+			t.Errorf("the provider was listed %d times within one interval, want once", got)
+		}
+	})
+}
