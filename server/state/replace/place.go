@@ -144,8 +144,7 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	name := pool.GetMetadata().GetName()
 	slot := state.SlotNamed(name, index)
 	holder := s.Machine(s.Slot(slot).GetHolder())
-	starts := holder.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(holder)
-	if starts && state.DisksOf(holder) == nil && s.DiskHome(slot) != nil {
+	if isBeingSetUp(holder) && state.DisksOf(holder) == nil && s.DiskHome(slot) != nil {
 		return predictedMachine(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its data may be newer than the kept disks.
 	}
 	rolloutMayWait := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
@@ -195,15 +194,25 @@ func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provis
 	return predictedMachine(r.To, r.Set, generation)
 }
 
-// WithReturnedDisks predicts a slot's starting machine as it will be once it serves, if it takes up kept disks that the slot had given
-// up, for example when their provider was declared lost. Otherwise it returns nil.
-func WithReturnedDisks(s *state.Snapshot, pool *provisionrv1.Pool, slot *provisionrv1.Slot) *provisionrv1.Machine {
+// OnceServing predicts a slot's starting machine as it will be once it serves, if a new spec must already fit the machine's kept disks.
+// Otherwise it returns nil.
+func OnceServing(s *state.Snapshot, pool *provisionrv1.Pool, slot *provisionrv1.Slot) *provisionrv1.Machine {
 	holder, home := s.Machine(slot.GetHolder()), Data(s, slot.GetMetadata().GetName())
-	made := holder.GetSpec()
-	if !home.GetReleased() || home.GetPoolUid() != pool.GetMetadata().GetUid() || home.GetProvider() != made.GetProvider() {
-		return nil
+	made, generation := holder.GetSpec(), state.Wanted(pool, holder)
+	switch {
+	// The machine may become ready before a new spec reaches it. A failing one does not count, so that its manifest can be corrected.
+	case isBeingSetUp(holder) && holder.GetStatus().GetFailure() == nil:
+		return predictedMachine(made, state.DisksOf(holder).GetSet(), generation)
+	// The machine takes up kept disks that the slot had given up, for example when their provider was declared lost.
+	case home.GetReleased() && home.GetPoolUid() == pool.GetMetadata().GetUid() && home.GetProvider() == made.GetProvider():
+		return predictedMachine(made, home.GetSet(), generation)
 	}
-	return predictedMachine(made, home.GetSet(), state.Wanted(pool, holder))
+	return nil
+}
+
+// isBeingSetUp reports whether a machine's agent is applying a spec, and the machine has never been ready.
+func isBeingSetUp(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(m)
 }
 
 // predictedMachine returns a hypothetical machine as it will be once it serves. It is recognised by its lack of metadata.

@@ -144,3 +144,25 @@ func TestDataThatWasGivenUpIsNoLoss(t *testing.T) {
 		t.Errorf("got %+v, want an empty start", r)
 	}
 }
+
+// A new spec must fit the kept disks of a machine that is about to serve. If the machine fails instead, its manifest may be the cause,
+// so any correction stays possible.
+func TestOnlyASoundStartingMachineFixesTheOrderOfDisks(t *testing.T) {
+	for _, failure := range []*provisionrv1.Failure{nil, {Cause: "the disk is too small"}} {
+		stored, tx := pool(t, 1, east+oneKept+dataOnDisk1), state.New().Begin()
+		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelLosses})
+		tx.Put(stored)
+		tx.Put(&provisionrv1.Machine{
+			Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: Decide(&tx.Snapshot, Slot{Pool: stored, Index: 1}).To,
+			Status: &provisionrv1.MachineStatus{
+				Phase: provisionrv1.Phase_PHASE_CONVERGING, Failure: failure, Launch: &provisionrv1.LaunchRequest{KeptDisks: []uint32{1}},
+			},
+		})
+		slot := &provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "db-1"}, Pool: "db", Index: 1, Holder: "m-1"}
+		tx.Put(slot)
+		reordered := Slot{Pool: pool(t, 2, east+dataOnDisk2), Index: 1, Old: OnceServing(&tx.Snapshot, stored, slot)}
+		if block := Decide(&tx.Snapshot, reordered).Block; block.Ambiguous() != (failure == nil) {
+			t.Errorf("with the failure %v, got the block %v, want one only without a failure", failure, block)
+		}
+	}
+}

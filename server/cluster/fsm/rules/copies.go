@@ -60,7 +60,7 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slot *provisionrv1.Slot) []replace.Slot {
 	holder := s.Machine(slot.GetHolder())
 	all := []replace.Slot{{Old: holder}}
-	if next := replace.WithReturnedDisks(s, present, slot); next != nil && s.FeatureLevel() >= state.LevelLosses {
+	if next := replace.OnceServing(s, present, slot); next != nil && s.FeatureLevel() >= state.LevelLosses {
 		all = append(all, replace.Slot{Old: next})
 	}
 	if holder == nil {

@@ -25,10 +25,12 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		s.checkLifetime(pool, add)
 		s.checkUnfinishedRollout(pool, add)
 	}
-	// 0.4.0 refused these changes too, except while machines were starting at a provider that had been declared lost.
-	if mountsKeptDisk(p) && (s.level <= level030 || s.level == level040 && slices.ContainsFunc(s.machinesOf(pool), isStarting)) {
-		add("kept-disk-changes", "a change is refused if it gives a kept file system another disk number, or a new path and provider at once",
-			"add and remove disks only at the end of hardware.disks, and change the provider before the path")
+	// 0.4.0 refused these changes too, except for the disks of machines that were still starting.
+	startsWithKeptDisk := s.level == level040 && hasKeptDisk(p) && slices.ContainsFunc(s.machinesOf(pool), isStarting)
+	if startsWithKeptDisk || s.level <= level030 && mountsKeptDisk(p) {
+		add("kept-disk-changes", "a change is refused if it gives a kept file system another disk number, or a new path and provider at once, "+
+			"or moves a kept disk that has no entry in filesystems",
+			"add and remove disks only at the end of hardware.disks, list their file systems, and change the provider before the path")
 	}
 	for _, u := range p.GetUsers() {
 		if s.level < level020 && strings.Contains(strings.Join(u.GetSudo(), ""), "*") {
@@ -51,6 +53,10 @@ func (s *storedState) machinesOf(pool *provisionrv1.Pool) (machines []*provision
 func isStarting(m *provisionrv1.Machine) bool {
 	phase := m.GetStatus().GetPhase()
 	return phase > provisionrv1.Phase_PHASE_UNSPECIFIED && phase < provisionrv1.Phase_PHASE_READY
+}
+
+func hasKeptDisk(p *provisionrv1.PoolSpec) bool {
+	return slices.ContainsFunc(p.GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep)
 }
 
 // mountsKeptDisk reports whether one of a pool's file systems is on a kept disk.
@@ -183,9 +189,8 @@ func (s *storedState) checkPoolAtProvider(p *provisionrv1.PoolSpec, provider *pr
 	if providerSpec.GetGce() != nil && p.GetPlacement().GetIpv6() {
 		add("public-ipv6", "new machines in a subnetwork with external IPv6 get a public address", "check the sources in its firewall rules")
 	}
-	keepsDisks := slices.ContainsFunc(p.GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep)
 	for _, f := range p.GetFilesystems() {
-		if providerSpec.GetQemu() != nil && keepsDisks && strings.HasPrefix(f.GetDevice(), "/dev/nvme") {
+		if providerSpec.GetQemu() != nil && hasKeptDisk(p) && strings.HasPrefix(f.GetDevice(), "/dev/nvme") {
 			add("disk-device", "new machines get their kept disks by virtio, so "+f.GetDevice()+" may be missing", "write disk: N for "+f.GetPath())
 		}
 		if f.GetDisk() > 0 && providerSpec.GetOpenstack() != nil {

@@ -154,6 +154,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 7, manifest: pool(""), edit: secondGeneration(2, 1), want: "unfinished-rollout"},
 		{level: 7, manifest: pool(""), edit: secondGeneration(2, 2), want: ""},
 		{level: 7, manifest: disk("keep: true", ""), edit: booting, want: "needs-filesystems kept-disk-changes"},
+		{level: 7, manifest: pool("hardware: {disks: [{sizeGib: 1, keep: true}]}"), edit: booting, want: "kept-disk-changes"},
 		{level: 7, manifest: pool("ttl: 2h"), edit: func(s *storedState) { s.paused = true }, want: "ttl-paused"},
 		{level: 7, manifest: declare("Pool", debian+"size: 21"), want: "batched-names"},
 		{level: 7, manifest: declare("Pool", debian+"size: 20"), want: ""},
