@@ -26,6 +26,7 @@ func TestLibvirtd(t *testing.T) {
 	t.Run("Check", h.testCheck)
 	t.Run("Conformance", h.conformance)
 	t.Run("Killed", h.testKilled)
+	t.Run("Interrupted", h.testInterrupted)
 }
 
 // conformance runs the suite that every provider must pass. Without lists the cases that do not apply, with the reasons.

@@ -190,7 +190,7 @@ func (p *proxy) intercept(decide func(procedure uint32) action) {
 }
 
 func (p *proxy) actionFor(packet []byte) action {
-	const procedureAt, call = 12, 0
+	const call = 0
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.decide == nil || binary.BigEndian.Uint32(packet[typeAt:]) != call {

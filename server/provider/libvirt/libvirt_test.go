@@ -109,13 +109,15 @@ func FuzzParseImage(f *testing.F) {
 	})
 }
 
-// replayConn is a connection that reads prepared packets.
+// replayConn is a connection that reads prepared packets, and records what is written.
 type replayConn struct {
 	net.Conn
 	packets io.Reader
+	written strings.Builder
 }
 
-func (r replayConn) Read(p []byte) (int, error) { return r.packets.Read(p) }
+func (r *replayConn) Read(p []byte) (int, error)  { return r.packets.Read(p) }
+func (r *replayConn) Write(p []byte) (int, error) { return r.written.Write(p) }
 
 func packet(kind, serial uint32, payload string) string {
 	header := make([]byte, packetHeader)
@@ -131,18 +133,36 @@ func TestReplyOvertakesItsStream(t *testing.T) {
 	reply := packet(replyType, 2, "")
 	end := packet(streamType, 2, "")
 	for _, sent := range []string{reply + data + end, data + reply + end, data + end + reply} {
-		got, err := io.ReadAll(&repliesFirst{Conn: replayConn{packets: strings.NewReader(before + sent)}})
+		got, err := io.ReadAll(&streamConn{Conn: &replayConn{packets: strings.NewReader(before + sent)}})
 		if want := before + reply + data + end; string(got) != want {
 			t.Errorf("got %q, %v, want %q", got, err, want)
 		}
 	}
 }
 
-func FuzzRepliesFirst(f *testing.F) {
+func TestDownloadIsFinished(t *testing.T) {
+	ofDownload := func(kind, status uint32, payload string) string {
+		p := []byte(packet(kind, 1, payload))
+		binary.BigEndian.PutUint32(p[procedureAt:], volumeDownload)
+		binary.BigEndian.PutUint32(p[statusAt:], status)
+		return string(p)
+	}
+	content := ofDownload(replyType, statusOK, "") + ofDownload(streamType, statusContinue, "data")
+	end, finish := ofDownload(streamType, statusContinue, ""), ofDownload(streamType, statusOK, "")
+	daemon := &replayConn{packets: strings.NewReader(content + end + finish)}
+	if got, err := io.ReadAll(&streamConn{Conn: daemon}); string(got) != content+finish {
+		t.Errorf("read %q, %v, want the content and the confirmation", got, err)
+	}
+	if got := daemon.written.String(); got != finish {
+		t.Errorf("libvirtd got %q, want %q", got, finish)
+	}
+}
+
+func FuzzStreamConn(f *testing.F) {
 	f.Add(packet(streamType, 1, "data") + packet(replyType, 1, ""))
 	f.Add("SSH-2.0-OpenSSH_9.2p1 Debian-2\r\n")
 	f.Fuzz(func(t *testing.T, sent string) {
-		if got, _ := io.ReadAll(&repliesFirst{Conn: replayConn{packets: strings.NewReader(sent)}}); len(got) > len(sent) {
+		if got, _ := io.ReadAll(&streamConn{Conn: &replayConn{packets: strings.NewReader(sent)}}); len(got) > len(sent) {
 			t.Errorf("%d bytes became %d, want no more than were sent", len(sent), len(got))
 		}
 	})

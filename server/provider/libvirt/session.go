@@ -33,7 +33,7 @@ func (p *hypervisor) withSession(ctx context.Context, f func(*session) error) er
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	s := &session{hypervisor: p, api: libvirt.NewWithDialer(dialers.NewAlreadyConnected(&repliesFirst{Conn: conn}))}
+	s := &session{hypervisor: p, api: libvirt.NewWithDialer(dialers.NewAlreadyConnected(&streamConn{Conn: conn}))}
 	if err := s.api.ConnectToURI(libvirt.QEMUSystem); err != nil {
 		return p.classify(ctx, err)
 	}
