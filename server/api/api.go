@@ -89,6 +89,8 @@ type Agents interface {
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 	// Connected returns the machines whose agents have a session. complete is false while any server cannot be queried.
 	Connected() (machines map[string]bool, complete bool)
+	// Refresh updates the result of Connected, which can otherwise be a second out of date.
+	Refresh(ctx context.Context)
 }
 
 // Consoles fetches the tail of a machine's console.

@@ -136,9 +136,17 @@ type fakeAgents struct {
 	ask    func(ctx context.Context, machine string, ask *agentv1.Ask) (*agentv1.Answer, error)
 	// connected contains the machines that have a session. If it is nil, Connected reports that its result is incomplete.
 	connected map[string]bool
+	// justConnected contains machines that Connected reports only after a Refresh.
+	justConnected []string
 }
 
 func (f *fakeAgents) Connected() (map[string]bool, bool) { return f.connected, f.connected != nil }
+
+func (f *fakeAgents) Refresh(context.Context) {
+	for _, id := range f.justConnected {
+		f.connected[id] = true
+	}
+}
 
 func (f *fakeAgents) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	return f.ask(ctx, id, ask)

@@ -115,6 +115,7 @@ func poolsToPreview(ctx context.Context, after *state.Snapshot, req *provisionrv
 func (s *manifestService) addInterruptions(ctx context.Context, planned *plan.Plan) {
 	ctx, cancel := context.WithTimeout(ctx, interruptTimeout)
 	defer cancel()
+	s.Agents.Refresh(ctx)
 	connected, _ := s.Agents.Connected()
 	pastTurnDurations := sync.OnceValue(func() map[string][]time.Duration { return why.Turns(planned.Before) })
 	for _, c := range planned.Changes {

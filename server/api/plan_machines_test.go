@@ -359,7 +359,7 @@ func TestRebootMachine(t *testing.T) {
 	if err := reboot(""); !errs.Is(err, errs.Unavailable) || asked != nil || c.store.Read().Machine(id).GetStatus().GetReboot() != nil {
 		t.Errorf("disconnected agent: got %v, want Unavailable and no recorded reboot", err)
 	}
-	c.agents.connected[id] = true
+	c.agents.justConnected = []string{id}
 	c.must(reboot(""))
 	if asked.GetBootId() != "b1" || asked.GetReason() != "asked for by operator" {
 		t.Errorf("request to the agent = %v, want boot ID b1 and the default reason", asked)

@@ -104,6 +104,7 @@ func (s *poolService) ListProofs(ctx context.Context, req *provisionrv1.ListProo
 	if err != nil {
 		return nil, err
 	}
+	s.Agents.Refresh(ctx)
 	absent := poolview.WithoutSession(s.Agents.Connected())
 	if req.Machine != "" {
 		return machineProofs(snapshot, req.Pool, req.Machine, absent)

@@ -30,6 +30,7 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 		return nil, errs.New(errs.Conflict, "cannot reboot %s: its agent has not reported yet", slot)
 	}
 	// A dead or unreachable machine cannot receive the request, and the grace period of a reboot must not delay its repair.
+	s.Agents.Refresh(ctx)
 	if connected, complete := s.Agents.Connected(); complete && !connected[m.GetMetadata().GetName()] {
 		return nil, errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected", slot).
 			WithHint("`provisionr why %s` shows how to get in, and when its provider restarts it", slot)

@@ -410,7 +410,7 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 	for _, id := range machines {
 		c.setAgentStatus(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true})
 	}
-	c.agents.connected = map[string]bool{machines[0]: true, machines[1]: true}
+	c.agents.connected, c.agents.justConnected = map[string]bool{machines[0]: true}, machines[1:2]
 	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 		result := &agentv1.PreviewResult{Checked: 9}
 		if poolOf(t, ask).GetVariables()["colour"] == "green" {

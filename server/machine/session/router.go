@@ -58,7 +58,11 @@ type Router struct {
 	members map[string]remoteSessions
 	// polling holds the members whose answer is awaited.
 	polling map[string]bool
-	changed chan struct{}
+	// pollEnded is closed when the next poll ends.
+	pollEnded chan struct{}
+	// refreshes asks Run to poll the members that have not been polled since the given time.
+	refreshes chan time.Time
+	changed   chan struct{}
 	// connected caches the machines of the members in revisions, as of those revisions.
 	connected map[string]bool
 	revisions map[string]uint64
@@ -71,6 +75,8 @@ type remoteSessions struct {
 	// at is when the answer arrived. behind is set if it came late, or said that the member is behind.
 	at     time.Time
 	behind bool
+	// polledAt is when the last finished poll began, whether or not it was answered.
+	polledAt time.Time
 }
 
 // A response is trusted for validIntervals. A poll times out only after pollIntervals, because a slow member still has its agents.
@@ -90,7 +96,10 @@ func NewRouter(c RouterConfig) (*Router, error) {
 		c.NameOf = func(id string) string { return id }
 	}
 	c.Interval = cmp.Or(c.Interval, time.Second)
-	return &Router{config: c, members: map[string]remoteSessions{}, polling: map[string]bool{}, changed: make(chan struct{})}, nil
+	return &Router{
+		config: c, members: map[string]remoteSessions{}, polling: map[string]bool{},
+		pollEnded: make(chan struct{}), refreshes: make(chan time.Time), changed: make(chan struct{}),
+	}, nil
 }
 
 // Run polls the other members until ctx ends.
@@ -101,13 +110,15 @@ func (r *Router) Run(ctx context.Context) error {
 	defer polls.Wait()
 	local := r.config.Local.Changed()
 	r.signal()
-	r.poll(ctx, &polls)
+	r.poll(ctx, &polls, time.Now())
 	for wasBehind := false; ; {
 		select {
 		case <-ctx.Done():
 			return nil
+		case since := <-r.refreshes:
+			r.poll(ctx, &polls, since)
 		case <-tick.C:
-			r.poll(ctx, &polls)
+			r.poll(ctx, &polls, time.Now())
 			if behind := r.Behind(); behind != wasBehind {
 				wasBehind = behind
 				r.signal()
@@ -130,16 +141,16 @@ func (r *Router) signalLocked() {
 	r.changed = make(chan struct{})
 }
 
-// poll starts a request to each other member that has none in flight, so a slow member does not delay the others.
-func (r *Router) poll(ctx context.Context, polls *sync.WaitGroup) {
+// poll starts a request to each other member that has not been polled since the given time and has no request in flight, so a slow member
+// does not delay the others.
+func (r *Router) poll(ctx context.Context, polls *sync.WaitGroup, since time.Time) {
 	members := r.config.Members()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.members, func(name string, _ remoteSessions) bool { return !slices.Contains(members, name) })
 	for _, name := range members {
-		if name != r.config.Self && !r.polling[name] {
+		if known := r.members[name]; name != r.config.Self && !r.polling[name] && known.polledAt.Before(since) {
 			r.polling[name] = true
-			known := r.members[name]
 			polls.Go(func() { r.pollMember(ctx, name, known) })
 		}
 	}
@@ -152,6 +163,10 @@ func (r *Router) pollMember(ctx context.Context, name string, known remoteSessio
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.polling, name)
+	known.polledAt = asked
+	r.members[name] = known
+	close(r.pollEnded)
+	r.pollEnded = make(chan struct{})
 	if err != nil {
 		return
 	}
@@ -175,6 +190,36 @@ func (r *Router) askForSessions(ctx context.Context, member string, revision uin
 		return nil, err
 	}
 	return memberv1.NewMemberServiceClient(conn).Sessions(ctx, &memberv1.SessionsRequest{Revision: revision})
+}
+
+// Refresh brings the view up to date, so that it includes an agent that connected to another member since the last poll. It waits for at
+// most one interval, and not at all for a member that is down or behind. Concurrent calls share their polls.
+func (r *Router) Refresh(ctx context.Context) {
+	since, members := time.Now(), r.config.Members()
+	ctx, cancel := context.WithTimeout(ctx, r.config.Interval)
+	defer cancel()
+	isAwaited := func(name string) bool {
+		s := r.members[name]
+		return r.isFresh(s) && !s.behind && s.polledAt.Before(since)
+	}
+	for {
+		r.mu.Lock()
+		awaited, pollEnded := slices.ContainsFunc(members, isAwaited), r.pollEnded
+		r.mu.Unlock()
+		if !awaited {
+			return
+		}
+		select {
+		case r.refreshes <- since:
+		case <-ctx.Done():
+			return
+		}
+		select {
+		case <-pollEnded:
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 // Behind reports whether any member says that it is behind, or answers late. One that does not answer at all is down, and its agents leave it.

@@ -25,6 +25,10 @@ func (r *Router) HasSession(machineID string) bool {
 // route returns a client for the server (member) that has a machine's session, or nil if this server has it.
 func (r *Router) route(ctx context.Context, machineID string) (memberv1.MemberServiceClient, error) {
 	member := r.find(machineID)
+	if member == "" {
+		r.Refresh(ctx)
+		member = r.find(machineID)
+	}
 	switch member {
 	case "":
 		name := r.config.NameOf(machineID)
@@ -51,7 +55,7 @@ func (r *Router) retryWhileMoving(ctx context.Context, machineID string, request
 		if !errs.Is(err, errs.NotFound) || time.Since(began) > 2*handoverTime {
 			return err
 		}
-		if !times.Sleep(ctx, followInterval) || !r.HasSession(machineID) {
+		if !times.Sleep(ctx, followInterval) {
 			return err
 		}
 	}
