@@ -191,6 +191,9 @@ func (a agents) HasSession(id string) bool {
 	return connected[id]
 }
 
+// Refresh has nothing to do, because the simulated list of sessions is always current.
+func (agents) Refresh(context.Context) {}
+
 func (a agents) Verify(ctx context.Context, id string) error {
 	_, err := a.Ask(ctx, id, &agentv1.Ask{})
 	return err
