@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -111,6 +112,11 @@ func (mem *Memory) agentCountsByDomain(s *state.Snapshot) map[failureDomain]*age
 //
 // For example, with a grace period of 2 minutes, if web-1 reconnects at 12:00 and web-2 at 12:01, web-3 is not repaired before 12:03.
 func (p *planner) outageWaitReason(ps *poolState, m *provisionrv1.Machine) string {
+	// A stopped machine that has never been ready is not started, so it would not return when the outage ends. If it waited, a few such
+	// machines would count as an outage for ever.
+	if !state.Served(m) && p.instanceState(m) == findings.InstanceStopped {
+		return ""
+	}
 	if inOutage(p.Snapshot, p.agentCountsByDomain(p.Snapshot), m) {
 		return "many machines are silent at once, so an outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}

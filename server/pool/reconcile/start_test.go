@@ -190,6 +190,27 @@ func TestOutagePostponesRepairOfStoppedAndUnlistedMachines(t *testing.T) {
 	})
 }
 
+// A stopped machine that has never been ready is not started. If it waited for the end of an outage, two of them would wait for each
+// other for ever.
+func TestNewMachinesThatStopTogetherAreReplaced(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		w.declareRealProvider()
+		w.Keep(ctx, nil)
+		w.Pool("web", 2)
+		stopped := map[string]bool{}
+		w.Until("both machines have stopped while they converged", func(s *state.Snapshot) bool {
+			for m := range s.MachinesOf("web") {
+				if id := m.GetMetadata().GetName(); m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING {
+					w.cloud.PowerOff(id)
+					stopped[id] = true
+				}
+			}
+			return len(stopped) == 2
+		})
+		w.Until("the pool is ready", w.PoolReady("web", 2))
+	})
+}
+
 // Safeguard: A machine that its provider no longer lists is kept while its ports answer.
 func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
 	withSilentAgent(t, nil, func(s *silentAgentFixture) {
