@@ -174,6 +174,10 @@ func correction(rollout *provisionrv1.RolloutStatus) string {
 		if strings.Contains(text, "set rollout.moveData to drain") {
 			return "rollout.moveData: drain"
 		}
+		// An image that does not fit the architecture is accepted only while the provider cannot be asked.
+		if strings.Contains(text, "there is no image") {
+			return "image: null"
+		}
 		if match := keepPosition.FindStringSubmatch(text); match != nil {
 			return "position " + path.Base(match[1]) + " " + match[2]
 		}
@@ -233,14 +237,15 @@ func (w *walk) checkHaltReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	if rollout.GetState() != "halted" {
 		return
 	}
-	if !p.mayHalt {
+	// A plan's warning about a slot that was scaled away still holds when autoscaling adds the slot again.
+	slot, kind := rollout.Failure.GetSlot(), rollout.Failure.GetFailure().GetKind()
+	if !p.mayHalt && !w.slot(slot).mayWait {
 		w.fail("a rollout halts without cause", "%s", rollout.Reason)
 	}
 	if s := w.Read(); s.Recovering() || time.Since(s.Cluster().GetLastRecovery().GetEnded().AsTime()) < time.Minute {
 		return // A restored cluster resumes no rollout until it has resumed itself.
 	}
 	// The halt may remain after a second fault in the same slot, because the servers may then suspect the change itself.
-	slot, kind := rollout.Failure.GetSlot(), rollout.Failure.GetFailure().GetKind()
 	status := w.Read().MachineNamed(slot).GetStatus()
 	recovered := status.GetPhase() == provisionrv1.Phase_PHASE_READY && time.Since(status.Since.AsTime()) > time.Minute
 	if kind == provisionrv1.FailureKind_FAILURE_KIND_SILENT && recovered && status.Hold == nil && w.slot(slot).faults < 2 {
