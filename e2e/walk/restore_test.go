@@ -156,6 +156,10 @@ func (w *walk) resumeCluster(string) error {
 			w.pools[d.Pool].mayHalt = true // The restored spec may ask for disks that the machine lacks.
 		}
 		if d.Loss {
+			// If the machine is lost before it has moved back, the one that takes over its disks needs an approval of its own.
+			if strings.Contains(d.Message, "due to be replaced: the pool has another provider") {
+				w.slot(d.Name).needsApproval = true
+			}
 			w.slot(d.Name).mayLoseMachine = true
 			w.acceptLosses(d.OnResume)
 		}
