@@ -25,9 +25,10 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		s.checkLifetime(pool, add)
 		s.checkUnfinishedRollout(pool, add)
 	}
-	// 0.4.0 refused these changes too, except for the disks of machines that were still starting.
-	startsWithKeptDisk := s.level == level040 && hasKeptDisk(p) && slices.ContainsFunc(s.machinesOf(pool), isStarting)
-	if startsWithKeptDisk || s.level <= level030 && mountsKeptDisk(p) {
+	// 0.4.0 refused these changes too, except for the disks of machines that were still starting or in their turn.
+	unsettled := func(m *provisionrv1.Machine) bool { return isStarting(m) || m.GetStatus().GetTurn() != nil }
+	hasUnsettledDisk := s.level == level040 && hasKeptDisk(p) && slices.ContainsFunc(s.machinesOf(pool), unsettled)
+	if hasUnsettledDisk || s.level <= level030 && mountsKeptDisk(p) {
 		add("kept-disk-changes", "a change is refused if it gives a kept file system another disk number, or a new path and provider at once, "+
 			"or moves a kept disk that has no entry in filesystems",
 			"add and remove disks only at the end of hardware.disks, list their file systems, and change the provider before the path")

@@ -62,6 +62,7 @@ func TestUpgradeDifferences(t *testing.T) {
 	}
 	degraded := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED})
 	booting := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_BOOTING})
+	inTurn := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, Turn: &provisionrv1.Turn{}})
 	neverUpgraded := func(s *storedState) { s.events = []*provisionrv1.Event{{Reason: "ClusterInitialised"}} }
 	oldPool := func(s *storedState) { s.objects[1].GetPool().StartsByDefault = false }
 	secondGeneration := func(settled, proven uint64) func(*storedState) {
@@ -155,6 +156,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 7, manifest: pool(""), edit: secondGeneration(2, 2), want: ""},
 		{level: 7, manifest: disk("keep: true", ""), edit: booting, want: "needs-filesystems kept-disk-changes"},
 		{level: 7, manifest: pool("hardware: {disks: [{sizeGib: 1, keep: true}]}"), edit: booting, want: "kept-disk-changes"},
+		{level: 7, manifest: pool("hardware: {disks: [{sizeGib: 1, keep: true}]}"), edit: inTurn, want: "kept-disk-changes"},
 		{level: 7, manifest: pool("ttl: 2h"), edit: func(s *storedState) { s.paused = true }, want: "ttl-paused"},
 		{level: 7, manifest: declare("Pool", debian+"size: 21"), want: "batched-names"},
 		{level: 7, manifest: declare("Pool", debian+"size: 20"), want: ""},
