@@ -194,8 +194,8 @@ func Successor(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provis
 	return predictedMachine(r.To, r.Set, generation)
 }
 
-// OnceServing predicts a slot's starting machine as it will be once it serves, if a new spec must already fit the machine's kept disks.
-// Otherwise it returns nil.
+// OnceServing predicts a slot's machine, which is starting or in its turn, as it will be once it serves, if a new spec must already fit
+// the machine's kept disks. Otherwise it returns nil.
 func OnceServing(s *state.Snapshot, pool *provisionrv1.Pool, slot *provisionrv1.Slot) *provisionrv1.Machine {
 	holder, home := s.Machine(slot.GetHolder()), Data(s, slot.GetMetadata().GetName())
 	made, generation := holder.GetSpec(), state.Wanted(pool, holder)
@@ -206,6 +206,9 @@ func OnceServing(s *state.Snapshot, pool *provisionrv1.Pool, slot *provisionrv1.
 	// The machine takes up kept disks that the slot had given up, for example when their provider was declared lost.
 	case home.GetReleased() && home.GetPoolUid() == pool.GetMetadata().GetUid() && home.GetProvider() == made.GetProvider():
 		return predictedMachine(made, home.GetSet(), generation)
+	// The machine finishes its turn first, and may by then have unmounted a file system that a new spec wants copied.
+	case holder.GetStatus().GetTurn() != nil:
+		return predictedMachine(made, state.DisksOf(holder).GetSet(), generation)
 	}
 	return nil
 }

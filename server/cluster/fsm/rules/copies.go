@@ -3,8 +3,6 @@ package rules
 import (
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -67,12 +65,6 @@ func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slo
 	}
 	if holder == nil {
 		return all
-	}
-	if holder.GetStatus().GetTurn() != nil && s.FeatureLevel() >= state.LevelLosses {
-		// A machine finishes its turn first, and may by then have unmounted a file system that the new spec wants copied.
-		after := proto.CloneOf(holder)
-		after.Status.ProvenGeneration = state.Wanted(present, holder)
-		all = append(all, replace.Slot{Old: after})
 	}
 	if next := replace.Successor(s, present, slot.GetIndex()); next != nil {
 		// The machine that the stored spec calls for may have taken over the data before the new spec reaches the slot.
