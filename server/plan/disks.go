@@ -38,7 +38,7 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporte
 	// slot that is scaled away now and that scaling brings back later.
 	if o.Via != nil || (!o.stays && o.Copies) {
 		r.permitLoss(loss.Replace, o)
-		// Such a slot then moves without a further plan, so this one must show and permit what the move does to its disks.
+		// A slot that autoscaling may add moves without a further plan, so this one must show and permit what that does to its disks.
 		getsNewMachine = getsNewMachine || scalingMayAdd
 	}
 	for _, d := range o.Disks {
