@@ -66,8 +66,8 @@ func (s *silentAgentFixture) restarts() (n int) {
 }
 
 // pause pauses the pool's rollouts and repairs with the given reason, or resumes them if the reason is "".
-func (s *silentAgentFixture) pause(t *testing.T, why string) {
-	if err := s.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Paused: &why}}}); err != nil {
+func (w *world) pause(t *testing.T, why string) {
+	if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Paused: &why}}}); err != nil {
 		t.Fatal(err)
 	}
 }

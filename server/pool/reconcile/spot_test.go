@@ -78,10 +78,6 @@ func (w *spotWorld) must(c *raftlogv1.Command) {
 	}
 }
 
-func (w *spotWorld) pause(why string) {
-	w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: &raftlogv1.SteerRollout{Pool: "web", Paused: &why}}})
-}
-
 // reclaim records a spot notice from a machine's agent, which the provider's lists do not show, and deletes the instance two minutes
 // later.
 func (w *spotWorld) reclaim(slot string) (id string) {
@@ -127,7 +123,7 @@ func TestNothingDelaysTheDrainOfAReclaimedPool(t *testing.T) {
 	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
 		w.applyAndWait(4, spot, withBeforeLeaving)
 		w.SetBoot(time.Minute)
-		w.pause("by a user")
+		w.pause(t, "by a user")
 		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: &raftlogv1.HoldMachine{
 			Id: w.Read().Slot("web-1").GetHolder(), Until: timestamppb.New(time.Now().Add(time.Hour)),
 		}}})
@@ -285,7 +281,7 @@ func TestWhatKeepsAFallbackOnDemand(t *testing.T) {
 		"no returnAfter": func(_ *spotWorld, s *provisionrv1.PoolSpec) { s.Spot.ReturnAfter = nil },
 		"kept disks":     func(_ *spotWorld, s *provisionrv1.PoolSpec) { withKeptDisk(2)(s) },
 		"a pause": func(w *spotWorld, _ *provisionrv1.PoolSpec) {
-			time.AfterFunc(4*time.Minute, func() { w.pause("by a user") })
+			time.AfterFunc(4*time.Minute, func() { w.pause(t, "by a user") })
 		},
 		"a closed window": func(_ *spotWorld, s *provisionrv1.PoolSpec) {
 			s.Rollout = &provisionrv1.RolloutPolicy{Windows: []*provisionrv1.Window{{From: "12:00", To: "13:00", Timezone: "UTC"}}}

@@ -190,23 +190,41 @@ func TestOutagePostponesRepairOfStoppedAndUnlistedMachines(t *testing.T) {
 	})
 }
 
+// stopTwoNewMachines creates the pool web and powers off both of its machines before they are ready.
+func (w *world) stopTwoNewMachines(ctx context.Context) {
+	w.declareRealProvider()
+	w.Keep(ctx, nil)
+	w.Pool("web", 2)
+	stopped := map[string]bool{}
+	w.Until("both machines have stopped while they converged", func(s *state.Snapshot) bool {
+		for m := range s.MachinesOf("web") {
+			if id := m.GetMetadata().GetName(); m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING {
+				w.cloud.PowerOff(id)
+				stopped[id] = true
+			}
+		}
+		return len(stopped) == 2
+	})
+}
+
 // A stopped machine that has never been ready is not started. If it waited for the end of an outage, two of them would wait for each
 // other for ever.
 func TestNewMachinesThatStopTogetherAreReplaced(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		w.declareRealProvider()
-		w.Keep(ctx, nil)
-		w.Pool("web", 2)
-		stopped := map[string]bool{}
-		w.Until("both machines have stopped while they converged", func(s *state.Snapshot) bool {
-			for m := range s.MachinesOf("web") {
-				if id := m.GetMetadata().GetName(); m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING {
-					w.cloud.PowerOff(id)
-					stopped[id] = true
-				}
-			}
-			return len(stopped) == 2
-		})
+		w.stopTwoNewMachines(ctx)
+		w.Until("the pool is ready", w.PoolReady("web", 2))
+	})
+}
+
+func TestPauseKeepsNewMachinesThatStopTogether(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		w.stopTwoNewMachines(ctx)
+		w.pause(t, "looking into it")
+		time.Sleep(time.Hour)
+		if w.events("MachineTerminating") > 0 {
+			t.Fatalf("a machine was replaced:\n%s", w.Describe())
+		}
+		w.pause(t, "")
 		w.Until("the pool is ready", w.PoolReady("web", 2))
 	})
 }
