@@ -208,7 +208,8 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}
-	out.NeverGetsTarget = s.Cause == replace.Changed && p.Snapshot.PoolOf(m).GetMetadata().GetGeneration() != out.Wanted
+	// If the slot's disks block its replacement, the generation is to blame although the machine does not run it.
+	out.NeverGetsTarget = s.Cause == replace.Changed && !s.blocked() && p.Snapshot.PoolOf(m).GetMetadata().GetGeneration() != out.Wanted
 	// Settles means that a workflow run has finished with the machine, whose turn may end once it is healthy.
 	if w, ok := p.works[id]; ok && w.Settles {
 		// Check results from before the workflow step ended are stale.

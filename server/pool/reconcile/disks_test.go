@@ -78,6 +78,27 @@ func TestKeptDisks(t *testing.T) {
 	})
 }
 
+// The machine lacks the new spec's second disk, so it stays on its old generation. The block must halt the rollout all the same.
+func TestDiskThatChangedPositionWhileScaledAwayHaltsTheRollout(t *testing.T) {
+	dataOn := func(disks ...*provisionrv1.Disk) func(*provisionrv1.PoolSpec) {
+		return func(s *provisionrv1.PoolSpec) {
+			s.Hardware = &provisionrv1.Hardware{Disks: disks}
+			s.Filesystems = []*provisionrv1.Filesystem{{Path: "/data", Label: "data", Disk: uint32(len(disks))}}
+		}
+	}
+	kept, scratch := &provisionrv1.Disk{SizeGib: 2, Keep: true}, &provisionrv1.Disk{SizeGib: 1}
+	inWorld(t, func(ctx context.Context, w *world) {
+		w.Start(ctx, nil)
+		w.Pool("db", 1, dataOn(kept))
+		w.Until("it is proven", provenOnAll)
+		w.Pool("db", 0, dataOn(scratch, kept))
+		w.Pool("db", 1, dataOn(scratch, kept))
+		w.Until("the rollout halts with the reason", func(s *state.Snapshot) bool {
+			return strings.Contains(s.Pool("db").GetRollout().GetHalted(), "is on kept disk 1, and the pool would mount disk 2 there")
+		})
+	})
+}
+
 // If a pool's placement excludes the zone of a kept disk, the launch waits and the status explains why.
 func TestDiskOfAnotherZone(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
