@@ -88,7 +88,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		Proven: snapshot.LastProven(name, 0).GetGeneration(), Outcome: poolview.Outcome(snapshot, p, generation), Undo: revision.GetUndo(),
 	}
 	out.Changes = changesBetween(baseline(snapshot, snapshot.CurrentRevision(p)), snapshot.CurrentRevision(p))
-	view, failing := poolview.Of(snapshot, p), map[string]*provisionrv1.RolloutMachine{}
+	view, failing, blocked := poolview.Of(snapshot, p), map[string]*provisionrv1.RolloutMachine{}, map[string]*replace.Block{}
 	out.Available = uint32(view.Available)
 	out.Failure = out.Outcome.GetFailure()
 	out.Move = poolview.Move(snapshot, p)
@@ -114,8 +114,14 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 		if line.State == machineFailing {
 			failing[slot.Name] = line
 		}
+		if next.Cause != replace.None && next.Block.Ambiguous() {
+			blocked[slot.Name] = next.Block
+		}
 	}
-	e := explainer{RolloutStatus: out, snapshot: snapshot, pool: p, paused: snapshot.Cluster().GetPaused(), history: history[name], clusterHistory: history[""]}
+	e := explainer{
+		RolloutStatus: out, snapshot: snapshot, pool: p, blocked: blocked, paused: snapshot.Cluster().GetPaused(),
+		history: history[name], clusterHistory: history[""],
+	}
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
 			out.Failure = cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
@@ -245,6 +251,8 @@ type explainer struct {
 	brokenServes bool
 	// held is a slot whose machine a person holds, or the zero Slot.
 	held poolview.Slot
+	// blocked says, by slot, why the data of a machine that is due for replacement cannot reach its successor.
+	blocked map[string]*replace.Block
 	// paused is the reason of the cluster-wide pause, if any.
 	paused string
 	// history summarizes this pool's events, and clusterHistory the cluster-wide events.
@@ -362,6 +370,11 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		e.setState(RolloutWaiting, waiter.GetMachine()+": "+waiter.GetReason()+"; meanwhile, apply with --no-wait", waiter.GetSince())
 		e.Next = "nothing until you act"
 		e.Remedies = append(e.Remedies, findings.AuditRemedies(waiter.GetMachine())...)
+	// The rollout halts for this too, but only after a grace period.
+	case waiter != nil && e.blocked[waiter.GetMachine()] != nil:
+		block := e.blocked[waiter.GetMachine()]
+		e.setState(RolloutWaiting, waiter.GetMachine()+" cannot be replaced: "+block.Why, waiter.GetFailure().GetSince())
+		e.Next = block.Remedy
 	case waiter != nil:
 		e.setState(RolloutProgressing, fmt.Sprintf("%s waits until it may be interrupted: %s", waiter.GetMachine(), waiter.GetReason()), nil)
 		e.Next = "that happens as soon as the pool's safety, checks and windows allow"
