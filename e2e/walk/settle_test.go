@@ -120,6 +120,7 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	rollout, commands := w.advice(p.name)
 	w.checkHaltReason(p, rollout)
 	w.checkLossesWerePlanned(p)
+	w.checkBlockIsShown(rollout)
 	if w.approveAfterRestore(commands) {
 		return
 	}
@@ -128,6 +129,13 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 		w.count("waits", rollout.State+" until a corrected apply")
 		tried[e+" while "+rollout.State]++
 		w.step("apply " + p.name + " " + e)
+		if match := quoted.FindStringSubmatch(w.hint); match != nil && strings.HasPrefix(match[1], "machine remove") {
+			if p.protected {
+				w.step("unprotect " + p.name) // The refusal would advise it.
+			}
+			w.step(match[1])
+			w.step("apply " + p.name + " " + e)
+		}
 		return
 	}
 	// At every third halt, undo the rollout instead of resuming it. The undo may be refused, for example during a move.
@@ -212,6 +220,16 @@ func (w *walk) checkHalts() {
 		if w.Read().Pool(name).GetRollout().GetHalted() != "" {
 			rollout, _ := w.advice(name)
 			w.checkHaltReason(w.pools[name], rollout)
+		}
+	}
+}
+
+// checkBlockIsShown fails the test if a rollout promises to interrupt a machine whose disks have blocked that for a while.
+func (w *walk) checkBlockIsShown(rollout *provisionrv1.RolloutStatus) {
+	for _, m := range rollout.GetMachines() {
+		blocked := m.Failure.GetSubject() == "disks" && time.Since(m.Failure.GetSince().AsTime()) > quietPeriod
+		if blocked && strings.HasPrefix(rollout.Reason, m.Machine+" waits until it may be interrupted") {
+			w.fail("a blocked rollout claims to progress", "%s", m.Failure.Cause)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -80,7 +81,8 @@ func (w *walk) step(line string) {
 	w.log("> %s", line)
 	for _, v := range verbs() {
 		if argument, ok := strings.CutPrefix(line, v.name); ok {
-			if err := v.do(w, strings.TrimSpace(argument)); err != nil {
+			err := v.do(w, strings.TrimSpace(argument))
+			if w.hint = errs.HintOf(err); err != nil {
 				w.log("  refused: %v", err)
 				w.count("refused", v.name)
 			} else {

@@ -58,6 +58,8 @@ type walk struct {
 	runs  []*run
 	// logged is the index of the last event in the trace.
 	logged uint64
+	// hint is the hint with which the latest step was refused, or "".
+	hint string
 
 	mu sync.Mutex
 	result

@@ -46,12 +46,34 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 				change.Pool, change.Index = p, slot.GetIndex()
 				return replace.Decide(s, change).Block
 			}
-			if block := blockWith(pool); block.Ambiguous() && state.Stays(pool, slot.GetIndex()) && !blockWith(present).Ambiguous() {
-				return errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why).WithHint("%s", block.Remedy)
+			block := blockWith(pool)
+			if !block.Ambiguous() || !state.Stays(pool, slot.GetIndex()) || blockWith(present).Ambiguous() {
+				continue
 			}
+			refusal := errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why)
+			if other := slotThatNeedsOrder(s, present, pool); other != "" && block.Obstacle == replace.Renumbered {
+				return refusal.WithHint("%s needs this order of disks, so none fits both: run `provisionr machine remove %s`, which leaves "+
+					"its kept disks at the provider, and then apply this with the smaller size", other, slot.GetMetadata().GetName())
+			}
+			return refusal.WithHint("%s", block.Remedy)
 		}
 	}
 	return nil
+}
+
+// slotThatNeedsOrder returns a slot whose data is on the disks where the new spec expects it and the stored spec does not, or "". There
+// can be one if the disks were reordered while the slot was scaled away.
+func slotThatNeedsOrder(s *state.Snapshot, present, pool *provisionrv1.Pool) string {
+	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
+		blockWith := func(p *provisionrv1.Pool) *replace.Block {
+			return replace.Decide(s, replace.Slot{Pool: p, Index: slot.GetIndex(), Old: s.Machine(slot.GetHolder())}).Block
+		}
+		block := blockWith(present)
+		if block != nil && block.Obstacle == replace.Renumbered && state.Stays(pool, slot.GetIndex()) && !blockWith(pool).Ambiguous() {
+			return slot.GetMetadata().GetName()
+		}
+	}
+	return ""
 }
 
 // comingReplacements returns each replacement of a machine to which the pool's new spec may apply, as the old machine and, if it
