@@ -20,10 +20,12 @@ import (
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
-// snapshot is a saved state, with what the operator knew of the pools at the time.
+// snapshot is a saved state, with what the operator knew of the pools and slots at the time.
 type snapshot struct {
 	state *state.Snapshot
 	pools map[string]pool
+	// mayWait names the slots of which a plan had warned that they have to wait.
+	mayWait []string
 }
 
 // restores is the state of the script commands that test disaster recovery. A script saves a snapshot of the cluster, makes further
@@ -44,7 +46,12 @@ type restores struct {
 }
 
 func (w *walk) saveState(string) error {
-	w.saved = &snapshot{w.Read(), map[string]pool{}}
+	w.saved = &snapshot{state: w.Read(), pools: map[string]pool{}}
+	for name, s := range w.slots {
+		if s.mayWait {
+			w.saved.mayWait = append(w.saved.mayWait, name)
+		}
+	}
 	for name, p := range w.pools {
 		w.saved.pools[name] = *p
 	}
@@ -107,6 +114,9 @@ func (w *walk) rewindExpectations() {
 		p.deletionsAnnounced, p.mayHalt, p.maySkipDrain =
 			p.deletionsAnnounced || then.deletionsAnnounced, p.mayHalt || then.mayHalt, p.maySkipDrain || then.maySkipDrain
 	}
+	for _, name := range w.saved.mayWait {
+		w.slot(name).mayWait = true
+	}
 	for _, m := range w.machines {
 		m.ahead = m.serves() && m.reconfiguredSinceSave && m.generation > w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration()
 		if m.provesAgain = true; m.ahead {
@@ -154,6 +164,11 @@ func (w *walk) resumeCluster(string) error {
 		if strings.Contains(d.OnResume, "until you approve its loss") {
 			w.slot(d.Name).needsApproval = true
 			w.pools[d.Pool].mayHalt = true // The restored spec may ask for disks that the machine lacks.
+		}
+		if w.lost != nil && strings.Contains(d.Message, "or outdated kept disks may return") { // The operator has not caught up.
+			for _, v := range w.slot(d.Name).volumes {
+				v.mayBeOutdated = true
+			}
 		}
 		if d.Loss {
 			// If the machine is lost before it has moved back, the one that takes over its disks needs an approval of its own.

@@ -82,6 +82,11 @@ func pendingLaunches(s *state.Snapshot) (all []*difference) {
 		if pool.GetMetadata().GetDeleted() != nil {
 			continue
 		}
+		message := "it has no machine; if you had scaled its pool down or deleted it, do that again"
+		if len(state.KeptDisks(pool.GetSpec().GetHardware())) > 0 {
+			// The slot may have used kept disks and left them since the snapshot. Nothing at the provider shows that.
+			message += "; if you had moved the pool or stopped keeping a disk, apply that first, or outdated kept disks may return"
+		}
 		for number := range state.FinalNumbers(pool) {
 			name := state.SlotNamed(pool.GetMetadata().GetName(), number)
 			holder := s.Machine(s.Slot(name).GetHolder())
@@ -90,8 +95,7 @@ func pendingLaunches(s *state.Snapshot) (all []*difference) {
 				continue
 			}
 			all = append(all, &difference{
-				Kind: "slot", Name: name, Pool: pool.GetMetadata().GetName(), OnResume: "a new machine is launched",
-				Message: "it has no machine; if you had scaled its pool down or deleted it, do that again",
+				Kind: "slot", Name: name, Pool: pool.GetMetadata().GetName(), Message: message, OnResume: "a new machine is launched",
 			})
 		}
 	}
