@@ -82,6 +82,8 @@ func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Re
 		switch {
 		case i < 0:
 			memberships, lost = append(memberships, shown), true
+		// The servers have asked the balancer since the restore, so they know better. Otherwise each step of a drain would be undone.
+		case memberships[i].GetSince().AsTime().UnixNano() > s.RestoreID() && memberships[i].GetError() == "":
 		case provider.InGroup(shown) && !provider.InGroup(memberships[i]):
 			memberships[i], lost = shown, true
 		}
