@@ -17,6 +17,10 @@ func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 		p.move(m, terminating, why, time.Time{})
 		return
 	}
+	if p.mayDuplicateLostMachine(m) {
+		p.showWaiting(m, "an instance that the restored snapshot lacks may run under its name; see `provisionr status`")
+		return
+	}
 	name := m.GetSpec().GetProvider()
 	listing := p.Listings[name]
 	if !listing.Complete {
@@ -55,7 +59,9 @@ func (p *planner) launch(ps *poolState, m *provisionrv1.Machine) {
 	case p.launchRefused(m):
 		p.beginLaunch(ps, m)
 	case !p.passed(m.GetStatus().GetDeadline()):
-		p.add(Action{Op: Launch, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Attempt: m.GetStatus().GetAttempt()})
+		if !p.mayDuplicateLostMachine(m) {
+			p.add(Action{Op: Launch, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Attempt: m.GetStatus().GetAttempt()})
+		}
 	// The deadline has passed. If the record was restored from a snapshot, this call plans a new deadline. Otherwise the machine fails.
 	case !p.extendAfterRestore(m):
 		p.fail(m, "the provider did not launch it in time")

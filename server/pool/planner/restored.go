@@ -85,3 +85,10 @@ func (p *planner) planAheadOfRestore(m *provisionrv1.Machine) bool {
 func (p *planner) awaitsNewerMachines() bool {
 	return p.Snapshot.HasUnidentifiedInstance() && !p.due(time.Unix(0, p.Snapshot.RestoreID()).Add(longestBackOff))
 }
+
+// mayDuplicateLostMachine reports whether launching m, which a restored snapshot may list as its slot's next machine, could start a
+// second machine beside one that has taken the slot since.
+func (p *planner) mayDuplicateLostMachine(m *provisionrv1.Machine) bool {
+	slot := m.GetSpec().GetSlot()
+	return p.Snapshot.Slot(slot).GetHolder() == m.GetMetadata().GetName() && (p.Snapshot.UnknownInSlot(slot) || p.awaitsNewerMachines())
+}
