@@ -46,6 +46,10 @@ func (s *clusterService) readAfterComparison(ctx context.Context) (*state.Snapsh
 		return snapshot, err
 	}
 	var wait time.Duration
+	// The leader has yet to record what differs, so a preview would list nothing.
+	if r := snapshot.Cluster().GetRecovery(); r != nil && !r.GetCompared() && len(r.GetDifferences()) == 0 {
+		wait = time.Until(r.GetStarted().AsTime().Add(comparisonTime))
+	}
 	for pool := range snapshot.Pools() {
 		wait = max(wait, time.Until(snapshot.CurrentRevision(pool).GetAt().AsTime().Add(comparisonTime)))
 	}

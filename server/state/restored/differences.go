@@ -69,11 +69,20 @@ func notYetReported(s *state.Snapshot) (all []*difference) {
 	for m := range s.Machines() {
 		// The agent had connected before the snapshot was taken, but has not connected since the restore.
 		if m.GetStatus().GetSessionSeen() && !findings.Leaves(m) && !s.Compared(m) {
-			all = append(all, machineDifference(m, "its agent has not connected yet",
+			all = append(all, machineDifference(m, "its agent has not connected yet"+diskAdvice(m.GetSpec().GetHardware()),
 				"it keeps any newer configuration; if it stays silent, it is repaired or replaced as its pool's safety settings say"))
 		}
 	}
 	return all
+}
+
+// diskAdvice returns a clause for a slot of which no agent has reported, or "" if it has no kept disks. The slot may have left those
+// disks since the snapshot, and nothing at the provider shows that.
+func diskAdvice(hardware *provisionrv1.Hardware) string {
+	if len(state.KeptDisks(hardware)) == 0 {
+		return ""
+	}
+	return "; if you had moved the pool or stopped keeping a disk, apply that first, or outdated kept disks may return"
 }
 
 // pendingLaunches returns the slots that would get a machine. They may have been scaled away since the snapshot.
@@ -82,11 +91,7 @@ func pendingLaunches(s *state.Snapshot) (all []*difference) {
 		if pool.GetMetadata().GetDeleted() != nil {
 			continue
 		}
-		message := "it has no machine; if you had scaled its pool down or deleted it, do that again"
-		if len(state.KeptDisks(pool.GetSpec().GetHardware())) > 0 {
-			// The slot may have used kept disks and left them since the snapshot. Nothing at the provider shows that.
-			message += "; if you had moved the pool or stopped keeping a disk, apply that first, or outdated kept disks may return"
-		}
+		message := "it has no machine; if you had scaled its pool down or deleted it, do that again" + diskAdvice(pool.GetSpec().GetHardware())
 		for number := range state.FinalNumbers(pool) {
 			name := state.SlotNamed(pool.GetMetadata().GetName(), number)
 			holder := s.Machine(s.Slot(name).GetHolder())
