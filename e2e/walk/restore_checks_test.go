@@ -2,6 +2,7 @@ package walk
 
 import (
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -20,7 +21,9 @@ func (w *walk) checkLaunch(m *machine) {
 	}
 	for _, other := range w.machines {
 		forgotten := w.Read().Machine(other.id) == nil && w.Read().Machine(m.id) != nil
-		if forgotten && other.slot == m.slot && other.serves() && !other.mayBeDeleted {
+		// A machine that had been replaced before the restore is listed for the operator, and does not hold up its successor's replacement.
+		replaced := strings.HasPrefix(w.Read().UnknownInstance(other.id).GetObstacle(), "the newer machine")
+		if forgotten && !(replaced && w.Read().Slot(m.slot).GetHeir() == m.id) && other.slot == m.slot && other.serves() && !other.mayBeDeleted {
 			w.fail("a machine is doubled", "%s is %.6s and %.6s", m.slot, other.id, m.id)
 		}
 	}

@@ -128,14 +128,7 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	if e := correction(rollout); e != "" && tried[e+" while "+rollout.State] < 2 {
 		w.count("waits", rollout.State+" until a corrected apply")
 		tried[e+" while "+rollout.State]++
-		w.step("apply " + p.name + " " + e)
-		if match := quoted.FindStringSubmatch(w.hint); match != nil && strings.HasPrefix(match[1], "machine remove") {
-			if p.protected {
-				w.step("unprotect " + p.name) // The refusal would advise it.
-			}
-			w.step(match[1])
-			w.step("apply " + p.name + " " + e)
-		}
+		w.insist(p, "apply "+p.name+" "+e)
 		return
 	}
 	// At every third halt, undo the rollout instead of resuming it. The undo may be refused, for example during a move.
@@ -161,9 +154,21 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 			if p.protected && strings.HasPrefix(verb, "delete") {
 				w.step("unprotect " + p.name) // The refusal would advise it.
 			}
-			w.step(commands[i])
+			w.insist(p, commands[i])
 			return
 		}
+	}
+}
+
+// insist runs a command. If the refusal says to remove a machine first, it does that and runs the command again.
+func (w *walk) insist(p *pool, command string) {
+	w.step(command)
+	if match := quoted.FindStringSubmatch(w.hint); match != nil && strings.HasPrefix(match[1], "machine remove") {
+		if p.protected {
+			w.step("unprotect " + p.name) // The refusal would advise it.
+		}
+		w.step(match[1])
+		w.step(command)
 	}
 }
 
