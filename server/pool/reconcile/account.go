@@ -155,14 +155,16 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last time.Time
+	var took time.Duration
 	kicked, expected := false, 0
 	outages := outageRecorder{executor: executor{Loop: t.Loop}, name: name}
 	answered, failures := false, 0
+	// interval is measured from the start of the last list, and includes a rest after its end.
 	interval := func() time.Duration {
 		if answered {
-			return current.interval
+			return max(current.interval, took+current.rest)
 		}
-		return planner.Backoff(failures, current.rest, current.interval)
+		return max(planner.Backoff(failures, current.rest, current.interval), took+current.rest)
 	}
 	for {
 		wait := interval()
@@ -199,7 +201,8 @@ func (t *term) list(ctx context.Context, name string, pacing <-chan pace, kick <
 			return
 		}
 		outages.observe(ctx, err, time.Now())
-		timer.Reset(max(current.rest, time.Until(last.Add(interval()))))
+		took = time.Since(last)
+		timer.Reset(time.Until(last.Add(interval())))
 	}
 }
 
