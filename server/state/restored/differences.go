@@ -39,7 +39,8 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 		return all, true
 	}
 	silent := notYetReported(s)
-	return slices.Concat(unconfirmedMoves(s), unconfirmedNewDisks(s), pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
+	ofDisks := slices.Concat(unconfirmedMoves(s), unrecordedMoves(s), unconfirmedNewDisks(s))
+	return slices.Concat(ofDisks, pendingDeletions(s), all, pendingLaunches(s), silent), len(silent) == 0
 }
 
 func machineDifference(m *provisionrv1.Machine, message, onResume string) *difference {
@@ -94,17 +95,19 @@ func pendingLaunches(s *state.Snapshot) (all []*difference) {
 		message := "it has no machine; if you had scaled its pool down or deleted it, do that again" + diskAdvice(pool.GetSpec().GetHardware())
 		for number := range state.FinalNumbers(pool) {
 			name := state.SlotNamed(pool.GetMetadata().GetName(), number)
-			holder := s.Machine(s.Slot(name).GetHolder())
-			// The slot's machine has been launched, or an instance that the snapshot lacks runs under the slot's name.
-			if holder.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_LAUNCHING || s.UnknownInSlot(name) {
-				continue
+			if awaitsLaunch(s, name) {
+				all = append(all, &difference{
+					Kind: "slot", Name: name, Pool: pool.GetMetadata().GetName(), Message: message, OnResume: "a new machine is launched",
+				})
 			}
-			all = append(all, &difference{
-				Kind: "slot", Name: name, Pool: pool.GetMetadata().GetName(), Message: message, OnResume: "a new machine is launched",
-			})
 		}
 	}
 	return all
+}
+
+// awaitsLaunch reports whether a slot's machine has yet to be launched, and no instance that the snapshot lacks runs under its name.
+func awaitsLaunch(s *state.Snapshot, slot string) bool {
+	return s.Machine(s.Slot(slot).GetHolder()).GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING && !s.UnknownInSlot(slot)
 }
 
 // pendingDeletions returns the machines that the state is about to delete. A person may have called that off since the snapshot.

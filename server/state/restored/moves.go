@@ -33,15 +33,38 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 		default:
 			continue
 		}
-		pool, _ := state.SplitSlot(name)
-		all = append(all, &difference{
-			Kind: "slot", Name: name, Pool: pool, Loss: true,
-			Message: suspicion + "; if its newest machine has stopped, start it at its provider before you resume",
-			OnResume: fmt.Sprintf("if %s has moved, it returns to the old disks at provider %s, without what was written since the move",
-				name, home.GetProvider()),
-		})
+		all = append(all, possibleReturn(name, home.GetProvider(), suspicion))
 	}
 	return all
+}
+
+// unrecordedMoves is unconfirmedMoves for slots that had no kept disks yet in the snapshot. While the pool moves, such a slot starts at
+// the old provider, and attaches whatever disks it has left there since.
+func unrecordedMoves(s *state.Snapshot) (all []*difference) {
+	for pool := range s.Pools() {
+		settled := s.PoolAt(pool, state.Wanted(pool, nil))
+		if len(state.KeptDisks(settled.GetSpec().GetHardware())) == 0 {
+			continue
+		}
+		for number := range state.FinalNumbers(pool) {
+			name, from := state.SlotNamed(pool.GetMetadata().GetName(), number), state.ProviderFor(settled, number)
+			if s.DiskHome(name) == nil && awaitsLaunch(s, name) && !state.UsesProvider(pool, from) {
+				all = append(all, possibleReturn(name, from, "the snapshot does not say where its data is, and no agent has shown that"))
+			}
+		}
+	}
+	return all
+}
+
+// possibleReturn returns the difference of a slot that continues with the kept disks at a provider, although it may have left them.
+func possibleReturn(slot, provider, suspicion string) *difference {
+	pool, _ := state.SplitSlot(slot)
+	return &difference{
+		Kind: "slot", Name: slot, Pool: pool, Loss: true,
+		Message: suspicion + "; if its newest machine has stopped, start it at its provider before you resume",
+		OnResume: fmt.Sprintf("if %s has moved, it returns to the old disks at provider %s, without what was written since the move",
+			slot, provider),
+	}
 }
 
 // unconfirmedNewDisks returns a difference for each slot without a machine that had given up its kept disks at one provider, and is to have
