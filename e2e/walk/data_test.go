@@ -119,12 +119,13 @@ func (w *walk) checkLoss(m *machine, d *disk, v *volume) {
 	switch {
 	case d.stamp == incompleteCopy:
 		w.fail("a service starts on half a copy", found, m.slot, m.id, d, v.stamp, v.lastDisk)
-	case d.stamp != 0 && (v.mayBeOutdated || v.lastWriter != nil && v.lastWriter.calledOff):
+	// The last write went to a disk that still counts as empty, such as that of a replacement which never took over.
+	case v.lastDisk != nil && v.lastDisk.initializedBy != nil && w.neverReady(v.lastWriter):
+	case d.stamp != 0 && v.mayBeOutdated:
 		w.count("seen", "named returns of outdated data")
 	case d.stamp != 0 && d.initializedBy == nil:
 		w.fail("outdated data returns unannounced", found, m.slot, m.id, d, v.stamp, v.lastDisk)
 	case !v.lastDisk.kept: // The data was deleted with its machine: see checkDeletion.
-	case v.lastDisk.initializedBy != nil && !state.Served(w.Read().Machine(v.lastWriter.id)): // That disk still counts as empty.
 	case !v.mayBeLost:
 		w.fail("a service starts empty unannounced", found, m.slot, m.id, d, v.stamp, v.lastDisk)
 	default:

@@ -41,8 +41,6 @@ type machine struct {
 	boots, restarts int
 	// mayBeDeleted is set once a fault or the operator has justified deleting the machine.
 	mayBeDeleted bool
-	// calledOff is set if a plan has said that the machine, a replacement, is deleted before it takes over. Its writes are lost with it.
-	calledOff bool
 
 	// desired is the desired state that was compiled from the cluster state seen. own and pool are its decoded components.
 	seen    *state.Snapshot

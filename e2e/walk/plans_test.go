@@ -77,9 +77,6 @@ func (w *walk) acceptLosses(sentence string) {
 	for _, name := range slotsIn(sentence) {
 		s := w.slot(name)
 		s.mayLoseMachine = s.mayLoseMachine || announcesDeletion.MatchString(sentence)
-		if m := w.machine(w.Read().Slot(name).GetHeir()); m != nil && strings.HasPrefix(sentence, "the replacement of") {
-			m.calledOff = true
-		}
 		for label, v := range s.volumes {
 			names := func(match []string) bool {
 				return path.Base(match[2]) == label || match[2] == "" && w.hasLabel(name, match[1], label)
@@ -196,7 +193,6 @@ func (w *walk) checkSettled(p *pool) {
 		}
 		slot := w.slot(m.slot)
 		slot.mayLoseMachine, slot.mayWait, slot.needsApproval, slot.faults, m.mayBeDeleted = false, false, false, 0, false
-		m.calledOff = false
 		for _, f := range s.Filesystems {
 			if m.mounts[f.Path].kept && s.Hardware.Disks[f.Disk-1].Keep {
 				slot.volumes[f.Label].mayBeLost, slot.volumes[f.Label].mayBeOutdated = false, false
