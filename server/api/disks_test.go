@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // keptData is the spec of a kept disk, which belongs to a slot and outlives its machine.
@@ -61,13 +63,26 @@ func TestOneOfTwinDisksCanBeDeleted(t *testing.T) {
 	}
 }
 
+// A recent backup must not suggest that a disk is safe to delete if the pool no longer says what it backed up.
+func TestBackupOfUnknownPathsMayLackTheDisk(t *testing.T) {
+	c, _ := newClusterWithUnusedDisk(t)
+	pool := proto.CloneOf(c.store.Read().Pool("db"))
+	pool.Spec.Backups = nil
+	c.commit(state.ObjectOf(pool))
+	request := &provisionrv1.PlanRequest{Deletions: []*provisionrv1.Deletion{{Kind: "Disk", Name: "east/vol-2"}}}
+	r, err := provisionrv1.NewManifestServiceClient(c.dialAs(admin)).Plan(t.Context(), request)
+	c.must(err)
+	wantLines(t, "warnings", r.Changes[0].Warnings, "the last backup of db-2 is 5h old",
+		"that backup has only what the pool listed in backups, which may not include this disk")
+}
+
 func TestDiskIsDeletedAsPlanned(t *testing.T) {
 	c, east := newClusterWithUnusedDisk(t)
 	deletions := []*provisionrv1.Deletion{{Kind: "Disk", Name: "east/vol-2"}}
 	r, err := provisionrv1.NewManifestServiceClient(c.dialAs(admin)).Plan(t.Context(), &provisionrv1.PlanRequest{Deletions: deletions})
 	c.must(err)
 	wantLines(t, "losses", r.Changes[0].Losses, "disk 1, 60 GiB, of db-2 is deleted: the machine's current data in /data is lost")
-	wantLines(t, "warnings", r.Changes[0].Warnings, "the last backup of db-2 is 5h old")
+	wantLines(t, "warnings", r.Changes[0].Warnings, "the last backup of db-2 is 5h old", "the pool backs up only /data")
 	if err := c.deleteDisk(&provisionrv1.DeleteInfraRequest{Name: "east/vol-2", Fingerprint: "another"}); err == nil {
 		t.Fatal("the disk was deleted with the fingerprint of another plan")
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -96,7 +97,7 @@ func (r *Plan) diskLoss(d keptdisk.Disk) string {
 	return deleted + ": the machine's current data on it is lost"
 }
 
-// diskBackups says how old the last backup of a disk's slot is.
+// diskBackups says how old the last backup of a disk's slot is and what it contains, since it need not include the disk.
 func (r *Plan) diskBackups(d keptdisk.Disk) []string {
 	slot := d.GetSlot()
 	last := r.Before.DiskHome(slot).GetLastBackup()
@@ -110,7 +111,10 @@ func (r *Plan) diskBackups(d keptdisk.Disk) []string {
 	if content := d.Content(r.Before); content == keptdisk.NotCopied || content == keptdisk.Unfinished {
 		age += ", but may have been made without this disk"
 	}
-	return []string{age}
+	if pool, _ := state.SplitSlot(slot); spec.BackedUp(r.Before.Pool(pool).GetSpec()) {
+		return []string{age, backupScope(r.Before.Pool(pool))}
+	}
+	return []string{age, "that backup has only what the pool listed in backups, which may not include this disk"}
 }
 
 // ReleaseDisks returns the command that lets a slot start without the data on its kept disks at a provider. It deletes no disk.
