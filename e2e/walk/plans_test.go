@@ -74,6 +74,7 @@ func slotsIn(sentence string) []string {
 // acceptLosses parses a sentence of a plan or response, and marks the machines and data that it mentions as allowed to be lost.
 func (w *walk) acceptLosses(sentence string) {
 	w.log("  loss: %s", sentence)
+	w.losses = append(w.losses, sentence)
 	for _, name := range slotsIn(sentence) {
 		s := w.slot(name)
 		s.mayLoseMachine = s.mayLoseMachine || announcesDeletion.MatchString(sentence)

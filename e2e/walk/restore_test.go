@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -241,5 +242,13 @@ func (w *walk) acceptLossOfWrites(m *machine) {
 		if v.lastWriter == m {
 			v.mayBeLost, v.mayBeOutdated = true, true
 		}
+	}
+}
+
+// The machines already have the disk that the snapshot lacks, and keep it. Calling it outdated would invite the operator to delete it.
+func TestCatchingUpDoesNotCallALiveDiskOutdated(t *testing.T) {
+	r := runScript(t, []string{"order 1", "apply db", "settle", "snapshot save", "apply db add wal", "settle", "snapshot restore"})
+	if r.failedCheck != "" || r.counts["steps: catch up"] != 1 || slices.ContainsFunc(r.losses, announcesOutdatedData.MatchString) {
+		t.Errorf("failed check %q, counts %v, losses %q", r.failedCheck, r.counts, r.losses)
 	}
 }

@@ -72,6 +72,8 @@ type result struct {
 	failedCheck, detail string
 	counts              map[string]int
 	history             []string
+	// losses has the sentences with which plans and responses announced losses.
+	losses []string
 }
 
 type clients struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/feature"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/restored"
 )
 
 // maxMissing limits how many machines that have yet to be created are listed by [Machines].
@@ -101,8 +102,11 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slot
 	if o.machine == nil {
 		return
 	}
-	say := messages.forSlot(o.slot)
 	holder := r.Before.Machine(r.Before.Slot(o.slot).GetHolder())
+	if state.Stays(pool, n) && r.catchesUpWith(holder) {
+		return
+	}
+	say := messages.forSlot(o.slot)
 	if holder != nil && state.SkipsCopy(pool) && !state.SkipsCopy(r.Before.Pool(c.Name)) {
 		// rollout.moveData: drain takes effect immediately, so it also applies to the move that creates the interim machine.
 		is, was := replace.Of(r.After, holder, time.Time{}), replace.Of(r.Before, holder, time.Time{})
@@ -122,6 +126,12 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slot
 		}
 	}
 	r.describeDisks(pool, o, say, c)
+}
+
+// catchesUpWith reports whether the request goes straight to m, because a restored cluster that has not resumed yet knows that m has a
+// newer spec than the snapshot. The snapshot's spec then never replaces m, which may be nil.
+func (r *Plan) catchesUpWith(m *provisionrv1.Machine) bool {
+	return r.Before.Recovering() && r.Before.Ahead(m) && restored.SkipsToNewest(r.After, m, m.GetStatus().GetComparison().GetDiffers())
 }
 
 // describeRepairDuringRollout reports the additional losses if a slot needs a new machine during the rollout. That machine is built from the last
