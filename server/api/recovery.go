@@ -39,7 +39,8 @@ func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.Re
 const comparisonTime = 5 * time.Second
 
 // readAfterComparison reads the state. In a restored cluster, it first waits until the newest change of any pool is comparisonTime old.
-// Otherwise a machine that has not been compared with the change yet would be treated as differing from it.
+// Otherwise a machine that has not been compared with the change yet would be treated as differing from it. It waits likewise after the
+// restore itself, until the leader has recorded the differences.
 func (s *clusterService) readAfterComparison(ctx context.Context) (*state.Snapshot, error) {
 	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil || snapshot.LastRestore() == nil {

@@ -286,6 +286,22 @@ func TestResumingBeforeTheNextComparisonSkipsTheRestoredGeneration(t *testing.T)
 	}
 }
 
+// Resuming takes a machine back to the snapshot's spec, so the operator must learn that a disk which was added since is unmounted.
+func TestResumeAnnouncesThatANewerSpecIsUndone(t *testing.T) {
+	r := startRestorable(t)
+	a := r.addReadyMachine("m-a", "db", 1)
+	r.save()
+	r.applyPool("db", 1, "Europe/Rome")
+	r.update(a)
+	r.restore()
+	a.mustConnect(r.testServer)
+	r.awaitDifference(a, restored.PartSpec)
+	all, _ := restored.Differences(r.read())
+	if !slices.ContainsFunc(all, func(d *provisionrv1.RecoveryDifference) bool { return strings.Contains(d.GetOnResume(), "unmounted") }) {
+		t.Errorf("got %v, want a warning about file systems", all)
+	}
+}
+
 // An unknown instance that was baking an image does not block the recovery, and may be deleted without a person's request.
 func TestRestoreGivesUpABakingMachine(t *testing.T) {
 	r := startRestorable(t)

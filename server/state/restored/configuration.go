@@ -46,3 +46,13 @@ func describeParts(differs []string) string {
 	}
 	return "it keeps its configuration, which differs from the restored one in " + strings.Join(differs, ", ") + "; " + advice
 }
+
+// describeRevert says what resuming does to a machine whose configuration differs in these parts. The servers have only a hash of its
+// newer spec, so they cannot name the entries that it loses.
+func describeRevert(differs []string) string {
+	effect := "it gets the configuration that the servers have, which may restart its services"
+	if slices.Contains(differs, PartSpec) {
+		effect += "; whatever only the newer spec lists is undone, so file systems that you added since, even on kept disks, are unmounted"
+	}
+	return effect
+}

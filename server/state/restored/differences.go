@@ -31,8 +31,8 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 	}
 	for m := range s.Machines() {
 		if s.Ahead(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
-			message := describeParts(m.GetStatus().GetComparison().GetDiffers())
-			all = append(all, machineDifference(m, message, "it gets the configuration that the servers have, which may restart its services"))
+			differs := m.GetStatus().GetComparison().GetDiffers()
+			all = append(all, machineDifference(m, describeParts(differs), describeRevert(differs)))
 		}
 	}
 	if !s.Recovering() {

@@ -61,7 +61,8 @@ func possibleReturn(slot, provider, suspicion string) *difference {
 	pool, _ := state.SplitSlot(slot)
 	return &difference{
 		Kind: "slot", Name: slot, Pool: pool, Loss: true,
-		Message: suspicion + "; if its newest machine has stopped, start it at its provider before you resume",
+		Message: suspicion + "; if its newest machine has stopped, start it at its provider before you resume; " +
+			"if you know that it has not moved, ignore this",
 		OnResume: fmt.Sprintf("if %s has moved, it returns to the old disks at provider %s, without what was written since the move",
 			slot, provider),
 	}
