@@ -187,10 +187,28 @@ func (d *decoder) unknownField(key *yaml.Node, m protoreflect.MessageDescriptor,
 	if near := text.Nearest(key.Value, names); hint == "" && near != "" {
 		hint, meant = fmt.Sprintf("did you mean %s?", near), near
 	}
+	if parents := parentsOf(m, key.Value); hint == "" && len(parents) > 0 {
+		hint = "did you mean to write it under " + wording.OneOf(parents) + "?"
+	}
 	if meant != "" {
 		d.failed[join(path, meant)] = true // Do not also report it as missing.
 	}
 	d.addProblemAt(positionOf(key), join(path, key.Value), cmp.Or(hint, "valid fields: "+wording.List(names)), "there is no such field")
+}
+
+// parentsOf returns the names of m's fields that are objects with a field of this name. Wrong indentation moves a field out of them.
+func parentsOf(m protoreflect.MessageDescriptor, name string) (parents []string) {
+	for i := range m.Fields().Len() {
+		f := m.Fields().Get(i)
+		isObject := f.Message() != nil && !f.IsList() && !f.IsMap()
+		if !isObject || OutputOnly(f) || f.Message().ParentFile().Package() != m.ParentFile().Package() {
+			continue
+		}
+		if child := f.Message().Fields().ByJSONName(name); child != nil && !OutputOnly(child) {
+			parents = append(parents, f.JSONName())
+		}
+	}
+	return parents
 }
 
 // decodeField sets one field of m.

@@ -2426,7 +2426,7 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\x06absent\x18\x03 \x01(\bR\x06absent\"Y\n" +
 	"\x04Swap\x12$\n" +
 	"\bsize_mib\x18\x01 \x01(\rB\t\xbaH\x06*\x04\x18\x80\x80@R\asizeMib\x12+\n" +
-	"\x04path\x18\x02 \x01(\tB\x17\xbaH\x14r\x12\x18\xff\x012\r^(/[^/\\s]+)*$R\x04path\"\xae\x03\n" +
+	"\x04path\x18\x02 \x01(\tB\x17\xbaH\x14r\x12\x18\xff\x012\r^(/[^/\\s]+)*$R\x04path\"\xc4\x03\n" +
 	"\n" +
 	"Filesystem\x126\n" +
 	"\x04path\x18\x01 \x01(\tB\"\xbaH\x1f\xc8\x01\x01r\x1a\x18\xff\x012\x15^/([^/\\s]+/)*[^/\\s]+$R\x04path\x12\x1b\n" +
@@ -2435,8 +2435,8 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\x04type\x18\x04 \x01(\tB\x18\xbaH\x15r\x13R\x00R\x04ext4R\x03xfsR\x04vfatR\x04type\x12;\n" +
 	"\aoptions\x18\x05 \x03(\tB!\xbaH\x1e\x92\x01\x1b\x10 \"\x17r\x152\x13^[A-Za-z0-9_.=:-]+$R\aoptions\x12\x1c\n" +
 	"\tpartition\x18\x06 \x01(\bR\tpartition\x12/\n" +
-	"\x05label\x18\a \x01(\tB\x19\xbaH\x16r\x14\x18\v2\x10^[A-Za-z0-9_-]*$R\x05label:]\xbaHZ\x1aX\n" +
-	"\x11filesystem.device\x12\x1agive either disk or device\x1a'(this.disk > 0u) != (this.device != '')\"\xf4\x01\n" +
+	"\x05label\x18\a \x01(\tB\x19\xbaH\x16r\x14\x18\v2\x10^[A-Za-z0-9_-]*$R\x05label:s\xbaHp\x1an\n" +
+	"\x11filesystem.device\x120give either disk, which counts from 1, or device\x1a'(this.disk > 0u) != (this.device != '')\"\xf4\x01\n" +
 	"\n" +
 	"Networking\x12-\n" +
 	"\x03mtu\x18\x01 \x01(\rB\x1b\xbaH\v\xd8\x01\x01*\x06\x18\x80H(\x80\n" +

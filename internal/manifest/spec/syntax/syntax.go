@@ -6,6 +6,8 @@ import (
 	"errors"
 	"io"
 	"regexp"
+	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -37,7 +39,7 @@ func Documents(file string, data []byte, more func(count int) bool) (found []*ya
 			break
 		}
 		if err != nil {
-			return found, explain(data, err)
+			return found, explain(normal, err)
 		}
 		if len(node.Content) == 0 || node.Content[0].ShortTag() == tree.NullTag {
 			continue // an empty document, as after a final "---"
@@ -61,6 +63,10 @@ func explain(data []byte, err error) *Fault {
 			f.Line, _ = strconv.Atoi(m[1])
 		}
 	}
+	// For these errors, the parser names the line on which the enclosing object or list begins.
+	if strings.Contains(f.Message, "did not find expected") && utf8.Valid(data) {
+		f.Line = firstLineWith(data, err)
+	}
 	line := lineOf(data, f.Line)
 	switch {
 	case strings.HasPrefix(line, "```"):
@@ -81,6 +87,19 @@ func explain(data []byte, err error) *Fault {
 	}
 	f.Message = "this is not YAML: " + f.Message
 	return f
+}
+
+// firstLineWith returns the number of lines that the parser must read to fail with err, its error for all of data.
+func firstLineWith(data []byte, err error) int {
+	lines := slices.Collect(bytes.Lines(data))
+	return 1 + sort.Search(len(lines)-1, func(last int) bool {
+		decoder := yaml.NewDecoder(bytes.NewReader(bytes.Join(lines[:last+1], nil)))
+		for {
+			if found := decoder.Decode(&yaml.Node{}); found != nil {
+				return found.Error() == err.Error()
+			}
+		}
+	})
 }
 
 // lineOf returns a line by its number, from 1, or "".
