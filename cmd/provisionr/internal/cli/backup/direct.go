@@ -107,8 +107,11 @@ func listDirectly(ctx context.Context, c *session.Client, t target.Name, machine
 	listing, err := runRestic(ctx, r.Environment, args)
 	if err != nil {
 		hint := "run restic where the storage can be reached, with the variables from `provisionr backup env " + pool + "`"
-		return nil, errs.New(errs.Conflict, "cannot ask a machine of pool %s, and cannot read its repository from here: %w", pool, err).
-			WithHint("%s", cmp.Or(directoryNote(r), hint))
+		if slot != "" {
+			hint = fmt.Sprintf("ask another machine of the pool with `provisionr backup restic MACHINE -- snapshots --host %s`, or %s", slot, hint)
+		}
+		return nil, errs.New(errs.Conflict, "a machine of %s is missing or does not answer, and the repository cannot be read from here: %w",
+			t.Name, err).WithHint("%s", cmp.Or(directoryNote(r), hint))
 	}
 	list, err := parseSnapshots(listing, r.Uid)
 	slotHasNoSnapshots := err == nil && slot != "" && len(list.Snapshots) == 0

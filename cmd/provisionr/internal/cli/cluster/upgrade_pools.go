@@ -140,7 +140,7 @@ func (s *storedState) checkUnfinishedRollout(pool *provisionrv1.Pool, add addDif
 	}
 	if unsettled || slices.ContainsFunc(s.machinesOf(pool), behind) {
 		add("unfinished-rollout", "its rollout no longer halts for a failed step on a machine that only waits to be replaced, "+
-			"is shown as waiting if a machine cannot pass on its kept disks, "+
+			"it is shown as waiting if a machine cannot pass on its kept disks, "+
 			"a move no longer waits for a dropped file system that was never mounted, "+
 			"and a repaired slot gets the newest generation if the previous one would bring back an outdated kept disk",
 			"nothing to do, or finish or undo the rollout before the upgrade")
