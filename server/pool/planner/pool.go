@@ -185,11 +185,10 @@ func (p *planner) endRound(ps *poolState) {
 // planFreeSlots plans to create a machine for each member slot that has none.
 func (p *planner) planFreeSlots(ps *poolState) {
 	for _, s := range ps.stale {
-		// UnknownInSlot means that an instance found after a restore already runs under the slot's name.
-		if !s.member || s.row == nil || s.row.GetHolder() != "" || p.Snapshot.UnknownInSlot(s.row.GetMetadata().GetName()) {
+		if !s.member || s.row == nil || s.row.GetHolder() != "" || p.mayHaveLostMachine(s.row.GetMetadata().GetName()) {
 			continue
 		}
-		if generation := ps.generationOf(p, s.index); !p.awaitsNewerMachines() && ps.hasRoom(p, s, generation) {
+		if generation := ps.generationOf(p, s.index); ps.hasRoom(p, s, generation) {
 			p.add(Action{Op: Create, Pool: ps.name, Index: s.index, Generation: generation})
 		}
 	}

@@ -80,15 +80,16 @@ func (p *planner) planAheadOfRestore(m *provisionrv1.Machine) bool {
 	return true
 }
 
-// awaitsNewerMachines reports whether empty slots may still be claimed by machines that the restored snapshot lacks, because the cluster
-// was resumed before every agent had time to connect.
-func (p *planner) awaitsNewerMachines() bool {
-	return p.Snapshot.HasUnidentifiedInstance() && !p.due(time.Unix(0, p.Snapshot.RestoreID()).Add(longestBackOff))
+// mayHaveLostMachine reports whether a slot may belong to a machine that the restored snapshot lacks. Either an instance runs under the
+// slot's name, or the cluster was resumed before every agent had time to connect.
+func (p *planner) mayHaveLostMachine(slot string) bool {
+	return p.Snapshot.UnknownInSlot(slot) ||
+		p.Snapshot.HasUnidentifiedInstance() && !p.due(time.Unix(0, p.Snapshot.RestoreID()).Add(longestBackOff))
 }
 
 // mayDuplicateLostMachine reports whether launching m, which a restored snapshot may list as its slot's next machine, could start a
 // second machine beside one that has taken the slot since.
 func (p *planner) mayDuplicateLostMachine(m *provisionrv1.Machine) bool {
 	slot := m.GetSpec().GetSlot()
-	return p.Snapshot.Slot(slot).GetHolder() == m.GetMetadata().GetName() && (p.Snapshot.UnknownInSlot(slot) || p.awaitsNewerMachines())
+	return p.Snapshot.Slot(slot).GetHolder() == m.GetMetadata().GetName() && p.mayHaveLostMachine(slot)
 }
