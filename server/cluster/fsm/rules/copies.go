@@ -50,10 +50,10 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 			if !block.Ambiguous() || !state.Stays(pool, slot.GetIndex()) || blockWith(present).Ambiguous() {
 				continue
 			}
-			refusal := errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why)
-			if other := slotThatNeedsOrder(s, present, pool); other != "" && block.Obstacle == replace.Renumbered {
+			refusal, name := errs.New(errs.Conflict, "pool %s: %s", slot.GetPool(), block.Why), slot.GetMetadata().GetName()
+			if other := slotThatNeedsOrder(s, pool, name); other != "" && block.Obstacle == replace.Renumbered {
 				return refusal.WithHint("%s needs this order of disks, so none fits both: run `provisionr machine remove %s`, which leaves "+
-					"its kept disks at the provider, and then apply this with the smaller size", other, slot.GetMetadata().GetName())
+					"its kept disks at the provider, and then apply this with the smaller size", other, name)
 			}
 			return refusal.WithHint("%s", block.Remedy)
 		}
@@ -61,19 +61,32 @@ func refuseAmbiguous(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.
 	return nil
 }
 
-// slotThatNeedsOrder returns a slot whose data is on the disks where the new spec expects it and the stored spec does not, or "". There
-// can be one if the disks were reordered while the slot was scaled away.
-func slotThatNeedsOrder(s *state.Snapshot, present, pool *provisionrv1.Pool) string {
-	for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
-		blockWith := func(p *provisionrv1.Pool) *replace.Block {
-			return replace.Decide(s, replace.Slot{Pool: p, Index: slot.GetIndex(), Old: s.Machine(slot.GetHolder())}).Block
+// slotThatNeedsOrder returns a slot that has a file system on the disk where the pool's spec expects it, while the refused slot has it on
+// another disk, or "". There can be one if the disks were reordered while a slot was scaled away.
+func slotThatNeedsOrder(s *state.Snapshot, pool *provisionrv1.Pool, refused string) string {
+	for _, f := range pool.GetSpec().GetFilesystems() {
+		if number := diskWithPath(s, refused, f.GetPath()); number == 0 || number == f.GetDisk() {
+			continue
 		}
-		block := blockWith(present)
-		if block != nil && block.Obstacle == replace.Renumbered && state.Stays(pool, slot.GetIndex()) && !blockWith(pool).Ambiguous() {
-			return slot.GetMetadata().GetName()
+		for slot := range s.SlotsOf(pool.GetMetadata().GetName()) {
+			name := slot.GetMetadata().GetName()
+			if state.Stays(pool, slot.GetIndex()) && f.GetDisk() > 0 && diskWithPath(s, name, f.GetPath()) == f.GetDisk() {
+				return name
+			}
 		}
 	}
 	return ""
+}
+
+// diskWithPath returns the number of the kept disk that has a slot's current data for a mount point, or 0.
+func diskWithPath(s *state.Snapshot, slot, path string) uint32 {
+	data := replace.Data(s, slot)
+	for _, mount := range data.GetDisks() {
+		if mount.GetPath() == path && !mount.GetLeft() && !data.GetReleased() {
+			return mount.GetNumber()
+		}
+	}
+	return 0
 }
 
 // comingReplacements returns each replacement of a machine to which the pool's new spec may apply, as the old machine and, if it
