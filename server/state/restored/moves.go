@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -15,7 +16,7 @@ import (
 // Without a receipt, the slot continues with the disks that the snapshot names.
 func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	canMove := len(slices.Collect(s.Providers())) > 1
-	for home := range s.DiskHomes() {
+	for _, home := range slices.AppendSeq(disksOfLeavingMachines(s), s.DiskHomes()) {
 		name := home.GetSlot()
 		holder := s.Machine(s.Slot(name).GetHolder())
 		// Compared means that the machine's agent has connected since the restore.
@@ -30,10 +31,28 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 			suspicion = "a move of its data had begun before the snapshot, and no agent has shown how it ended"
 		case canMove && holder.GetStatus().GetPhase() <= provisionrv1.Phase_PHASE_LAUNCHING:
 			suspicion = "its machine is gone, and no agent has shown whether its data has moved to another provider"
+		// A machine that drains is not expected to connect, so no other difference says that it may be gone.
+		case canMove && findings.Leaves(holder):
+			suspicion = "its machine was about to be deleted, and no agent has shown whether its data has moved to another provider"
 		default:
 			continue
 		}
 		all = append(all, possibleReturn(name, home.GetProvider(), suspicion))
+	}
+	return all
+}
+
+// disksOfLeavingMachines returns the kept disks of the slots whose first machine is being deleted. The state has no record of its own
+// for such disks until that machine is gone or a move begins.
+func disksOfLeavingMachines(s *state.Snapshot) (all []*raftlogv1.DiskHome) {
+	for m := range s.Machines() {
+		slot := m.GetSpec().GetSlot()
+		if !findings.Leaves(m) || s.Slot(slot).GetHolder() != m.GetMetadata().GetName() || s.DiskHome(slot) != nil {
+			continue
+		}
+		if data := replace.Data(s, slot); data != nil {
+			all = append(all, data)
+		}
 	}
 	return all
 }
