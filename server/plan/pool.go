@@ -90,7 +90,7 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 			r.describeRequestedReplacement(o, messages.forSlot(o.slot), c)
 		}
 		if o.stays && undone != nil {
-			r.describeUndo(newPool, undone, o, messages.forSlot(o.slot), c)
+			r.describeUndo(newPool, undone, o.To.GetIndex(), o.machine, messages.forSlot(o.slot), c)
 		}
 		removed := !o.stays && o.machine != nil
 		switch {
@@ -125,8 +125,13 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 		}
 	}
 	for n := range newPool.GetSpec().GetScaling().GetMax() {
-		if !state.Stays(newPool, n+1) {
-			r.describeInterim(newPool, n+1, &messages, c) // Autoscaling can add this slot without a further plan.
+		if state.Stays(newPool, n+1) {
+			continue
+		}
+		// Autoscaling can add this slot without a further plan.
+		r.describeInterim(newPool, n+1, &messages, c)
+		if undone != nil {
+			r.describeUndo(newPool, undone, n+1, nil, messages.forSlot(state.SlotNamed(name, n+1)), c)
 		}
 	}
 	messages.flush()

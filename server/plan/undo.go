@@ -61,15 +61,22 @@ func (r *Plan) automaticUndo(pool *provisionrv1.Pool) *provisionrv1.Pool {
 	return nil
 }
 
-// describeUndo warns if an automatic rollback from pool to undone would replace a slot's machine.
-func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
-	m := cmp.Or(replace.Successor(r.After, pool, o.To.GetIndex()), o.machine)
-	if m == nil {
-		return
+// describeUndo warns if an automatic rollback from pool to undone would replace the machine of slot n. holder is the machine that the slot
+// keeps, or nil.
+func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, n uint32, holder *provisionrv1.Machine, say slotReporter, c *provisionrv1.Change) {
+	possible := []*provisionrv1.Machine{cmp.Or(replace.Successor(r.After, pool, n), holder)}
+	if holder == nil { // The slot may be filled only after the rollout has reached the whole pool.
+		possible = append(possible, replace.ForEmptySlot(r.After, pool, pool.GetMetadata().GetGeneration(), n))
 	}
-	if back := decide(r.After, undone, m); back.Differs != "" {
-		say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to revision %d: SLOTS would be replaced because %s, and %s",
-			undone.GetMetadata().GetGeneration(), back.Differs, back.Lost()+back.Surprises())
+	for _, m := range possible {
+		if m == nil {
+			continue
+		}
+		if back := decide(r.After, undone, m); back.Differs != "" {
+			say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to revision %d: SLOTS would be replaced because %s, and %s",
+				undone.GetMetadata().GetGeneration(), back.Differs, back.Lost()+back.Surprises())
+			return
+		}
 	}
 }
 

@@ -173,8 +173,13 @@ func ReplacementIfLost(s *state.Snapshot, pool *provisionrv1.Pool, index uint32)
 	if settled == pool.GetMetadata().GetGeneration() {
 		return nil
 	}
-	r := Decide(s, Slot{Pool: s.PoolAt(pool, settled), Index: index})
-	return predictedMachine(r.To, r.Set, settled)
+	return ForEmptySlot(s, pool, settled, index)
+}
+
+// ForEmptySlot predicts the machine that a slot gets from a generation of its pool if it has none.
+func ForEmptySlot(s *state.Snapshot, pool *provisionrv1.Pool, generation uint64, index uint32) *provisionrv1.Machine {
+	r := Decide(s, Slot{Pool: s.PoolAt(pool, generation), Index: index})
+	return predictedMachine(r.To, r.Set, generation)
 }
 
 // Successor predicts the machine that a slot is about to get at its current target generation, or returns nil.
