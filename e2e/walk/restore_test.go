@@ -27,6 +27,8 @@ type snapshot struct {
 	pools map[string]pool
 	// mayWait names the slots of which a plan had warned that they have to wait.
 	mayWait []string
+	// mayBeLost has the volumes of which a plan had warned that the next machine starts without them.
+	mayBeLost []*volume
 }
 
 // restores is the state of the script commands that test disaster recovery. A script saves a snapshot of the cluster, makes further
@@ -51,6 +53,11 @@ func (w *walk) saveState(string) error {
 	for name, s := range w.slots {
 		if s.mayWait {
 			w.saved.mayWait = append(w.saved.mayWait, name)
+		}
+		for _, v := range s.volumes {
+			if v.mayBeLost {
+				w.saved.mayBeLost = append(w.saved.mayBeLost, v)
+			}
 		}
 	}
 	for name, p := range w.pools {
@@ -117,6 +124,9 @@ func (w *walk) rewindExpectations() {
 	}
 	for _, name := range w.saved.mayWait {
 		w.slot(name).mayWait = true
+	}
+	for _, v := range w.saved.mayBeLost {
+		v.mayBeLost = true
 	}
 	for _, m := range w.machines {
 		m.ahead = m.serves() && m.reconfiguredSinceSave && m.generation > w.saved.state.Pool(m.launch.Pool).GetMetadata().GetGeneration()

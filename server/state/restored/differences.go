@@ -83,7 +83,8 @@ func diskAdvice(hardware *provisionrv1.Hardware) string {
 	if len(state.KeptDisks(hardware)) == 0 {
 		return ""
 	}
-	return "; if you had moved the pool or stopped keeping a disk, apply that first, or outdated kept disks may return"
+	return "; if you had moved the pool or changed which disks it keeps, apply that first, " +
+		"or outdated kept disks may return and current ones stay unused"
 }
 
 // pendingLaunches returns the slots that would get a machine. They may have been scaled away since the snapshot.
