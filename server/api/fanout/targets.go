@@ -82,6 +82,9 @@ func Select(snapshot *state.Snapshot, selectors []string, wanted func(*state.Sna
 				t.leftOut[m.GetSpec().GetSlot()] = true
 			}
 		}
+		if !single {
+			t.leaveOutEmptySlots(selector)
+		}
 	}
 	if len(t.Machines) == 0 {
 		return nil, errs.New(errs.NotFound, "cannot find a running machine in %q", fold.Names(selectors))
@@ -91,6 +94,19 @@ func Select(snapshot *state.Snapshot, selectors []string, wanted func(*state.Sna
 		delete(t.leftOut, t.NameOf(m))
 	}
 	return t, nil
+}
+
+// leaveOutEmptySlots records the slots of "all" or "pool/NAME" that wait for a machine.
+func (t *Targets) leaveOutEmptySlots(selector string) {
+	slots := t.snapshot.Slots()
+	if pool, isPool := strings.CutPrefix(selector, "pool/"); isPool {
+		slots = t.snapshot.SlotsOf(pool)
+	}
+	for slot := range slots {
+		if slot.GetHolder() == "" && state.Stays(t.snapshot.Pool(slot.GetPool()), slot.GetIndex()) {
+			t.leftOut[slot.GetMetadata().GetName()] = true
+		}
+	}
 }
 
 // selectMachines returns the records that a selector covers: a single machine, pool/NAME or all.
