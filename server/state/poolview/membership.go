@@ -87,7 +87,8 @@ func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
 				departuresLeft--
 			}
 			// Since is nil if the membership has no stored record yet. Create a record only for a group that the machine should join.
-			if seat.Since == nil && !seat.Wanted {
+			// It waits while its agent is silent, because only the agent's receipt could tell a restored cluster that it has joined.
+			if seat.Since == nil && (!seat.Wanted || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE) {
 				continue
 			}
 			if seat.Since == nil {
