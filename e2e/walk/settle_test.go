@@ -124,6 +124,14 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	if w.approveAfterRestore(commands) {
 		return
 	}
+	if command := restart(rollout); command != "" {
+		w.count("waits", rollout.State+" until delete machine")
+		if p.protected {
+			w.step("unprotect " + p.name) // The refusal would advise it.
+		}
+		w.step(command)
+		return
+	}
 	// A correction can be refused while another machine still moves, so it gets further tries once the rollout has halted.
 	if e := correction(rollout); e != "" && tried[e+" while "+rollout.State] < 2 {
 		w.count("waits", rollout.State+" until a corrected apply")
@@ -176,6 +184,16 @@ var (
 	keepPath     = regexp.MustCompile(`first move the pool with the path (\S+),`)
 	keepPosition = regexp.MustCompile(`in (\S+) is on kept disk .* leave it at position (\d)`)
 )
+
+// restart returns the command with which a rollout asks for a new machine that mounts a slot's disks, or "".
+func restart(rollout *provisionrv1.RolloutStatus) string {
+	for _, m := range rollout.GetMachines() {
+		if advice := m.Failure.GetNext(); strings.Contains(advice, "the next machine mounts it") {
+			return quoted.FindStringSubmatch(advice)[1]
+		}
+	}
+	return ""
+}
 
 // correction returns the edit that a rollout asks for, or "".
 func correction(rollout *provisionrv1.RolloutStatus) string {

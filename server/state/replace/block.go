@@ -55,6 +55,19 @@ func (d *decision) unlistedBlock(disk Disk) *Block {
 	return &Block{Obstacle: Unlisted, Why: why, Remedy: remedy}
 }
 
+// unmountedBlock is for a disk that the old machine does not mount. Listing its file system helps, unless the machine already waits to
+// move, because no newer spec reaches it then.
+func (d *decision) unmountedBlock(disk Disk) *Block {
+	stored := d.s.Pool(d.Pool.GetMetadata().GetName())
+	if d.Old == nil || !hasFilesystemAt(stored, disk.Path) || state.Destination(stored, d.Old) == d.From {
+		return d.unlistedBlock(disk)
+	}
+	why := fmt.Sprintf("%s cannot copy kept %s to another provider, because its machine does not mount it", d.name, disk)
+	remedy := fmt.Sprintf("run `provisionr delete machine %s`, which loses everything outside its kept disks; "+
+		"the next machine mounts it, and then moves", d.name)
+	return &Block{Obstacle: Unlisted, Why: why, Remedy: remedy}
+}
+
 func (d *decision) remountedBlock(disk Disk, path string) *Block {
 	why := fmt.Sprintf("%s cannot copy kept %s to another provider and mount it at %s in one step", d.name, disk, path)
 	remedy := fmt.Sprintf("first move the pool with the path %s, and let that roll out; then change the path, "+

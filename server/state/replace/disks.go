@@ -244,6 +244,9 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	// The new spec lists a file system on the disk, but the source machine has none listed there.
 	case disk.Path == "":
 		d.Block = d.unlistedBlock(disk)
+	// The source machine has inherited the path, but its own generation lists no file system there.
+	case source == "" && d.s.FeatureLevel() >= state.LevelLosses:
+		d.Block = d.unmountedBlock(disk)
 	// The source machine has the disk mounted at a different path.
 	default:
 		onSource := disk
