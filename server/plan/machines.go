@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -107,16 +109,15 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slot
 		return
 	}
 	say := messages.forSlot(o.slot)
-	if holder != nil && state.SkipsCopy(pool) && !state.SkipsCopy(r.Before.Pool(c.Name)) {
-		// rollout.moveData: drain takes effect immediately, so it also applies to the move that creates the interim machine.
-		is, was := replace.Of(r.After, holder, time.Time{}), replace.Of(r.Before, holder, time.Time{})
-		r.describeDisks(pool, outcome{Decision: is, baseline: was, slot: o.slot, machine: holder, stays: true}, say, c)
-	}
+	r.describeStepToInterim(pool, n, holder, say, c)
 	o.Decision, o.baseline = decide(r.After, pool, o.machine), replace.Of(r.After, o.machine, time.Time{})
 	if o.Differs != "" {
 		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which is then replaced because %s, and %s",
 			o.Differs, o.Lost())
 		r.permitLoss(loss.Replace, o)
+	} else if early := decide(r.After, pool, beforeReady(o.machine)); early.Differs != "" {
+		say(&c.Warnings, "SLOTS may get a machine before the waves bring this change, which may be replaced while it starts because %s",
+			early.Differs)
 	}
 	for _, d := range o.With(replace.Copied) {
 		// The slot has no current data on record: it has had no kept disks yet, or has given them up (Released).
@@ -126,6 +127,27 @@ func (r *Plan) describeInterim(pool *provisionrv1.Pool, n uint32, messages *slot
 		}
 	}
 	r.describeDisks(pool, o, say, c)
+}
+
+// describeStepToInterim reports what becomes of the kept disks of slot n when it gets its interim machine. holder may be nil. An earlier
+// plan need not have shown that: the slot may have been scaled away then, a restore may have brought the older spec back, and
+// rollout.moveData takes effect immediately.
+func (r *Plan) describeStepToInterim(pool *provisionrv1.Pool, n uint32, holder *provisionrv1.Machine, say slotReporter, c *provisionrv1.Change) {
+	step := func(s *state.Snapshot) replace.Decision {
+		if holder != nil {
+			return replace.Of(s, holder, time.Time{})
+		}
+		return replace.Decide(s, replace.Slot{Pool: s.PoolAt(s.Pool(c.Name), state.Wanted(pool, nil)), Index: n})
+	}
+	o := outcome{Decision: step(r.After), baseline: step(r.Before), slot: state.SlotNamed(c.Name, n), machine: holder, stays: true}
+	r.describeDisks(pool, o, say, c)
+}
+
+// beforeReady returns a predicted machine as it is while it boots.
+func beforeReady(m *provisionrv1.Machine) *provisionrv1.Machine {
+	m = proto.CloneOf(m)
+	m.Status.Phase, m.Status.ProvenGeneration = provisionrv1.Phase_PHASE_BOOTING, 0
+	return m
 }
 
 // catchesUpWith reports whether the request goes straight to m, because a restored cluster that has not resumed yet knows that m has a
