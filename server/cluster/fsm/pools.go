@@ -54,7 +54,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	if size > MaxPoolSize {
 		return errs.New(errs.Invalid, "pool %s has size %d: the limit is %d", name, size, MaxPoolSize)
 	}
-	if err := rules.Shrink(&a.Snapshot, present, pool); err != nil {
+	if err := rules.Shrink(&a.Snapshot, present, pool, leaver); err != nil {
 		return err
 	}
 	if len(state.SlotNamed(name, max(1, size))) > maxName {

@@ -9,7 +9,8 @@ import (
 )
 
 // Shrink refuses a smaller size that safety.keepAtLeast or safety.protect forbids. present is the stored pool, or nil for a new pool.
-func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
+// leaver is the number of a machine that must leave, or 0.
+func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool, leaver uint32) *errs.Error {
 	name, from, to := pool.GetMetadata().GetName(), present.GetSpec().GetSize(), pool.GetSpec().GetSize()
 	if to >= from {
 		return nil
@@ -19,7 +20,7 @@ func Shrink(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 		return errs.New(errs.Conflict, "cannot shrink pool %s to %d: its safety.keepAtLeast is %d", name, to, least).
 			WithHint("%s", keepAtLeastHint(s))
 	}
-	if s.Cluster().GetRecovery().GetCompared() && keepsAllMachines(s, pool) {
+	if leaver == 0 && s.Cluster().GetRecovery().GetCompared() && keepsAllMachines(s, pool) {
 		// The cluster was restored from a snapshot in which the pool was larger. The surplus machines are already gone, so nothing is lost.
 		return nil
 	}
