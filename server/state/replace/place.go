@@ -124,7 +124,12 @@ func NeedsNewest(s *state.Snapshot, newest, settled *provisionrv1.Pool, index ui
 	settledMachine := predictedMachine(withSettled.To, withSettled.Set, withSettled.To.GetPoolGeneration())
 	laterUpgrade := Decide(s, Slot{Pool: newest, Index: index, Old: settledMachine})
 
-	settledLeavesMoreData := len(withNewest.With(LeftBehind)) < len(withSettled.With(LeftBehind))
+	leftByNewest := withNewest.With(LeftBehind)
+	if withNewest.Via != nil && withNewest.Block.Ambiguous() {
+		// The block assumes that the machine which sends the data has the settled generation. With the newest, it mounts what that lists.
+		leftByNewest = slices.DeleteFunc(leftByNewest, func(d Disk) bool { return hasFilesystemAt(newest, d.Path) })
+	}
+	settledLeavesMoreData := len(leftByNewest) < len(withSettled.With(LeftBehind))
 	settledBlocksUpgrade := withNewest.Block == nil && laterUpgrade.Block.Ambiguous()
 	return settledLeavesMoreData || settledBlocksUpgrade || mayHaveUnrecordedDisks(s, settled, withSettled.To, withNewest.To)
 }
