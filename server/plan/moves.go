@@ -22,6 +22,7 @@ const disksRemain = "the old kept disks of SLOTS stay at %s, with their data, un
 // copied, the downtime, and the addresses that are lost. A slot is a stable name such as db-1; it moves by getting a replacement
 // machine at the destination. o is the decision about that replacement, and say appends a message to one of c's lists.
 func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
+	const orNextProvider = ", or to the next provider that has capacity"
 	oldSpec, caveat := o.machine.GetSpec(), ""
 	from, to := state.PlaceOf(o.machine), state.Place{Provider: o.To.GetProvider(), Network: o.To.GetNetwork()}
 	// An earlier change may already be moving the slot.
@@ -29,16 +30,20 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say slotReporter
 	switch pendingProvider := pendingReplacement.GetSpec().GetProvider(); {
 	case state.FallsBack(pool) && state.UsesProvider(pool, pendingProvider) && pendingProvider != to.Provider:
 		caveat = ", or to " + pendingProvider + " if the move that is under way gets there first"
-	// Only the network changes. Unless kept disks tie the slot to this provider, a repair may choose another one.
+	// Only the network changes. Unless kept disks tie the slot to this provider, a repair or a lack of capacity may lead to another one.
 	case from.Provider == to.Provider:
-		if repairProvider := state.ProviderFor(pool, oldSpec.GetIndex()); repairProvider != to.Provider && len(o.With(replace.Reattached)) == 0 {
+		switch repairProvider := state.ProviderFor(pool, oldSpec.GetIndex()); {
+		case len(o.With(replace.Reattached)) > 0:
+		case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
+			caveat = orNextProvider
+		case repairProvider != to.Provider:
 			caveat = ", or to " + repairProvider + " if the machine dies first"
 		}
 	// The slot leaves a provider that the pool still uses.
 	case state.UsesProvider(pool, from.Provider):
 		caveat = ", because machines are spread evenly; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:
-		caveat = ", or to the next provider that has capacity"
+		caveat = orNextProvider
 	}
 	say(&c.Moves, "SLOTS will move from %s to %s%s", from, to, caveat)
 	say(&c.Moves, "the machines keep their names, get new addresses, and %s", formatMoveOrder(pool))

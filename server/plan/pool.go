@@ -122,6 +122,11 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 			}
 			lost.add("the replacement of %s at provider %s is deleted before it takes over, and %s",
 				o.slot, replacement.GetSpec().GetProvider(), decision.Lost())
+		} else if o.machine != nil {
+			// The replacement still fits, for example at a fallback provider, so the kept disks go where it is.
+			o.Decision = replace.Decide(future, replace.Slot{Pool: newPool, Index: o.To.GetIndex(), Old: o.machine, New: replacement})
+			o.baseline = replace.Of(snapshot, o.machine, time.Time{})
+			r.describeDisks(newPool, o, messages.forSlot(o.slot), c)
 		}
 	}
 	for n := range newPool.GetSpec().GetScaling().GetMax() {
