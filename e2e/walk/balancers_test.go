@@ -32,3 +32,15 @@ func (w *walk) isBalanced(m *machine, s *provisionrv1.PoolSpec) bool {
 		return name == group.GetName()
 	})
 }
+
+// removeFromUnknownGroups does what the manual asks for after a restore. It takes a machine whose agent is silent out of the groups that
+// neither the snapshot nor its receipt names, since the servers cannot learn of them.
+func (w *walk) removeFromUnknownGroups(m *machine) {
+	known := slices.Concat(w.saved.state.Machine(m.id).GetStatus().GetLoadBalancers(), m.receipt.GetMachine().GetStatus().GetLoadBalancers())
+	for _, group := range w.groupsOf(m) {
+		names := func(record *provisionrv1.Membership) bool { return record.GetGroup().GetName() == group }
+		if m.silent && !slices.ContainsFunc(known, names) {
+			w.clouds[m.provider].RemoveTarget(group, m.id)
+		}
+	}
+}

@@ -83,6 +83,7 @@ func (w *walk) restoreState(how string) error {
 	for _, m := range w.machines {
 		m.seen = nil
 		w.Connect(m.id, false)
+		w.removeFromUnknownGroups(m)
 	}
 	w.syncWithClouds()
 	w.rewindExpectations()

@@ -27,6 +27,13 @@ func (c *Cloud) Target(group, machine string) provisionrv1.Membership_State {
 	return c.targetState(targetKey{group, machine})
 }
 
+// RemoveTarget takes a machine out of a group, as a person might by hand.
+func (c *Cloud) RemoveTarget(group, machine string) {
+	c.lock()
+	defer c.mu.Unlock()
+	delete(c.targets, targetKey{group, machine})
+}
+
 func (c *Cloud) targetState(key targetKey) provisionrv1.Membership_State {
 	t := c.targets[key]
 	switch settled := time.Since(t.at) >= targetSettleTime; {
