@@ -142,7 +142,8 @@ func (s *storedState) checkUnfinishedRollout(pool *provisionrv1.Pool, add addDif
 		add("unfinished-rollout", "its rollout no longer halts for a failed step on a machine that only waits to be replaced, "+
 			"it is shown as waiting if a machine cannot pass on its kept disks, "+
 			"a move no longer waits for a dropped file system that was never mounted, "+
-			"and a repaired slot gets the newest generation if the previous one would bring back an outdated kept disk",
+			"an unreachable machine joins no new load balancer, "+
+			"and a repaired slot gets the newest generation if the previous one would bring back an outdated kept disk or leave one behind",
 			"nothing to do, or finish or undo the rollout before the upgrade")
 	}
 }
