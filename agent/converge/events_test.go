@@ -197,7 +197,7 @@ func TestGuardedIsAppliedByTheConfirmer(t *testing.T) {
 }
 
 // Resources drift, fail and recover in random order. No resource is applied while a predecessor is failing, and all of them match soon
-// after the last fault.
+// after the last fault, or after the pause if one has drifted often enough to be contested.
 func TestConvergesAfterRandomFaults(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		n := rapid.IntRange(1, 8).Draw(rt, "n")
@@ -237,6 +237,11 @@ func TestConvergesAfterRandomFaults(t *testing.T) {
 				r.fail(nil)
 			}
 			time.Sleep(3 * time.Minute)
+			for _, o := range g.lastReport().Run.Outcomes {
+				if o.Failure().GetKind() == agentv1.FailureKind_FAILURE_KIND_CONTESTED {
+					time.Sleep(pauseAndCheck)
+				}
+			}
 			last := g.lastReport()
 			if err := last.Run.Err(); err != nil {
 				t.Fatal(err)

@@ -12,12 +12,17 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
+// pauseAndCheck covers the 30 minutes for which a contested resource is left alone, and the next full check, which its jitter can delay
+// to 66 seconds.
+const pauseAndCheck = 32 * time.Minute
+
 // driftRepeatedly makes a resource drift n times, with an event each time, and waits after each.
 func (g *testRunner) driftRepeatedly(r *watchedResource, n int, every time.Duration) {
 	for range n {
 		r.drift()
 		g.Touch(r.trigger())
 		time.Sleep(every)
+		synctest.Wait() // A repair may be due at this instant. Drift between its Apply and its second Check would make it fail.
 	}
 }
 
@@ -106,7 +111,7 @@ func TestResourceStopsBeingContested(t *testing.T) {
 			time.Sleep(time.Minute)
 		},
 		"with a new desired state": func(t *testing.T, g *testRunner, r *watchedResource) { g.set(t, "two", r) },
-		"after the pause":          func(*testing.T, *testRunner, *watchedResource) { time.Sleep(31 * time.Minute) },
+		"after the pause":          func(*testing.T, *testRunner, *watchedResource) { time.Sleep(pauseAndCheck) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			withConverged(t, "file/a", func(t *testing.T, g *testRunner, r *watchedResource) {
