@@ -49,7 +49,7 @@ type prediction struct {
 var (
 	slotName              = regexp.MustCompile(`\b(?:db|web)-\d+\b`)
 	slotRanges            = regexp.MustCompile(`\b(db|web)-\[([\d,-]+)\]`)
-	announcesDeletion     = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|replaced now|then moves`)
+	announcesDeletion     = regexp.MustCompile(`^machine \S+ is (replaced|deleted)|^the replacement of|(be|then) replaced|then deleted|replaced now|then moves`)
 	announcesDeletionRule = regexp.MustCompile(`machines are deleted \S+ after|is replaced \S+ after its launch|not needed for \S+ are deleted`)
 	announcesMissingData  = regexp.MustCompile(`without the data on kept disk (\d)(?: \((\S+)\))?`)
 	announcesOutdatedData = regexp.MustCompile(`(?:gets the outdated|may be outdated on) kept disk (\d)(?: \((\S+)\))?`)
