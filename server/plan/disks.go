@@ -78,6 +78,7 @@ func (r *Plan) describeDisks(pool *provisionrv1.Pool, o outcome, say slotReporte
 	if getsNewMachine && o.Block == nil {
 		r.describeUncopied(o, say, c)
 		r.describeForgotten(o, say, c)
+		r.describeNewerDisks(o, say, c)
 	}
 	if o.stays && state.FallsBack(pool) {
 		r.describeFallback(pool, o, getsNewMachine, say, c)
@@ -126,6 +127,30 @@ func (r *Plan) describeForgotten(o outcome, say slotReporter, c *provisionrv1.Ch
 				say(&c.Losses, "the next machine of SLOTS starts without the data on kept disk %d: the restored snapshot lacks it, and it stays at %s",
 					d.GetNumber(), name)
 			}
+		}
+	}
+}
+
+// describeNewerDisks reports that a provider lists a later set of an empty slot's kept disks than the one that a restored snapshot
+// names. For example, the slot's pool was deleted before the snapshot, and created again at another provider after it.
+func (r *Plan) describeNewerDisks(o outcome, say slotReporter, c *provisionrv1.Change) {
+	home := r.Before.DiskHome(o.slot)
+	if o.machine != nil || home == nil || r.KeptDisks == nil || r.Before.LastRestore() == nil {
+		return
+	}
+	isNewer := func(d *provisionrv1.KeptDisk) bool {
+		return d.GetSlot() == o.slot && d.GetSet() > max(home.GetSet(), home.GetBegun().GetSet())
+	}
+	continues := "its next machine leaves the data behind"
+	if o.Via != nil || len(o.With(replace.Reattached)) > 0 {
+		continues = "it returns to the old disks at provider " + home.GetProvider() + ", without what was written since"
+	}
+	for provider := range r.Before.Providers() {
+		name := provider.GetMetadata().GetName()
+		listed, _ := r.KeptDisks(name) // A provider that does not answer must not stop the plan.
+		if slices.ContainsFunc(listed, isNewer) {
+			say(&c.Losses, "SLOTS has kept disks at %s that are newer than the restored snapshot: unless their machine still runs, %s; "+
+				"see `provisionr get disks`", name, continues)
 		}
 	}
 }
