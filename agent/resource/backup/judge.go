@@ -20,7 +20,7 @@ const (
 // attempt is one backup, from its preparation until its snapshot is verified.
 type attempt struct {
 	*repository
-	// earlier has the snapshots that the pool has made of this slot, oldest first.
+	// earlier has the snapshots that the pool or this machine has made of this slot, oldest first.
 	earlier []snapshot
 	// made is the new snapshot. It has no ID until restic has saved it.
 	made snapshot

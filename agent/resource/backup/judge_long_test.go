@@ -116,6 +116,19 @@ func TestShrunkSnapshotIsSuspectUntilItIsAccepted(t *testing.T) {
 	r.wantSnapshots(3) // The large one, the metadata snapshot that protects it, and the latest.
 }
 
+// A pool that is newer than a restored snapshot of the cluster is applied again, and gets a new UID.
+func TestShrinkageIsSeenWhenTheMachineRejoinsItsPool(t *testing.T) {
+	r := newTestMachine(t)
+	r.sh("seq 1000 >data/f")
+	r.mustDo("save")
+	r.Uid = "u2"
+	r.sh("echo empty >data/f")
+	r.mustDo("run")
+	if all := r.listed(); len(all) != 2 || all[1].SmallerThan != all[0].Id || r.Report().Suspect == "" {
+		t.Errorf("snapshots = %v, report = %v; want the small one suspect", all, r.Report())
+	}
+}
+
 // Without backups.keep the repository is only appended to, and shrinkage must still be detected. The metadata snapshot that records it
 // must not become restic's "latest". The suspicion ends when the data is back.
 func TestShrunkDumpIsSuspectWhereNothingMayBeRemoved(t *testing.T) {

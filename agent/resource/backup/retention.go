@@ -34,12 +34,17 @@ func (s snapshot) maker() string {
 	return ""
 }
 
+// hasMade reports whether this machine made a snapshot.
+func (j *Job) hasMade(s snapshot) bool {
+	return strings.HasPrefix(s.maker(), j.State.Machine.GetMachineId()+"@")
+}
+
 // maker returns the value of the new snapshot's [makerTag].
 func (a *attempt) maker() string {
 	own := a.State.Machine.GetMachineId() + "@"
 	if n := len(a.earlier); n > 0 {
 		switch last := a.earlier[n-1]; {
-		case strings.HasPrefix(last.maker(), own):
+		case a.hasMade(last):
 			return last.maker()
 		case last.maker() == "" && last.ID == a.loadRecord().Snapshot:
 			return own + "0" // The machine has had this data since before its agent was upgraded.

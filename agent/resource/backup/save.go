@@ -71,7 +71,8 @@ func (j *Job) prepare(ctx context.Context) (*attempt, error) {
 		filter = append(filter, "--host="+j.State.Machine.GetName())
 	}
 	listing, err := r.snapshots(ctx, filter...)
-	own := slices.DeleteFunc(annotate(listing), func(s snapshot) bool { return !slices.Contains(s.Tags, j.uidTag()) })
+	// A pool gets a new UID if it is applied again after a restore of the cluster, while its machines live on.
+	own := slices.DeleteFunc(annotate(listing), func(s snapshot) bool { return !slices.Contains(s.Tags, j.uidTag()) && !j.hasMade(s) })
 	return &attempt{repository: r, earlier: own, gaps: map[string]string{}}, err
 }
 
