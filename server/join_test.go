@@ -62,6 +62,9 @@ func TestServerWithoutItsLogDoesNotStart(t *testing.T) {
 	if err := Run(ctx, a.config); !errs.Is(err, errs.Conflict) {
 		t.Errorf("got %v, want a conflict", err)
 	}
+	if _, err := os.Stat(filepath.Join(a.config.DataDir, "raft")); err == nil {
+		t.Error("the refused start has created a log, so a restore into this directory would be refused too")
+	}
 }
 
 // A removed server cannot become a member again, either with its old join token or through a command that was already in flight.

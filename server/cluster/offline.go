@@ -236,7 +236,8 @@ func copyIdentity(from, dir string) (undo func() error, err error) {
 		if there, err := os.Stat(from); err == nil && os.SameFile(here, there) {
 			return func() error { return os.RemoveAll(log) }, nil
 		}
-		return nil, errs.New(errs.Conflict, "%s holds a server already", dir).WithHint("name a directory that does not exist with --data")
+		return nil, errs.New(errs.Conflict, "%s holds a server already", dir).
+			WithHint("to restore as that server, leave out --identity; otherwise name a directory that does not exist with --data")
 	}
 	undo = func() error { return errors.Join(os.RemoveAll(log), os.RemoveAll(to)) }
 	if err := os.MkdirAll(to, 0o700); err != nil {

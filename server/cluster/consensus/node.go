@@ -3,6 +3,8 @@ package consensus
 import (
 	"context"
 	"errors"
+	"io/fs"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -62,6 +64,10 @@ func Open(c Config) (*Node, error) {
 	if err := c.validateAndSetDefaults(); err != nil {
 		return nil, err
 	}
+	// Opening the storage would create the directory, which a later restore would take for the data of a cluster.
+	if _, err := os.Stat(c.DataDir); c.MustExist && errors.Is(err, fs.ErrNotExist) {
+		return nil, errNoLog(c.DataDir)
+	}
 	n := &Node{config: c, snapshotting: semaphore.NewWeighted(1)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	storage, err := openStorage(c.DataDir, c.MinFree, newLogger(c.Logger, "storage"), c.FSM.Restore)
@@ -81,11 +87,15 @@ func Open(c Config) (*Node, error) {
 	return n, nil
 }
 
+func errNoLog(dir string) error {
+	return errs.New(errs.Conflict, "cannot start: this server is a member, but %s holds no log", dir).
+		WithHint("check that its disk is mounted; %s", damagedHint)
+}
+
 func (n *Node) start() error {
 	c := n.config
 	if c.MustExist && n.storage.empty() {
-		return errs.New(errs.Conflict, "cannot start: this server is a member, but %s holds no log", c.DataDir).
-			WithHint("check that its disk is mounted; %s", damagedHint)
+		return errNoLog(c.DataDir)
 	}
 	network := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: &streams{Listener: c.Listener, node: n}, MaxPool: 3, Timeout: rpcTimeout, Logger: newLogger(c.Logger, "transport"),
