@@ -56,7 +56,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		return
 	// Each call handles a special case, and reports whether it applied: the provider is taking a spot machine back, or the machine has
 	// a newer configuration than the restored state.
-	case p.planReclaim(ps, m), p.planAheadOfRestore(m):
+	case p.planReclaim(ps, m), p.planAheadOfRestore(ps, m):
 		return
 	case status.GetHold() != nil:
 		p.recordNotice(m) // A machine on hold is not removed, but its phase is still updated below.
@@ -324,7 +324,8 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 		s.proven = v == proven
 	}
 	switch phase := m.GetStatus().GetPhase(); {
-	case phase == ready && v == refuted:
+	// A machine with a newer configuration than the restored one must not leave service for failing the proofs of the older one.
+	case phase == ready && v == refuted && !p.Snapshot.Ahead(m):
 		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
 	case phase == degraded && v == proven && p.serves(m):
 		p.markReady(ps, m, "every assumption is proven again")

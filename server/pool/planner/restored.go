@@ -68,13 +68,24 @@ func goneSinceSnapshot(s *state.Snapshot, provider string, l Listing) (ids []str
 	return ids
 }
 
-// planAheadOfRestore reports whether m's agent has reconnected with a newer configuration than the restored state has, and keeps such a machine
-// in service. Its proofs concern the newer configuration, so they cannot be evaluated against the restored pool.
-func (p *planner) planAheadOfRestore(m *provisionrv1.Machine) bool {
+// planAheadOfRestore reports whether m's agent has reconnected with a newer configuration than the restored state has. Its proofs
+// concern that configuration, so they cannot be evaluated against the restored pool. Such a machine is in service unless its services or
+// checks fail.
+func (p *planner) planAheadOfRestore(ps *poolState, m *provisionrv1.Machine) bool {
 	if !p.Snapshot.Ahead(m) || !p.Presence[m.GetMetadata().GetName()].Connected {
 		return false
 	}
-	if phase := m.GetStatus().GetPhase(); state.Served(m) && (phase == unreachable || phase == converging) {
+	phase := m.GetStatus().GetPhase()
+	if !state.Served(m) || !slices.Contains([]provisionrv1.Phase{converging, ready, degraded, unreachable}, phase) {
+		return true
+	}
+	outOfService := phase == degraded && !m.GetStatus().GetStillServes()
+	switch failure := p.serviceFailure(ps.activePool(p, m), m); {
+	case failure != nil && !outOfService:
+		p.moveWithDiagnosis(m, degraded, p.diagnose(ps, m, failure), time.Time{})
+	case failure == nil && outOfService:
+		p.move(m, ready, "its services run again, with a newer configuration than the restored one", time.Time{})
+	case phase == unreachable, phase == converging:
 		p.move(m, ready, "the agent is back, with a newer configuration than the restored one", time.Time{})
 	}
 	return true

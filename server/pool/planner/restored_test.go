@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // An instance without a machine record is not deleted while the cluster is paused, nor after a restore until an operator gives it up.
@@ -55,5 +56,33 @@ func TestTakenBackMachineFailsAProofBeforeItsAgentReports(t *testing.T) {
 	s.proof(1, 1, provisionrv1.ProofState_PROOF_STATE_FAILED)
 	if got := strings.Join(s.plan(t, epoch.Add(time.Minute)), "\n"); !strings.Contains(got, "degraded") {
 		t.Errorf("the machine is not degraded: %s", got)
+	}
+}
+
+// A machine with a newer configuration than the restored one may fail the restored pool's proofs. Only its services decide whether it serves.
+func TestMachineAheadOfARestoreServesUnlessItsServicesFail(t *testing.T) {
+	const ready, degraded = provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_DEGRADED
+	for _, c := range []struct {
+		fails     string
+		connected bool
+		from      provisionrv1.Phase
+		want      string
+	}{
+		{"dns", true, ready, ""}, {"dns", false, ready, ""}, {"services", true, ready, "degraded"},
+		{"services", true, degraded, ""}, {"dns", true, degraded, "ready"},
+	} {
+		s := newScene(1, nil).machine(1, c.from, func(m *provisionrv1.Machine) {
+			m.Status.ProvenGeneration, m.Status.Comparison = 1, &provisionrv1.Comparison{Restore: 1, Differs: []string{"its spec"}}
+		})
+		s.tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelLosses, LastRestore: &provisionrv1.LastRestore{Id: 1}})
+		s.tx.Put(&provisionrv1.Proof{Machine: "m-web-1", Observer: "m-web-1", Assumption: c.fails, State: provisionrv1.ProofState_PROOF_STATE_FAILED})
+		now := epoch.Add(time.Minute)
+		if !c.connected {
+			s.silent(1, now)
+		}
+		got := strings.Join(s.plan(t, now), "\n")
+		if strings.Contains(got, "degraded") != (c.want == "degraded") || !strings.Contains(got, c.want) {
+			t.Errorf("%+v: planned %q", c, got)
+		}
 	}
 }

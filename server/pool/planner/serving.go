@@ -34,22 +34,31 @@ func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) b
 	}
 	id, pool := m.GetMetadata().GetName(), ps.activePool(p, m)
 	for proof := range p.Snapshot.Proofs(id) {
-		switch name := proof.GetAssumption(); {
-		case proof.GetObserver() == id && state.IsEndpoint(name):
+		if proof.GetObserver() == id && state.IsEndpoint(proof.GetAssumption()) {
 			if v, _ := p.judgeEndpoint(pool, m, proof); v == refuted {
 				return false
 			}
-		// Of the other proofs, only the machine's own proofs about its services and checks matter.
+		}
+	}
+	return p.serviceFailure(pool, m) == nil
+}
+
+// serviceFailure returns a failure of m's services or checks that its clients would notice, or nil.
+func (p *planner) serviceFailure(pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.Failure {
+	id := m.GetMetadata().GetName()
+	for proof := range p.Snapshot.Proofs(id) {
+		switch name := proof.GetAssumption(); {
+		// Only the machine's own proofs about its services and checks matter.
 		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
 		// Clients notice nothing, or the check was added or changed since the machine was last proven.
 		case showsService(proof), p.isNewCheck(pool, m, proof):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):
 			// A check that cannot be run neither removes a machine from service nor returns it.
 		default:
-			return false
+			return poolview.Objection(proof, nil)
 		}
 	}
-	return true
+	return nil
 }
 
 // showsService reports whether a proof passes, or fails in a way that clients do not notice.

@@ -27,18 +27,15 @@ func termObsolete(began *provisionrv1.Cluster, s *state.Snapshot) bool {
 
 // onlyObserves reports whether an action may run during a recovery, because it only updates records and DNS and does not change a
 // machine.
-func onlyObserves(s *state.Snapshot, a planner.Action) bool {
+func onlyObserves(a planner.Action) bool {
 	switch a.Op {
 	case planner.ProbePorts, planner.Notice, planner.Identify:
 		return true
 	case planner.Move:
-		m := s.Machine(a.Machine)
 		switch a.Phase.GetTo() {
-		case provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_UNREACHABLE:
+		case provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY,
+			provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE:
 			return true
-		case provisionrv1.Phase_PHASE_DEGRADED:
-			// A machine with a newer configuration must not leave service for failing the proofs of the older one.
-			return !s.Ahead(m) || m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY
 		}
 	}
 	return false

@@ -120,7 +120,7 @@ func (t *term) run(ctx context.Context) error {
 		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
 		actions, wake := t.plan(snapshot, start)
 		if snapshot.Recovering() {
-			actions = slices.DeleteFunc(actions, func(a planner.Action) bool { return !onlyObserves(snapshot, a) })
+			actions = slices.DeleteFunc(actions, func(a planner.Action) bool { return !onlyObserves(a) })
 			wake = times.Earliest(wake, t.updateRecovery(ctx, snapshot))
 		}
 		sessions := t.sessionsChanged
