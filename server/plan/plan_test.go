@@ -65,3 +65,16 @@ func TestNetworkWrittenFieldIsOutputOnly(t *testing.T) {
 		t.Errorf("written is %v, want none", got)
 	}
 }
+
+// A pool that is newer than a restored snapshot is applied again. Its slot is listed as created, although its machine still runs.
+func TestPlanSaysThatARunningMachineIsTakenBack(t *testing.T) {
+	tx := state.New().Begin()
+	tx.PutCluster(&provisionrv1.Cluster{LastRestore: &provisionrv1.LastRestore{Id: 1, Unknown: []*provisionrv1.UnknownInstance{{Id: "m-1", Slot: "db-1"}}}})
+	for slot, want := range map[string]int{"db-1": 1, "db-2": 0} {
+		c := &provisionrv1.Change{}
+		say := func(to *[]string, format string, _ ...any) { *to = append(*to, format) }
+		if (&Plan{Request: Request{Before: &tx.Snapshot}}).describeUnknownInstances(outcome{slot: slot}, say, c); len(c.Warnings) != want {
+			t.Errorf("%s: got the warnings %q, want %d", slot, c.Warnings, want)
+		}
+	}
+}

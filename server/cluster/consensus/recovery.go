@@ -32,7 +32,7 @@ func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisi
 			return err
 		}
 	} else {
-		begin.Revived = append(forgottenRuns(before, saved), truncateAccessList(revivedAccess(before, saved))...)
+		begin.Revived = slices.Concat(forgottenRuns(before, saved), lostProtections(before, saved), truncateAccessList(revivedAccess(before, saved)))
 		// A cluster below LevelRecovery has no recovery mode, so it gets only the revocations.
 		if err := keepAccessRevoked(scratch, before); err != nil || before.FeatureLevel() < state.LevelRecovery {
 			return err
@@ -142,6 +142,20 @@ func forgottenRuns(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryD
 				Kind: "forgotten run", Name: name,
 				Message:  "it was unfinished and is not in the snapshot; a script that it has started may still be running, so check its machines",
 				OnResume: "nothing stops or waits for that script, and neither its remaining steps nor its undo steps run",
+			})
+		}
+	}
+	return all
+}
+
+// lostProtections lists the protected pools that a snapshot has without their protection.
+func lostProtections(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
+	for pool := range saved.Pools() {
+		if name := pool.GetMetadata().GetName(); state.Protected(before.Pool(name)) && !state.Protected(pool) {
+			all = append(all, &provisionrv1.RecoveryDifference{
+				Kind: "protection", Name: name, Pool: name,
+				Message:  "the pool was protected after the snapshot; run `provisionr protect " + name + "` again",
+				OnResume: "the pool stays unprotected, so it can be deleted, shrink or expire",
 			})
 		}
 	}

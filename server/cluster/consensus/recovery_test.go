@@ -88,6 +88,19 @@ func TestRestoreNamesTheUnfinishedRunsThatItForgets(t *testing.T) {
 	}
 }
 
+func TestRestoreNamesTheProtectionThatItLifts(t *testing.T) {
+	pool := func(name string, protect bool) *provisionrv1.Pool {
+		return &provisionrv1.Pool{
+			Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.PoolSpec{Safety: &provisionrv1.Safety{Protect: protect}},
+		}
+	}
+	s, _, err := simulateRestore(t, stateWith(t, pool("db", true), pool("web", true)), stateWith(t, pool("db", false), pool("web", true)))
+	must(t, err)
+	if got := s.Cluster().GetRecovery().GetRevived(); len(got) != 1 || got[0].GetKind() != "protection" || got[0].GetName() != "db" {
+		t.Errorf("the restore names %v, want only the protection of db", got)
+	}
+}
+
 // A restore uses allowsMore to detect that the snapshot would give a user more permissions. Each grant below is wider than a plain
 // limit of five machines: it has no limit, a higher limit, or an extra permission.
 func TestRestoreWidensNoGrant(t *testing.T) {

@@ -113,7 +113,7 @@ func restoredRuns(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 }
 
 // stillRevived returns the users, VPN peers and keys that the restore brought back and that no operator has since deleted, reapplied or
-// retired. Other entries, such as runs that the snapshot lacks, are always returned.
+// retired, and the pools that still lack their protection. Other entries, such as runs that the snapshot lacks, are always returned.
 func stillRevived(s *state.Snapshot) []*provisionrv1.RecoveryDifference {
 	deletedOrApplied := func(m *provisionrv1.Metadata) bool {
 		// Each restore begins a new incarnation, so a version of the current incarnation was written after the restore.
@@ -127,6 +127,8 @@ func stillRevived(s *state.Snapshot) []*provisionrv1.RecoveryDifference {
 			return deletedOrApplied(s.VpnPeer(d.GetName()).GetMetadata())
 		case "key":
 			return s.Authority(d.GetName()).GetUntil() != nil || s.Authority(d.GetName()).GetState() == "retired"
+		case "protection":
+			return state.Protected(s.Pool(d.GetName()))
 		case "zone key":
 			return s.ZoneKey(d.GetName()).GetState() != "active"
 		}

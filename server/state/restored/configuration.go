@@ -40,11 +40,17 @@ func partOfGeneration(part string) bool {
 
 // describeParts says in which parts a machine's configuration differs, and what a person can do about it.
 func describeParts(differs []string) string {
-	advice := "apply your current manifests and set changed secrets again"
-	if slices.Equal(differs, []string{PartMembers}) {
-		advice = "this comes from other machines, so deal with any other differences first"
+	var advice []string
+	if slices.ContainsFunc(differs, func(part string) bool { return part != PartMembers && part != PartHold }) {
+		advice = append(advice, "apply your current manifests and set changed secrets again")
 	}
-	return "it keeps its configuration, which differs from the restored one in " + strings.Join(differs, ", ") + "; " + advice
+	if slices.Contains(differs, PartHold) {
+		advice = append(advice, "repeat your last `provisionr machine hold` or `provisionr machine release` of it")
+	}
+	if advice == nil {
+		advice = []string{"this comes from other machines, so deal with any other differences first"}
+	}
+	return "it keeps its configuration, which differs from the restored one in " + strings.Join(differs, ", ") + "; " + strings.Join(advice, "; ")
 }
 
 // describeRevert says what resuming does to a machine whose configuration differs in these parts. The servers have only a hash of its
