@@ -32,6 +32,7 @@ func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Co
 		if shrinks && len(command.GetPremises()) == 0 {
 			// The command has no premises, the preconditions that make it fail if the plan is outdated. If a machine has failed since
 			// the plan was shown, a different slot may be chosen for removal, so approve the current choice too.
+			allowReplacingSpared(consents, pool)
 			allowShrink(consents, byPlan, present, pool)
 		}
 		return consents
@@ -82,6 +83,18 @@ func allowShrink(to *provisionrv1.Consents, permission provisionrv1.Permission, 
 	for number := range state.FinalNumbers(present) {
 		if !state.Stays(pool, number) {
 			loss.Allow(to, loss.Remove, permission, pool.GetMetadata().GetGeneration(), number)
+		}
+	}
+}
+
+// allowReplacingSpared allows replacing the machines that a plan would have removed, but whose slots stay after all. The plan has
+// approved their deletion, and so did not list that they must be replaced otherwise, for example in a move.
+func allowReplacingSpared(planned *provisionrv1.Consents, pool *provisionrv1.Pool) {
+	for _, c := range planned.GetGiven() {
+		for _, number := range c.GetSlots() {
+			if c.GetKind() == loss.Remove && state.Stays(pool, number) {
+				loss.Allow(planned, loss.Replace, byPlan, pool.GetMetadata().GetGeneration(), number)
+			}
 		}
 	}
 }

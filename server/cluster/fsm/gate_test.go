@@ -11,6 +11,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // withProvenMachine returns a cluster at a feature level, with the pool db and its one machine, m-1, which has been in service as db-1.
@@ -82,4 +83,25 @@ func TestAutomaticDeletionIsShownForADay(t *testing.T) {
 func TestMachineIsNoStrayInstance(t *testing.T) {
 	stray := &raftlogv1.DeleteInstance{Id: "m-1", Provider: "local"}
 	withProvenMachine(t, Level).mustRefuse(errs.Conflict, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: stray}})
+}
+
+// The plan removes db-2, but the state machine chooses db-3, as happens if a machine fails or recovers in between. db-2 is outdated too.
+func TestMachineThatAShrinkSparesMayStillBeReplaced(t *testing.T) {
+	w := newCluster(t)
+	w.mustApply(put(pool("db", 3)))
+	for n, id := range []string{"m-1", "m-2", "m-3"} {
+		w.addReadyMachine(id, "db", uint32(n+1))
+	}
+	shrink := put(pool("db", 2))
+	shrink.Consents = map[string]*provisionrv1.Consents{"db": {}}
+	loss.Allow(shrink.Consents["db"], loss.Remove, byPlan, 0, 2)
+	w.mustApply(shrink)
+
+	s := w.store.Read()
+	for id, want := range map[string]provisionrv1.Permission{"m-1": loss.None, "m-2": byPlan} {
+		outdated := loss.Of(s.Pool("db"), s.Machine(id), replace.Decision{Differs: "the pool has another provider"})
+		if got := outdated.Permission(s, start); got != want {
+			t.Errorf("replacing %s has the permission %v, want %v", id, got, want)
+		}
+	}
 }
