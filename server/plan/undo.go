@@ -61,11 +61,12 @@ func (r *Plan) automaticUndo(pool *provisionrv1.Pool) *provisionrv1.Pool {
 	return nil
 }
 
-// describeUndo warns if an automatic rollback from pool to undone would replace the machine of slot n. holder is the machine that the slot
-// keeps, or nil.
+// describeUndo warns if an automatic rollback from pool to undone would replace a machine that slot n may have by then. holder is the
+// slot's present machine, or nil.
 func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, n uint32, holder *provisionrv1.Machine, say slotReporter, c *provisionrv1.Change) {
 	possible := []*provisionrv1.Machine{cmp.Or(replace.Successor(r.After, pool, n), holder)}
-	if holder == nil { // The slot may be filled only after the rollout has reached the whole pool.
+	// The rollout may fill the slot, or replace its machine, before it fails elsewhere.
+	if holder == nil || decide(r.After, pool, holder).Differs != "" {
 		possible = append(possible, replace.ForEmptySlot(r.After, pool, pool.GetMetadata().GetGeneration(), n))
 	}
 	for _, m := range possible {
@@ -75,7 +76,6 @@ func (r *Plan) describeUndo(pool, undone *provisionrv1.Pool, n uint32, holder *p
 		if back := decide(r.After, undone, m); back.Differs != "" {
 			say(&c.Warnings, "if the rollout fails, rollout.onFailure returns to revision %d: SLOTS would be replaced because %s, and %s",
 				undone.GetMetadata().GetGeneration(), back.Differs, back.Lost()+back.Surprises())
-			return
 		}
 	}
 }
