@@ -105,7 +105,8 @@ func (d *decision) specMismatch() string {
 		return "the pool has another zone"
 	case d.s.MountsOtherDisks(d.Pool, d.Old):
 		return "the pool mounts other disks"
-	case d.keepsOtherDisks():
+	// A replacement with the same kept disks would not find more of the slot's data.
+	case d.keepsOtherDisks() && !slices.Equal(state.KeptDisks(oldSpec.GetHardware()), state.KeptDisks(spec.GetHardware())):
 		return "the pool keeps other disks"
 	}
 	return ""
