@@ -177,6 +177,9 @@ func (w *walk) resumeCluster(string) error {
 			w.slot(d.Name).needsApproval = true
 			w.pools[d.Pool].mayHalt = true // The restored spec may ask for disks that the machine lacks.
 		}
+		if strings.Contains(d.OnResume, "it may then fail until it is replaced") {
+			w.pools[d.Pool].mayHalt = true
+		}
 		if w.lost != nil && strings.Contains(d.Message, "or outdated kept disks may return") { // The operator has not caught up.
 			for _, v := range w.slot(d.Name).volumes {
 				v.mayBeOutdated = true

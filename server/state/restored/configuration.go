@@ -3,9 +3,11 @@ package restored
 import (
 	"slices"
 	"strings"
+	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // The names of the parts of a machine's configuration, which are compared after the cluster is restored from a snapshot. They appear in
@@ -61,4 +63,16 @@ func describeRevert(differs []string) string {
 		effect += "; whatever only the newer spec lists is undone, so file systems that you added since, even on kept disks, are unmounted"
 	}
 	return effect
+}
+
+// describeMisfit returns a clause that says why the configuration that the servers have was written for another kind of machine than m,
+// or "". Normally such a machine keeps its own configuration until it is replaced, but the restore has lost that.
+func describeMisfit(s *state.Snapshot, m *provisionrv1.Machine) string {
+	if s.Pool(m.GetSpec().GetPool()) == nil || !slices.Contains(m.GetStatus().GetComparison().GetDiffers(), PartSpec) {
+		return ""
+	}
+	if why := replace.Of(s, m, time.Time{}).Differs; why != "" {
+		return "; it may then fail until it is replaced, because " + why
+	}
+	return ""
 }

@@ -32,7 +32,7 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 	for m := range s.Machines() {
 		if s.Ahead(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
 			differs := m.GetStatus().GetComparison().GetDiffers()
-			all = append(all, machineDifference(m, describeParts(differs), describeRevert(differs)))
+			all = append(all, machineDifference(m, describeParts(differs), describeRevert(differs)+describeMisfit(s, m)))
 		}
 	}
 	if !s.Recovering() {
