@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
@@ -201,7 +202,7 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 		out.Proven = 0 // It has recovered the slot's data with that generation.
 	}
 	out.Move = &rollout.Move{HasReplacement: s.replacement != nil, Doing: s.doing}
-	if s.replacement == nil || s.replacement.GetStatus().GetPhase() == terminating {
+	if s.replacement == nil || findings.Leaves(s.replacement) {
 		return
 	}
 	id, status, move := s.replacement.GetMetadata().GetName(), s.replacement.GetStatus(), out.Move
