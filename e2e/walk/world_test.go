@@ -173,9 +173,18 @@ func (w *walk) advance(d time.Duration) {
 	for end := time.Now().Add(d); time.Now().Before(end) && w.passing(); {
 		time.Sleep(tick)
 		w.checkProtection()
+		w.checkChurn()
 		w.syncWithClouds()
 		for _, m := range w.machines {
 			w.simulateTick(m)
 		}
+	}
+}
+
+// checkChurn fails the test if the servers keep creating and discarding machines, which would slow a run down until it seems to hang.
+func (w *walk) checkChurn() {
+	const limit = 500
+	if all := slices.Collect(w.Read().Machines()); len(all) > limit {
+		w.fail("machines are created without end", "there are %d records of machines", len(all))
 	}
 }

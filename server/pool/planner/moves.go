@@ -255,7 +255,7 @@ func (ps *poolState) reportMoveWithoutRoom(p *planner, slots []rollout.Slot) {
 // successorGeneration returns the generation that the next machine would get if m, which has not finished starting, were discarded.
 func (ps *poolState) successorGeneration(p *planner, m *provisionrv1.Machine) uint64 {
 	switch s := ps.slots[m.GetSpec().GetIndex()]; {
-	case m == s.replacement && s.Moves:
+	case m == s.replacement: // This must agree with makeReplacement, or replacements are created and discarded without end.
 		return state.Wanted(ps.pool, s.holder)
 	case p.replaceDecision(ps, m).Recovers:
 		return m.GetSpec().GetPoolGeneration()
