@@ -466,7 +466,8 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 	keys := map[string]bool{}
 	taken, served := 0, 0
 	for _, a := range actions {
-		if keys[a.Key()] {
+		// Several machines may cause the same event of their pool, which is recorded once.
+		if keys[a.Key()] && a.Op != planner.RecordEvent {
 			t.Fatalf("two actions at once for %s in %v", a.Key(), actions)
 		}
 		keys[a.Key()] = true
