@@ -335,8 +335,9 @@ func (r *review) checkNewAccess(was, is *machine) {
 				atHost, atCloud := is.admits(p) && !was.admits(p), r.after.admits(is.pool, p) && !r.before.admits(is.pool, p)
 				if atHost || atCloud {
 					// The cloud's firewall may have blocked more than the machine's own drop rule did. The plan reports the end of that
-					// separately.
-					readmitted := !atHost && was.admits(p) && r.listsLoss(is.pool, "cloud may no longer keep out")
+					// separately. Such a block never applies to the cluster's own machines, so a new pool's are let in.
+					fromNewPool := r.changeOf(p.pool).GetAction() == "create"
+					readmitted := !atHost && was.admits(p) && (fromNewPool || r.listsLoss(is.pool, "cloud may no longer keep out"))
 					r.expect("openings", r.listsLoss(is.pool, "firewall is disabled") || r.listsOpening(is.pool, p) || readmitted,
 						"%s admits %s anew (host %t, cloud %t), which is not among the losses", is.slot, p, atHost, atCloud)
 				}
