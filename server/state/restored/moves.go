@@ -34,6 +34,8 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 		// A machine that drains is not expected to connect, so no other difference says that it may be gone.
 		case canMove && findings.Leaves(holder):
 			suspicion = "its machine was about to be deleted, and no agent has shown whether its data has moved to another provider"
+		case isDueToMove(s, holder):
+			suspicion = "it was due to move, and no agent has shown whether it did"
 		default:
 			continue
 		}
@@ -42,12 +44,13 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	return all
 }
 
-// disksOfLeavingMachines returns the kept disks of the slots whose first machine is being deleted. The state has no record of its own
-// for such disks until that machine is gone or a move begins.
+// disksOfLeavingMachines returns the kept disks of the slots whose first machine is being deleted or due to move. The state has no
+// record of its own for such disks until that machine is gone or a move begins.
 func disksOfLeavingMachines(s *state.Snapshot) (all []*raftlogv1.DiskHome) {
 	for m := range s.Machines() {
 		slot := m.GetSpec().GetSlot()
-		if !findings.Leaves(m) || s.Slot(slot).GetHolder() != m.GetMetadata().GetName() || s.DiskHome(slot) != nil {
+		leaves := findings.Leaves(m) || isDueToMove(s, m)
+		if !leaves || s.Slot(slot).GetHolder() != m.GetMetadata().GetName() || s.DiskHome(slot) != nil {
 			continue
 		}
 		if data := replace.Data(s, slot); data != nil {
@@ -55,6 +58,12 @@ func disksOfLeavingMachines(s *state.Snapshot) (all []*raftlogv1.DiskHome) {
 		}
 	}
 	return all
+}
+
+// isDueToMove reports whether a machine's pool wants it at another provider.
+func isDueToMove(s *state.Snapshot, m *provisionrv1.Machine) bool {
+	pool := s.Pool(m.GetSpec().GetPool())
+	return pool != nil && state.Destination(pool, m) != m.GetSpec().GetProvider()
 }
 
 // unrecordedMoves is unconfirmedMoves for slots that had no kept disks yet in the snapshot. While the pool moves, such a slot starts at
