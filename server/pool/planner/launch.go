@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"slices"
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -71,10 +72,23 @@ func (p *planner) launch(ps *poolState, m *provisionrv1.Machine) {
 // supersededReason returns why a machine that has not been launched yet should be discarded and created anew, or "".
 func (p *planner) supersededReason(ps *poolState, m *provisionrv1.Machine) string {
 	why, next := p.outdatedReason(ps, m), ps.successorGeneration(p, m)
-	if why == "" && m.GetSpec().GetPoolGeneration() != next && replace.Superseded(p.Snapshot, ps.poolAt(p, next), m) {
-		return "the pool was changed before it was launched"
+	superseded := m.GetSpec().GetPoolGeneration() != next && replace.Superseded(p.Snapshot, ps.poolAt(p, next), m)
+	if why == "" && superseded && !ps.discardedInVain(m) {
+		return changedBeforeLaunch
 	}
 	return why
+}
+
+const changedBeforeLaunch = "the pool was changed before it was launched"
+
+// discardedInVain reports whether a machine of m's slot and generation has already been discarded since the rollout began or resumed. The
+// slot then got that generation again, and would do so without end: the choice for an empty slot can differ from what is predicted
+// while the slot has a machine, for example because that machine's provider is preferred.
+func (ps *poolState) discardedInVain(m *provisionrv1.Machine) bool {
+	return slices.ContainsFunc(ps.slots[m.GetSpec().GetIndex()].machines, func(other *provisionrv1.Machine) bool {
+		return other.GetStatus().GetReason() == changedBeforeLaunch && other.GetSpec().GetPoolGeneration() == m.GetSpec().GetPoolGeneration() &&
+			!other.GetMetadata().GetCreated().AsTime().Before(ps.rollout.Since)
+	})
 }
 
 // launchRefused reports whether the provider refused the current launch attempt and there is no sign of an instance. A refusal alone is not
