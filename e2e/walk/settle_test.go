@@ -288,7 +288,8 @@ func (w *walk) checkHaltReason(p *pool, rollout *provisionrv1.RolloutStatus) {
 	}
 	// The halt may remain after a second fault in the same slot, because the servers may then suspect the change itself.
 	status := w.Read().MachineNamed(slot).GetStatus()
-	recovered := status.GetPhase() == provisionrv1.Phase_PHASE_READY && time.Since(status.Since.AsTime()) > time.Minute
+	recovered := status.GetPhase() == provisionrv1.Phase_PHASE_READY && time.Since(status.Since.AsTime()) > time.Minute &&
+		time.Since(w.holdChanged) > time.Minute
 	if kind == provisionrv1.FailureKind_FAILURE_KIND_SILENT && recovered && status.Hold == nil && w.slot(slot).faults < 2 {
 		w.fail("a halt outlasts its reason", "%s is ready: %s", slot, rollout.Reason)
 	}

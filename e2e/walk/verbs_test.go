@@ -204,6 +204,7 @@ func (w *walk) reboot(name string) error {
 }
 
 func (w *walk) hold(name string, release bool) error {
+	w.holdChanged = time.Now()
 	return errorOf(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", Release: release}))
 }
 

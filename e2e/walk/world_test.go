@@ -60,6 +60,8 @@ type walk struct {
 	logged uint64
 	// hint is the hint with which the latest step was refused, or "".
 	hint string
+	// holdChanged is when a machine was last held or released. The servers need a moment to act on that.
+	holdChanged time.Time
 
 	mu sync.Mutex
 	result
