@@ -194,6 +194,21 @@ func (r *Plan) describeLossBeforeFirstStart(pool *provisionrv1.Pool, o outcome, 
 	}
 }
 
+// describeLossAfterFirstStart reports the additional losses if a slot's starting machine becomes ready. Only then do its kept disks count
+// as the slot's data, which a later machine may leave behind.
+func (r *Plan) describeLossAfterFirstStart(pool *provisionrv1.Pool, o outcome, say slotReporter, c *provisionrv1.Change) {
+	if state.DisksOf(o.machine) == nil || state.Served(o.machine) || isBeingRemoved(o.machine) || o.Differs != "" {
+		return
+	}
+	before := r.Before.Pool(c.Name)
+	ready := outcome{slot: o.slot, machine: proto.CloneOf(o.machine), stays: true}
+	ready.machine.Status.Phase, ready.machine.Status.ProvenGeneration = provisionrv1.Phase_PHASE_READY, state.Wanted(before, o.machine)
+	ready.Decision, ready.baseline = decide(r.After, pool, ready.machine), decide(r.Before, before, ready.machine)
+	if len(ready.With(replace.LeftBehind)) > len(o.With(replace.LeftBehind)) {
+		r.describeDisks(pool, ready, say, c)
+	}
+}
+
 // describeUnknownInstances reports that an instance that a restore has lost runs as an empty slot, or may have the slot's kept disks.
 // Until the cluster resumes, no machine is launched, and `cluster resume` lists those instances.
 func (r *Plan) describeUnknownInstances(o outcome, say slotReporter, c *provisionrv1.Change) {

@@ -87,6 +87,7 @@ func (r *Plan) describeMachines(before, after *provisionrv1.Pool, c *provisionrv
 			r.describeInterim(newPool, o.To.GetIndex(), &messages, c)
 			r.describeRepairDuringRollout(newPool, o, messages.forSlot(o.slot), c)
 			r.describeLossBeforeFirstStart(newPool, o, messages.forSlot(o.slot), c)
+			r.describeLossAfterFirstStart(newPool, o, messages.forSlot(o.slot), c)
 			r.describeRequestedReplacement(o, messages.forSlot(o.slot), c)
 		}
 		if o.stays && undone != nil {
