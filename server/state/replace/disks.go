@@ -219,8 +219,10 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	if d.From == d.To.GetProvider() {
 		// A machine that is launched only to recover data uses the old disk layout, whatever the pool lists.
 		recovers := d.New != nil && state.Destination(d.Pool, d.New) != d.From
-		// A file system that was once removed from the spec may start empty on a new disk.
-		startsEmpty := disk.Path == "" && mountByNumber(kept, onto) == nil
+		// A file system that was once removed from the spec may start empty on a new disk. Its old disk must not be attached then, because
+		// the agent would find the label there.
+		foundAgain := keeps(d.To, disk.Number) && d.s.FeatureLevel() >= state.LevelLosses
+		startsEmpty := disk.Path == "" && mountByNumber(kept, onto) == nil && !foundAgain
 		renumbered := onto != disk.Number && !recovers && !startsEmpty && d.s.FeatureLevel() >= state.LevelMounts
 		switch {
 		case renumbered && (keeps(d.To, onto) || keeps(d.To, disk.Number)):

@@ -25,10 +25,11 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		s.checkLifetime(pool, add)
 		s.checkUnfinishedRollout(pool, add)
 	}
-	// 0.4.0 refused these changes too, except for the disks of machines that were still starting or in their turn.
+	// 0.4.0 refused these changes too, except for the disks of machines that were still starting or in their turn, and for
+	// a file system that is listed again after it had been removed.
 	unsettled := func(m *provisionrv1.Machine) bool { return isStarting(m) || m.GetStatus().GetTurn() != nil }
 	hasUnsettledDisk := s.level == level040 && hasKeptDisk(p) && slices.ContainsFunc(s.machinesOf(pool), unsettled)
-	if hasUnsettledDisk || s.level <= level030 && mountsKeptDisk(p) {
+	if hasUnsettledDisk || s.level <= level040 && hasUnlistedKeptDisk(p) || s.level <= level030 && mountsKeptDisk(p) {
 		add("kept-disk-changes", "a change is refused if it gives a kept file system another disk number, or a new path and provider at once, "+
 			"or moves a kept disk that has no entry in filesystems",
 			"add and remove disks only at the end of hardware.disks, list their file systems, and change the provider before the path")
@@ -67,6 +68,17 @@ func mountsKeptDisk(p *provisionrv1.PoolSpec) bool {
 		number := int(f.GetDisk())
 		return number >= 1 && number <= len(disks) && disks[number-1].GetKeep()
 	})
+}
+
+// hasUnlistedKeptDisk reports whether a pool keeps a disk that none of its file systems names by number.
+func hasUnlistedKeptDisk(p *provisionrv1.PoolSpec) bool {
+	for i, disk := range p.GetHardware().GetDisks() {
+		isOnIt := func(f *provisionrv1.Filesystem) bool { return int(f.GetDisk()) == i+1 }
+		if disk.GetKeep() && !slices.ContainsFunc(p.GetFilesystems(), isOnIt) {
+			return true
+		}
+	}
+	return false
 }
 
 // largestSize returns the size that a pool can reach without a change of its spec.

@@ -155,8 +155,8 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 7, manifest: pool(""), edit: secondGeneration(2, 1), want: "unfinished-rollout"},
 		{level: 7, manifest: pool(""), edit: secondGeneration(2, 2), want: ""},
 		{level: 7, manifest: disk("keep: true", ""), edit: booting, want: "needs-filesystems kept-disk-changes"},
-		{level: 7, manifest: pool("hardware: {disks: [{sizeGib: 1, keep: true}]}"), edit: booting, want: "kept-disk-changes"},
-		{level: 7, manifest: pool("hardware: {disks: [{sizeGib: 1, keep: true}]}"), edit: inTurn, want: "kept-disk-changes"},
+		{level: 7, manifest: disk("keep: true", ""), edit: inTurn, want: "needs-filesystems kept-disk-changes"},
+		{level: 7, manifest: pool("hardware: {disks: [{sizeGib: 1, keep: true}]}"), want: "kept-disk-changes"},
 		{level: 7, manifest: pool("ttl: 2h"), edit: func(s *storedState) { s.paused = true }, want: "ttl-paused"},
 		{level: 7, manifest: declare("Pool", debian+"size: 21"), want: "batched-names"},
 		{level: 7, manifest: declare("Pool", debian+"size: 20"), want: ""},
@@ -175,7 +175,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 6, manifest: database, edit: agentAt(0), want: "locale"},
 		// On QEMU, 0.3.0 could mix up a kept disk with an earlier disk that is not kept.
 		{level: 6, manifest: declare("Provider", "qemu: {owner: s1}") + pool("hardware: {disks: [{sizeGib: 1}, {sizeGib: 1, keep: true}]}"),
-			want: "disk-order"},
+			want: "disk-order kept-disk-changes"},
 		// From 0.4.0, a workflow step fails if no pool has its role.
 		{level: 6, manifest: byRole + pool(""), want: "no-pool"},
 		{level: 6, manifest: byRole + pool("roles: [db]"), want: ""},
