@@ -54,7 +54,7 @@ func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot
 	// The holder was started where the slot's data is (Recovers), but the spec does not say where that data should go.
 	case decision.Recovers && decision.Block.Ambiguous():
 		line.Reason += "; " + decision.Block.String()
-	// So it is if the pool has since returned to that place. The holder then fails, because it has the disks of an older spec.
+	// The holder was started for that purpose, but the pool has since returned to its place. It fails with the disks of an older spec.
 	case line.State == machineFailing && !state.Served(holder) && decision.Cause != replace.None && decision.Block.Ambiguous():
 		line.Reason += "; " + decision.Block.String()
 	case decision.Recovers:
