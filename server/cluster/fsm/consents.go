@@ -32,7 +32,9 @@ func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Co
 		if shrinks && len(command.GetPremises()) == 0 {
 			// The command has no premises, the preconditions that make it fail if the plan is outdated. If a machine has failed since
 			// the plan was shown, a different slot may be chosen for removal, so approve the current choice too.
-			allowReplacingSpared(consents, pool)
+			if pool.GetSpec().GetSize() < present.GetSpec().GetSize() {
+				allowReplacingSpared(consents, pool)
+			}
 			allowShrink(consents, byPlan, present, pool)
 		}
 		return consents
