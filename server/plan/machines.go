@@ -201,8 +201,7 @@ func (r *Plan) describeLossAfterFirstStart(pool *provisionrv1.Pool, o outcome, s
 		return
 	}
 	before := r.Before.Pool(c.Name)
-	ready := outcome{slot: o.slot, machine: proto.CloneOf(o.machine), stays: true}
-	ready.machine.Status.Phase, ready.machine.Status.ProvenGeneration = provisionrv1.Phase_PHASE_READY, state.Wanted(before, o.machine)
+	ready := outcome{slot: o.slot, machine: replace.AsReady(before, o.machine), stays: true}
 	ready.Decision, ready.baseline = decide(r.After, pool, ready.machine), decide(r.Before, before, ready.machine)
 	if len(ready.With(replace.LeftBehind)) > len(o.With(replace.LeftBehind)) {
 		r.describeDisks(pool, ready, say, c)

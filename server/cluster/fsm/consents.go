@@ -93,8 +93,11 @@ func allowShrink(to *provisionrv1.Consents, permission provisionrv1.Permission, 
 // approved their deletion, and so did not list that they must be replaced otherwise, for example in a move.
 func allowReplacingSpared(planned *provisionrv1.Consents, pool *provisionrv1.Pool) {
 	for _, c := range planned.GetGiven() {
+		if c.GetKind() != loss.Remove {
+			continue
+		}
 		for _, number := range c.GetSlots() {
-			if c.GetKind() == loss.Remove && state.Stays(pool, number) {
+			if state.Stays(pool, number) {
 				loss.Allow(planned, loss.Replace, byPlan, pool.GetMetadata().GetGeneration(), number)
 			}
 		}

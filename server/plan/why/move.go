@@ -50,12 +50,11 @@ func abandonRecoveryEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) st
 // over. line is unchanged if the slot is not moving.
 func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot, p *provisionrv1.Pool, slot poolview.Slot, decision replace.Decision) {
 	holder, replacement := slot.Holder, snapshot.Machine(snapshot.Slot(slot.Name).GetHeir())
+	// A holder that was started to copy the slot's data fails with the disks of an older spec if the pool has since returned to its place.
+	failsWithOlderDisks := line.State == machineFailing && !state.Served(holder) && decision.Cause != replace.None
 	switch {
 	// The holder was started where the slot's data is (Recovers), but the spec does not say where that data should go.
-	case decision.Recovers && decision.Block.Ambiguous():
-		line.Reason += "; " + decision.Block.String()
-	// The holder was started for that purpose, but the pool has since returned to its place. It fails with the disks of an older spec.
-	case line.State == machineFailing && !state.Served(holder) && decision.Cause != replace.None && decision.Block.Ambiguous():
+	case (decision.Recovers || failsWithOlderDisks) && decision.Block.Ambiguous():
 		line.Reason += "; " + decision.Block.String()
 	case decision.Recovers:
 		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",

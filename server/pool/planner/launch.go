@@ -71,12 +71,14 @@ func (p *planner) launch(ps *poolState, m *provisionrv1.Machine) {
 
 // supersededReason returns why a machine that has not been launched yet should be discarded and created anew, or "".
 func (p *planner) supersededReason(ps *poolState, m *provisionrv1.Machine) string {
-	why, next := p.outdatedReason(ps, m), ps.successorGeneration(p, m)
-	superseded := m.GetSpec().GetPoolGeneration() != next && replace.Superseded(p.Snapshot, ps.poolAt(p, next), m)
-	if why == "" && superseded && !ps.discardedInVain(m) {
+	if why := p.outdatedReason(ps, m); why != "" {
+		return why
+	}
+	next := ps.successorGeneration(p, m)
+	if m.GetSpec().GetPoolGeneration() != next && replace.Superseded(p.Snapshot, ps.poolAt(p, next), m) && !ps.discardedInVain(m) {
 		return changedBeforeLaunch
 	}
-	return why
+	return ""
 }
 
 const changedBeforeLaunch = "the pool was changed before it was launched"

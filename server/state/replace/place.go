@@ -223,6 +223,14 @@ func OnceServing(s *state.Snapshot, pool *provisionrv1.Pool, slot *provisionrv1.
 	return nil
 }
 
+// AsReady returns a copy of a starting machine as it will be once it is ready. Unlike the prediction of [OnceServing], the copy is still
+// the same machine, to which the slot's records refer.
+func AsReady(pool *provisionrv1.Pool, m *provisionrv1.Machine) *provisionrv1.Machine {
+	ready := proto.CloneOf(m)
+	ready.Status.Phase, ready.Status.ProvenGeneration = provisionrv1.Phase_PHASE_READY, state.Wanted(pool, m)
+	return ready
+}
+
 // isBeingSetUp reports whether a machine's agent is applying a spec, and the machine has never been ready.
 func isBeingSetUp(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_CONVERGING && !state.Served(m)

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -149,7 +147,5 @@ func onceReady(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machi
 	if !starts || !isHolder || m.GetSpec().GetPoolGeneration() != pool.GetMetadata().GetGeneration() {
 		return m
 	}
-	m = proto.CloneOf(m)
-	m.Status.ProvenGeneration = state.Wanted(pool, m)
-	return m
+	return replace.AsReady(pool, m)
 }

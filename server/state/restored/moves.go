@@ -16,7 +16,7 @@ import (
 // Without a receipt, the slot continues with the disks that the snapshot names.
 func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	canMove := len(slices.Collect(s.Providers())) > 1
-	for _, home := range slices.AppendSeq(disksOfLeavingMachines(s), s.DiskHomes()) {
+	for _, home := range slices.AppendSeq(disksWithoutRecord(s), s.DiskHomes()) {
 		name := home.GetSlot()
 		holder := s.Machine(s.Slot(name).GetHolder())
 		// Compared means that the machine's agent has connected since the restore.
@@ -44,9 +44,9 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	return all
 }
 
-// disksOfLeavingMachines returns the kept disks of the slots whose first machine is being deleted or due to move. The state has no
+// disksWithoutRecord returns the kept disks of the slots whose first machine is being deleted or due to move. The state has no
 // record of its own for such disks until that machine is gone or a move begins.
-func disksOfLeavingMachines(s *state.Snapshot) (all []*raftlogv1.DiskHome) {
+func disksWithoutRecord(s *state.Snapshot) (all []*raftlogv1.DiskHome) {
 	for m := range s.Machines() {
 		slot := m.GetSpec().GetSlot()
 		leaves := findings.Leaves(m) || isDueToMove(s, m)
