@@ -2,6 +2,7 @@ package walk
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -117,6 +118,13 @@ func (w *walk) loseProvider(name string) error {
 	answer, err := w.LoseProvider(w.ctx, &provisionrv1.LoseProviderRequest{Name: name})
 	for _, slot := range append(slotName.FindAllString(answer.GetReason(), -1), answer.GetMachines()...) {
 		w.slot(slot).acceptTotalLoss()
+	}
+	// A plan cannot know that the destination of a move will be declared lost.
+	for _, p := range w.pools {
+		p.predictions = slices.DeleteFunc(p.predictions, func(predicted prediction) bool {
+			to := movesTo.FindStringSubmatch(predicted.line)
+			return to != nil && strings.Contains(to[1], name)
+		})
 	}
 	return err
 }

@@ -39,7 +39,9 @@ func (r *Plan) describeMove(pool *provisionrv1.Pool, o outcome, say slotReporter
 		case repairProvider != to.Provider:
 			caveat = ", or to " + repairProvider + " if the machine dies first"
 		}
-	// The slot leaves a provider that the pool still uses.
+	// Under the fallback policy, only a machine that has not come up yet leaves a provider that the pool still uses.
+	case state.UsesProvider(pool, from.Provider) && state.FallsBack(pool):
+		caveat = orNextProvider + ", or to " + from.Provider + " if the present machine comes up first"
 	case state.UsesProvider(pool, from.Provider):
 		caveat = ", because machines are spread evenly; with providerPolicy: fallback they would stay"
 	case state.FallsBack(pool) && len(pool.GetSpec().GetProviders()) > 1:

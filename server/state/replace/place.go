@@ -30,8 +30,7 @@ func (d *decision) nextProvider() string {
 		return state.Destination(d.Pool, d.Old) // The slot's records describe the real machine, not this predicted one.
 	}
 	if state.FallsBack(d.Pool) {
-		holder := d.s.Machine(d.row.GetHolder()).GetSpec()
-		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), holder.GetProvider(), d.providerOfUnreadyMachine()} {
+		for _, provider := range []string{TiedTo(d.s, d.Pool, d.name), d.row.GetFallback(), d.providerOfHolder(), d.providerOfUnreadyMachine()} {
 			if state.UsesProvider(d.Pool, provider) {
 				return provider
 			}
@@ -40,10 +39,21 @@ func (d *decision) nextProvider() string {
 	return state.ProviderFor(d.Pool, d.Index)
 }
 
+// providerOfHolder returns the provider of the slot's present machine, unless that has never come up. Such a machine is deleted before
+// the next one is created, and leaves nothing that ties the slot to its provider.
+func (d *decision) providerOfHolder() string {
+	holder := d.s.Machine(d.row.GetHolder())
+	if !cameUp(holder) && !state.Served(holder) && d.s.FeatureLevel() >= state.LevelLosses {
+		return ""
+	}
+	return holder.GetSpec().GetProvider()
+}
+
+func cameUp(m *provisionrv1.Machine) bool { return m.GetStatus().GetAgent() != nil }
+
 // providerOfUnreadyMachine returns the provider of the slot's last machine that came up, if it had kept disks and was never ready. Its
 // services may have written to them, although nothing ties the slot there yet.
 func (d *decision) providerOfUnreadyMachine() string {
-	cameUp := func(m *provisionrv1.Machine) bool { return m.GetStatus().GetAgent() != nil }
 	last := latest(d.s.MachinesAt(d.Pool.GetMetadata().GetName(), d.Index), cameUp)
 	if state.Served(last) || d.s.FeatureLevel() < state.LevelMounts {
 		return ""
