@@ -20,7 +20,7 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 		name := home.GetSlot()
 		holder := s.Machine(s.Slot(name).GetHolder())
 		// Compared means that the machine's agent has connected since the restore.
-		confirmed := state.Served(holder) && s.Compared(holder)
+		confirmed := state.Served(holder) && s.Compared(holder) && !mayHaveHandedOver(s, holder)
 		if home.GetReleased() || confirmed || stayedEmpty(s, home) {
 			continue
 		}
@@ -36,6 +36,8 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 			suspicion = "its machine was about to be deleted, and no agent has shown whether its data has moved to another provider"
 		case isDueToMove(s, holder):
 			suspicion = "it was due to move, and no agent has shown whether it did"
+		case mayHaveHandedOver(s, holder):
+			suspicion = "an unknown instance at another provider may have taken its place, and no agent has shown whether it did"
 		default:
 			continue
 		}
@@ -44,12 +46,25 @@ func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	return all
 }
 
-// disksWithoutRecord returns the kept disks of the slots whose first machine is being deleted or due to move. The state has no
-// record of its own for such disks until that machine is gone or a move begins.
+// mayHaveHandedOver reports whether a slot's machine may have passed its data to a successor that has not been heard from. An old machine
+// runs on for a while after a move, so its agent's presence proves nothing if its configuration has changed since the snapshot.
+func mayHaveHandedOver(s *state.Snapshot, m *provisionrv1.Machine) bool {
+	successor := s.Machine(s.Slot(m.GetSpec().GetSlot()).GetHeir())
+	if len(m.GetStatus().GetComparison().GetDiffers()) == 0 || (successor != nil && s.Compared(successor)) {
+		return false
+	}
+	mayBeSuccessor := func(u *provisionrv1.UnknownInstance) bool {
+		return u.GetSlot() == "" && u.GetProvider() != m.GetSpec().GetProvider()
+	}
+	return isDueToMove(s, m) || slices.ContainsFunc(s.LastRestore().GetUnknown(), mayBeSuccessor)
+}
+
+// disksWithoutRecord returns the kept disks of the slots whose first machine is being deleted, is due to move or may have moved. The state
+// has no record of its own for such disks until that machine is gone or a move begins.
 func disksWithoutRecord(s *state.Snapshot) (all []*raftlogv1.DiskHome) {
 	for m := range s.Machines() {
 		slot := m.GetSpec().GetSlot()
-		leaves := findings.Leaves(m) || isDueToMove(s, m)
+		leaves := findings.Leaves(m) || isDueToMove(s, m) || mayHaveHandedOver(s, m)
 		if !leaves || s.Slot(slot).GetHolder() != m.GetMetadata().GetName() || s.DiskHome(slot) != nil {
 			continue
 		}
