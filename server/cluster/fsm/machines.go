@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -29,8 +30,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 		return rules.NotFound("pool", c.GetPool())
 	case pool.GetMetadata().GetDeleted() != nil:
 		return errs.New(errs.Conflict, "pool %s is being deleted", c.GetPool())
-	// A machine may be created for the newest generation, or for the last one that was released to the whole pool (Wanted).
-	case c.GetPoolGeneration() != pool.GetMetadata().GetGeneration() && c.GetPoolGeneration() != state.Wanted(pool, nil):
+	case !a.mayCreateAtGeneration(pool, c):
 		return errs.New(errs.Conflict, "pool %s is at generation %d, the machine was planned for %d",
 			c.GetPool(), pool.GetMetadata().GetGeneration(), c.GetPoolGeneration())
 	case !state.IsMember(pool, c.GetIndex()):
@@ -99,6 +99,19 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	a.Put(m)
 	a.event("MachineCreated", message, false, "", m)
 	return nil
+}
+
+// mayCreateAtGeneration reports whether the generation for which a machine was planned still holds: it is the newest, or the last one that
+// was released to the whole pool. The replacement of a machine that the provider will take away cannot wait for a rollout to reach its
+// slot, so it may also have that machine's generation, which can lie between the two.
+func (a *applier) mayCreateAtGeneration(pool *provisionrv1.Pool, c *raftlogv1.CreateMachine) bool {
+	planned := c.GetPoolGeneration()
+	if planned == pool.GetMetadata().GetGeneration() || planned == state.Wanted(pool, nil) {
+		return true
+	}
+	holder := a.Machine(a.Slot(state.SlotNamed(c.GetPool(), c.GetIndex())).GetHolder())
+	cannotWait := c.GetHeir() && provider.TakesAway(holder.GetStatus().GetNotice())
+	return cannotWait && planned == state.Wanted(pool, holder) && a.FeatureLevel() >= state.LevelLosses
 }
 
 func (a *applier) assignSlot(slot *provisionrv1.Slot, holder, replacement string) {

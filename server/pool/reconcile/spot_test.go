@@ -143,6 +143,22 @@ func TestNothingDelaysTheDrainOfAReclaimedPool(t *testing.T) {
 	})
 }
 
+// The machine has got one change in a first wave, and a second change has not reached it.
+func TestAReclaimedMachineBetweenTwoChangesIsReplacedInTime(t *testing.T) {
+	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
+		w.applyAndWait(3, spot)
+		w.Pool("web", 3, spot, withFiles(1))
+		w.must(&raftlogv1.Command{Kind: &raftlogv1.Command_ReleaseGeneration{ReleaseGeneration: &raftlogv1.ReleaseGeneration{
+			Pool: "web", Generation: 2, Machines: []string{w.Read().Slot("web-1").GetHolder()},
+		}}})
+		w.pause(t, "by a user")
+		w.Pool("web", 3, spot, withFiles(2))
+		if took := w.Until("web-1 is replaced", w.replaced("web-1", w.reclaim("web-1"))); took >= 2*time.Minute {
+			t.Errorf("that took %s, want less than the provider's notice", took)
+		}
+	})
+}
+
 // A draining machine normally waits 30 seconds for DNS caches before it runs beforeLeaving. A spot notice in the provider's list ends
 // that wait.
 func TestAListedNoticeCutsTheWaitOfADrainShort(t *testing.T) {
