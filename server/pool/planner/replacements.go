@@ -200,8 +200,9 @@ func (ps *poolState) planReplacements(p *planner) {
 		case s.holder == nil || !s.keepsName(), s.mustStay():
 		// A hold blocks the replacement, unless the provider is taking the spot machine back regardless, or a run has asked for it.
 		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed && !p.drainsForRun(s.holder):
-		// A holder that keeps a newer configuration than the restored state would never be told to send its data.
-		case s.replacement == nil && s.Announced == "" && s.Copies && p.Snapshot.Ahead(s.holder):
+		// A holder that keeps a newer configuration than the restored state would never be told to send its data. Until its agent has
+		// connected, that cannot be ruled out.
+		case s.replacement == nil && s.Announced == "" && s.Copies && p.Snapshot.KeepsConfiguration(s.holder):
 		// The replacement is at another provider or in another network.
 		case s.replacement != nil && s.awaitsReplacement(s.holder) && s.Announced == "":
 			ps.advanceMove(p, s)

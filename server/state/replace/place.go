@@ -227,10 +227,17 @@ func OnceServing(s *state.Snapshot, pool *provisionrv1.Pool, slot *provisionrv1.
 	case home.GetReleased() && home.GetPoolUid() == pool.GetMetadata().GetUid() && home.GetProvider() == made.GetProvider():
 		return predictedMachine(made, home.GetSet(), generation)
 	// The machine finishes its turn first, and may by then have unmounted a file system that a new spec wants copied.
-	case holder.GetStatus().GetTurn() != nil:
+	case holder.GetStatus().GetTurn() != nil, mayHaveHadTurn(s, holder, generation):
 		return predictedMachine(made, state.DisksOf(holder).GetSet(), generation)
 	}
 	return nil
+}
+
+// mayHaveHadTurn reports whether a machine may have applied its target generation unknown to the servers: they have resumed from a
+// snapshot in which it had not, and it has proven nothing since.
+func mayHaveHadTurn(s *state.Snapshot, m *provisionrv1.Machine, generation uint64) bool {
+	provenBeforeRestore := state.Served(m) && m.GetStatus().GetProvenAt().AsTime().UnixNano() < s.RestoreID()
+	return provenBeforeRestore && !s.Recovering() && m.GetStatus().GetProvenGeneration() < generation
 }
 
 // AsReady returns a copy of a starting machine as it will be once it is ready. Unlike the prediction of [OnceServing], the copy is still
