@@ -186,7 +186,7 @@ func (r *Plan) describeFallback(pool *provisionrv1.Pool, o outcome, getsNewMachi
 // changes, because the default label is derived from the path.
 func expectsDifferentLabel(pool *provisionrv1.Pool, d replace.Disk) bool {
 	return d.Path != "" && slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool {
-		return f.GetDisk() == d.Number && replace.LabelOf(f) != d.Label
+		return f.GetDisk() == d.Number && state.LabelOf(f) != d.Label
 	})
 }
 

@@ -1,8 +1,10 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/machine/implied"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -32,11 +34,37 @@ func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machin
 		}
 		// Disk 0 means that the file system names a device instead of one of hardware.disks.
 		movesOffKeptDisk := f.GetDisk() != 0 && slices.ContainsFunc(proven.GetFilesystems(), wasOnOtherKeptDisk)
+		if recorded := s.RecordedDisk(m, f); recorded != 0 {
+			movesOffKeptDisk = recorded != f.GetDisk()
+		}
 		if lacksDisk || movesOffKeptDisk {
 			return true
 		}
 	}
 	return false
+}
+
+// LabelOf returns the label that agents give a file system, and look for.
+func LabelOf(f *provisionrv1.Filesystem) string {
+	return cmp.Or(f.GetLabel(), implied.Label(f.GetPath()))
+}
+
+// RecordedDisk returns the position of the kept disk on which a serving machine has a file system according to its slot's record, or 0
+// if the record does not say. The record outranks the spec that the machine has proven, because agents find a file system by its label
+// wherever it is. The two disagree if the spec comes from a restored snapshot, and the disks were reordered after that was taken.
+func (s *Snapshot) RecordedDisk(m *provisionrv1.Machine, f *provisionrv1.Filesystem) (number uint32) {
+	home, attached := s.DiskHome(m.GetSpec().GetSlot()), DisksOf(m)
+	describesMachine := Served(m) && !home.GetReleased() && home.GetProvider() == attached.GetProvider() && home.GetSet() == attached.GetSet()
+	if !describesMachine || f.GetDisk() == 0 || s.FeatureLevel() < LevelLosses {
+		return 0
+	}
+	for _, disk := range home.GetDisks() {
+		hasIt := !disk.GetLeft() && disk.GetLabel() == LabelOf(f) && slices.Contains(KeptDisks(m.GetSpec().GetHardware()), disk.GetNumber())
+		if hasIt && number != f.GetDisk() { // If two disks have the label, the spec decides.
+			number = disk.GetNumber()
+		}
+	}
+	return number
 }
 
 // SizeOf returns the size in GiB that a machine's spec gives the data disk at a 1-based position, or 0 if there is no such disk.

@@ -6,7 +6,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/machine/implied"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -88,11 +87,6 @@ func mountByNumber(all []*raftlogv1.Mount, number uint32) *raftlogv1.Mount {
 	return nil
 }
 
-// LabelOf returns the label that agents give a file system, and look for.
-func LabelOf(f *provisionrv1.Filesystem) string {
-	return cmp.Or(f.GetLabel(), implied.Label(f.GetPath()))
-}
-
 // mounts returns a machine's kept disks with the paths that a pool gives them.
 func mounts(m *provisionrv1.MachineSpec, pool *provisionrv1.Pool) (all []*raftlogv1.Mount) {
 	for _, number := range state.KeptDisks(m.GetHardware()) {
@@ -100,14 +94,15 @@ func mounts(m *provisionrv1.MachineSpec, pool *provisionrv1.Pool) (all []*raftlo
 	}
 	for _, f := range pool.GetSpec().GetFilesystems() {
 		if mount := mountByNumber(all, f.GetDisk()); mount != nil {
-			mount.Path, mount.Label = f.GetPath(), LabelOf(f)
+			mount.Path, mount.Label = f.GetPath(), state.LabelOf(f)
 		}
 	}
 	return all
 }
 
 // mountsOf returns the file systems on a machine's kept disks. They come from the generation that the machine has proven. If it has not
-// served yet, or that generation was written for another provider, inherited disks keep the file systems that are recorded for them.
+// served yet, or that generation was written for another provider or another order of disks, inherited disks keep the file systems that
+// are recorded for them.
 func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 	machineSpec := m.GetSpec()
 	if !keepsAny(machineSpec.GetHardware()) {
@@ -119,9 +114,15 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 	}
 	pool := s.Pool(machineSpec.GetPool())
 	appliedPool := s.PoolAt(pool, cmp.Or(m.GetStatus().GetProvenGeneration(), state.Wanted(pool, m)))
+	var elsewhere []string // The paths of the file systems that the machine has on another disk than the generation says.
+	for _, f := range appliedPool.GetSpec().GetFilesystems() {
+		if recorded := s.RecordedDisk(m, f); recorded != 0 && recorded != f.GetDisk() {
+			elsewhere = append(elsewhere, f.GetPath())
+		}
+	}
 	if state.Destination(appliedPool, m) != machineSpec.GetProvider() {
 		appliedPool = s.PoolAt(pool, machineSpec.GetPoolGeneration())
-	} else if state.Served(m) {
+	} else if state.Served(m) && elsewhere == nil {
 		all, first := mounts(machineSpec, appliedPool), mounts(machineSpec, s.PoolAt(pool, machineSpec.GetPoolGeneration()))
 		// The agent still finds a file system that is no longer listed. The recorded label is the better guess, because the machine may
 		// never have applied its first generation.
@@ -137,6 +138,8 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 	for _, mount := range all {
 		if known := mountByNumber(inherited, mount.Number); known != nil {
 			mount.Path, mount.Label = known.GetPath(), known.GetLabel()
+		} else if slices.Contains(elsewhere, mount.Path) {
+			mount.Path, mount.Label = "", ""
 		}
 	}
 	return all

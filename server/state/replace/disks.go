@@ -267,7 +267,7 @@ func filesystemFor(pool *provisionrv1.Pool, mount *raftlogv1.Mount, kept []*raft
 		owner := slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool { return m.GetPath() == f.GetPath() })
 		if owner < 0 {
 			owner = slices.IndexFunc(kept, func(m *raftlogv1.Mount) bool {
-				return m.GetLabel() == LabelOf(f) && !hasFilesystemAt(pool, m.GetPath())
+				return m.GetLabel() == state.LabelOf(f) && !hasFilesystemAt(pool, m.GetPath())
 			})
 		}
 		switch {

@@ -53,6 +53,7 @@ func mayHaveHandedOver(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	if len(m.GetStatus().GetComparison().GetDiffers()) == 0 || (successor != nil && s.Compared(successor)) {
 		return false
 	}
+	// A deleted instance counts too, because its kept disks remain.
 	mayBeSuccessor := func(u *provisionrv1.UnknownInstance) bool {
 		return u.GetSlot() == "" && u.GetProvider() != m.GetSpec().GetProvider()
 	}
@@ -64,8 +65,8 @@ func mayHaveHandedOver(s *state.Snapshot, m *provisionrv1.Machine) bool {
 func disksWithoutRecord(s *state.Snapshot) (all []*raftlogv1.DiskHome) {
 	for m := range s.Machines() {
 		slot := m.GetSpec().GetSlot()
-		leaves := findings.Leaves(m) || isDueToMove(s, m) || mayHaveHandedOver(s, m)
-		if !leaves || s.Slot(slot).GetHolder() != m.GetMetadata().GetName() || s.DiskHome(slot) != nil {
+		mayHaveMoved := findings.Leaves(m) || isDueToMove(s, m) || mayHaveHandedOver(s, m)
+		if !mayHaveMoved || s.Slot(slot).GetHolder() != m.GetMetadata().GetName() || s.DiskHome(slot) != nil {
 			continue
 		}
 		if data := replace.Data(s, slot); data != nil {
