@@ -309,6 +309,7 @@ func (r *Runner) nextRound(now time.Time) *round {
 func (r *Runner) Run(ctx context.Context) error {
 	timer := time.NewTimer(r.config.Interval)
 	defer timer.Stop()
+	previous := &plan{}
 	for {
 		select {
 		case <-ctx.Done():
@@ -322,6 +323,10 @@ func (r *Runner) Run(ctx context.Context) error {
 			w := &worker{apply: !p.audit, audit: p.audit,
 				wait: next.wait, onApply: r.config.Now, confirm: r.config.Confirm, onCheck: func(i int) { r.clearEvents(p, i) }}
 			w.held, w.exempt = next.held && !p.audit, r.config.Exempt
+			if w.held && p != previous {
+				p.inheritFailures(previous)
+			}
+			previous = p
 			run, checked := w.run(ctx, p, next.picked)
 			r.endRound()
 			if ctx.Err() != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 )
 
 var (
@@ -49,6 +50,19 @@ func (r *Runner) endRound() {
 	if r.applying != nil {
 		close(r.applying)
 		r.applying = nil
+	}
+}
+
+// inheritFailures marks the resources that differed or failed under the previous plan. A new plan knows no history, so during a hold it
+// would otherwise take an operator's edit for a change that is merely outstanding, and the machine's proofs would hold again.
+func (p *plan) inheritFailures(previous *plan) {
+	for _, o := range previous.last {
+		if o.Err == nil || o.Deferred() {
+			continue
+		}
+		if i := slices.Index(p.graph.names, o.Resource); i >= 0 {
+			p.last[i].Err = ErrHeld
+		}
 	}
 }
 

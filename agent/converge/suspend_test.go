@@ -44,6 +44,23 @@ func TestNewStateOfAHeldMachineIsPutOffAndIsNoFailure(t *testing.T) {
 	})
 }
 
+// A new desired state arrives whenever a pool grows. It must not turn an operator's edit into a change that is only put off.
+func TestDriftOfAHeldMachineStaysAFailureInANewState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, conf := startRunner(t), newWatched("file/a")
+		g.setWaiting(t, conf)
+		g.Suspend(true)
+		conf.drift()
+		g.Wake()
+		g.lastReport()
+		for range 2 {
+			if err := g.setWaiting(t, conf).Run.Err(); !errors.Is(err, converge.ErrHeld) {
+				t.Errorf("got %v, want drift that is not repaired", err)
+			}
+		}
+	})
+}
+
 // Ten quick repairs would normally mark a file as contested (rewritten by another program) and pause its repairs. Edits made during a
 // hold are the operator's, so each one must be repaired when the hold ends.
 func TestHoldsNeverMakeAResourceContested(t *testing.T) {

@@ -57,6 +57,8 @@ func isStarting(m *provisionrv1.Machine) bool {
 	return phase > provisionrv1.Phase_PHASE_UNSPECIFIED && phase < provisionrv1.Phase_PHASE_READY
 }
 
+func isHeld(m *provisionrv1.Machine) bool { return m.GetStatus().GetHold() != nil }
+
 func hasKeptDisk(p *provisionrv1.PoolSpec) bool {
 	return slices.ContainsFunc(p.GetHardware().GetDisks(), (*provisionrv1.Disk).GetKeep)
 }
@@ -101,6 +103,10 @@ func (s *storedState) checkReadiness(pool *provisionrv1.Pool, add addDifference)
 		add("degraded-serves", "its degraded machines return to DNS and load balancers if their services run and their checks pass",
 			"see what fails with `provisionr verify "+name+"`, and add a check if that must keep them out")
 	}
+	if slices.ContainsFunc(s.machinesOf(pool), isHeld) {
+		add("held-drift", "a held machine that was changed by hand stays degraded when a new configuration arrives, instead of becoming ready",
+			"nothing to do, or release the machine before the upgrade")
+	}
 }
 
 // checkPlacement reports what 0.5.0 changes about the providers and public addresses of a pool.
@@ -134,8 +140,7 @@ func publicAddresses(p *provisionrv1.PoolSpec) (addresses []string) {
 // checkLifetime reports a pool with a ttl whose deletion a pause or a hold would postpone.
 func (s *storedState) checkLifetime(pool *provisionrv1.Pool, add addDifference) {
 	paused := s.paused || pool.GetRollout().GetPaused() != ""
-	held := slices.ContainsFunc(s.machinesOf(pool), func(m *provisionrv1.Machine) bool { return m.GetStatus().GetHold() != nil })
-	if pool.GetSpec().GetTtl() != nil && (paused || held) {
+	if pool.GetSpec().GetTtl() != nil && (paused || slices.ContainsFunc(s.machinesOf(pool), isHeld)) {
 		add("ttl-paused", "if its ttl passes during the present pause or hold, it is deleted up to an hour after that ends, instead of at once",
 			"delete the pool yourself if it must go sooner")
 	}

@@ -63,6 +63,7 @@ func TestUpgradeDifferences(t *testing.T) {
 	degraded := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_DEGRADED})
 	booting := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_BOOTING})
 	inTurn := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, Turn: &provisionrv1.Turn{}})
+	held := machine(&provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, Hold: &provisionrv1.Hold{}})
 	neverUpgraded := func(s *storedState) { s.events = []*provisionrv1.Event{{Reason: "ClusterInitialised"}} }
 	oldPool := func(s *storedState) { s.objects[1].GetPool().StartsByDefault = false }
 	secondGeneration := func(settled, proven uint64) func(*storedState) {
@@ -151,6 +152,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		{level: 8, manifest: step("scale: {pool: a, size: '2'}"), want: ""},
 		// Some differences depend on a pool's present state or size.
 		{level: 7, manifest: pool(""), edit: degraded, want: "degraded-serves"},
+		{level: 7, manifest: pool(""), edit: held, want: "held-drift"},
 		{level: 7, manifest: pool(""), edit: secondGeneration(1, 0), want: "unfinished-rollout"},
 		{level: 7, manifest: pool(""), edit: secondGeneration(2, 1), want: "unfinished-rollout"},
 		{level: 7, manifest: pool(""), edit: secondGeneration(2, 2), want: ""},
