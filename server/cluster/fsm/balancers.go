@@ -30,11 +30,13 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 		return provider.InGroup(record) && !provider.InGroup(recordOfSameGroup(before, record))
 	}
 	if poolview.Withdrawn(m) && slices.ContainsFunc(c.GetMemberships(), joins) {
-		if a.Compared(m) || poolview.WithdrawnApartFromTurn(m) {
+		if a.Compared(m) || m.Status.GetPhase() > provisionrv1.Phase_PHASE_DRAINING {
 			return errs.New(errs.Conflict, "machine %s does not join a load balancer now", slot)
 		}
-		// The turn is from a restored snapshot, and the machine has returned since. It must leave again before another interruption.
-		m.Status.Turn.Stage = provisionrv1.Turn_STAGE_RETURNING
+		// The machine was withdrawn in a restored snapshot, and has returned since. It must leave again before it is interrupted or deleted.
+		if !poolview.WithdrawnApartFromTurn(m) {
+			m.Status.Turn.Stage = provisionrv1.Turn_STAGE_RETURNING
+		}
 	}
 	m.Status.LoadBalancers = proto.CloneOf(c).GetMemberships()
 	a.Put(m)
