@@ -31,7 +31,8 @@ func (s *Snapshot) Ahead(m *provisionrv1.Machine) bool {
 }
 
 // AheadWait tells a person why a machine that is [Snapshot.Ahead] is not up to date.
-const AheadWait = "it keeps a configuration that the restored snapshot lacks; apply your current manifests, or run `provisionr cluster resume`"
+const AheadWait = "it keeps a configuration that the restored snapshot lacks; " +
+	"repeat the changes that `provisionr status` lists, or run `provisionr cluster resume`"
 
 // KeepsConfiguration reports whether a machine must not be sent a desired state, because the restored desired state could be older than
 // the machine's configuration.

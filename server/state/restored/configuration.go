@@ -65,6 +65,14 @@ func describeRevert(differs []string) string {
 	return effect
 }
 
+// describeHoldEnd returns a clause for a machine that was put on hold after the snapshot, or "".
+func describeHoldEnd(m *provisionrv1.Machine) string {
+	if m.GetStatus().GetHold() != nil || !slices.Contains(m.GetStatus().GetComparison().GetDiffers(), PartHold) {
+		return ""
+	}
+	return "; its hold ends, so its agent reverts the changes made by hand and starts the services that were stopped"
+}
+
 // describeMisfit returns a clause that says why the configuration that the servers have was written for another kind of machine than m,
 // or "". Normally such a machine keeps its own configuration until it is replaced, but the restore has lost that.
 func describeMisfit(s *state.Snapshot, m *provisionrv1.Machine) string {

@@ -30,7 +30,7 @@ func Differences(s *state.Snapshot) (all []*provisionrv1.RecoveryDifference, com
 	for m := range s.Machines() {
 		if s.Ahead(m) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE {
 			differs := m.GetStatus().GetComparison().GetDiffers()
-			all = append(all, machineDifference(m, describeParts(differs), describeRevert(differs)+describeMisfit(s, m)))
+			all = append(all, machineDifference(m, describeParts(differs), describeRevert(differs)+describeHoldEnd(m)+describeMisfit(s, m)))
 		}
 	}
 	if !s.Recovering() {
@@ -47,7 +47,8 @@ func machineDifference(m *provisionrv1.Machine, message, onResume string) *diffe
 
 func unknownInstance(u *provisionrv1.UnknownInstance) *difference {
 	pool, _ := state.SplitSlot(u.GetSlot())
-	message := fmt.Sprintf("provider %s has it, but the snapshot does not, and its agent has not shown which machine it is", u.GetProvider())
+	message := fmt.Sprintf("provider %s has it, but the snapshot does not, and its agent has not shown which machine it is; "+
+		"give the agent a few minutes to connect", u.GetProvider())
 	if u.GetObstacle() != "" {
 		message = fmt.Sprintf("it cannot be taken back as %s: %s", u.GetSlot(), u.GetObstacle())
 	}

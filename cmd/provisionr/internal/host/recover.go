@@ -138,7 +138,8 @@ The old servers must stay off, or two clusters would manage the same machines.`,
 			if err != nil {
 				return err
 			}
-			r.printf("restored the cluster into %s: start it with `provisionr server --data %s --name %s --advertise HOST`", r.data, r.data, name)
+			r.printf("restored the cluster into %s: start it with `provisionr server --data %s --name %s --advertise HOST` "+
+				"and the other flags that the lost server had, such as those for backups", r.data, r.data, name)
 			if err := r.restoreLockFiles(args[0]+filestream.SnapshotSuffix, name); err != nil {
 				return errs.New(errs.KindOf(err), "the state is restored, but not all files of package locks: %w", err).
 					WithHint("start the server, and add them with `provisionr cluster snapshot restore --only-files FILE`")
