@@ -309,7 +309,7 @@ func (r *Runner) nextRound(now time.Time) *round {
 func (r *Runner) Run(ctx context.Context) error {
 	timer := time.NewTimer(r.config.Interval)
 	defer timer.Stop()
-	previous := &plan{}
+	var previous *plan
 	for {
 		select {
 		case <-ctx.Done():

@@ -55,12 +55,11 @@ func (r *Runner) endRound() {
 
 // inheritFailures marks the resources that differed or failed under the previous plan. A new plan knows no history, so during a hold it
 // would otherwise take an operator's edit for a change that is merely outstanding, and the machine's proofs would hold again.
+// If the agent has just started, previous is nil, and any difference may be such an edit.
 func (p *plan) inheritFailures(previous *plan) {
-	for _, o := range previous.last {
-		if o.Err == nil || o.Deferred() {
-			continue
-		}
-		if i := slices.Index(p.graph.names, o.Resource); i >= 0 {
+	for i, name := range p.graph.names {
+		failed := func(o Outcome) bool { return o.Resource == name && o.Err != nil && !o.Deferred() }
+		if previous == nil || slices.ContainsFunc(previous.last, failed) {
 			p.last[i].Err = ErrHeld
 		}
 	}

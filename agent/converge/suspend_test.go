@@ -37,6 +37,7 @@ func TestDriftOfAHeldMachineIsSeenAndRepairedAfterwards(t *testing.T) {
 func TestNewStateOfAHeldMachineIsPutOffAndIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, conf := startRunner(t), newDiffering("file/a")
+		g.setWaiting(t)
 		g.Suspend(true)
 		if r := g.setWaiting(t, conf); conf.applyCount() != 0 || !r.Run.Outcomes[0].Deferred() {
 			t.Errorf("got %d changes and error %v, want a change that waits", conf.applyCount(), r.Run.Err())
@@ -57,6 +58,16 @@ func TestDriftOfAHeldMachineStaysAFailureInANewState(t *testing.T) {
 			if err := g.setWaiting(t, conf).Run.Err(); !errors.Is(err, converge.ErrHeld) {
 				t.Errorf("got %v, want drift that is not repaired", err)
 			}
+		}
+	})
+}
+
+func TestAnAgentThatStartsInAHoldTakesDifferencesForDrift(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := startRunner(t)
+		g.Suspend(true)
+		if err := g.setWaiting(t, newDiffering("file/a")).Run.Err(); !errors.Is(err, converge.ErrHeld) {
+			t.Errorf("got %v, want drift that is not repaired", err)
 		}
 	})
 }

@@ -104,7 +104,7 @@ func (s *storedState) checkReadiness(pool *provisionrv1.Pool, add addDifference)
 			"see what fails with `provisionr verify "+name+"`, and add a check if that must keep them out")
 	}
 	if slices.ContainsFunc(s.machinesOf(pool), isHeld) {
-		add("held-drift", "a held machine that was changed by hand stays degraded when a new configuration arrives, instead of becoming ready",
+		add("held-drift", "a held machine that differs from its manifest may stay degraded after a new configuration or a restart of its agent",
 			"nothing to do, or release the machine before the upgrade")
 	}
 }
