@@ -88,11 +88,14 @@ func TestDiskThatChangedPositionWhileScaledAwayHaltsTheRollout(t *testing.T) {
 	}
 	kept, scratch := &provisionrv1.Disk{SizeGib: 2, Keep: true}, &provisionrv1.Disk{SizeGib: 1}
 	inWorld(t, func(ctx context.Context, w *world) {
-		w.Start(ctx, nil)
+		server := w.Start(ctx, nil)
 		w.Pool("db", 1, dataOn(kept))
 		w.Until("it is proven", provenOnAll)
+		// A server that acted between the two changes would delete the machine. Its successor would then wait, with nothing to halt.
+		server.Kill()
 		w.Pool("db", 0, dataOn(scratch, kept))
 		w.Pool("db", 1, dataOn(scratch, kept))
+		w.Start(ctx, nil)
 		w.Until("the rollout halts with the reason", func(s *state.Snapshot) bool {
 			return strings.Contains(s.Pool("db").GetRollout().GetHalted(), "is on kept disk 1, and the pool would mount disk 2 there")
 		})
