@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/machine/implied"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
 // KeptDisks returns the 1-based positions in hardware.disks of the kept disks, which outlive their machine.
@@ -44,6 +45,11 @@ func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machin
 	return false
 }
 
+// SameSet reports whether two records describe the same set of kept disks.
+func SameSet(a, b *raftlogv1.DiskHome) bool {
+	return a.GetProvider() == b.GetProvider() && a.GetSet() == b.GetSet()
+}
+
 // LabelOf returns the label that agents give a file system, and look for.
 func LabelOf(f *provisionrv1.Filesystem) string {
 	return cmp.Or(f.GetLabel(), implied.Label(f.GetPath()))
@@ -53,8 +59,8 @@ func LabelOf(f *provisionrv1.Filesystem) string {
 // if the record does not say. The record outranks the spec that the machine has proven, because agents find a file system by its label
 // wherever it is. The two disagree if the spec comes from a restored snapshot, and the disks were reordered after that was taken.
 func (s *Snapshot) RecordedDisk(m *provisionrv1.Machine, f *provisionrv1.Filesystem) (number uint32) {
-	home, attached := s.DiskHome(m.GetSpec().GetSlot()), DisksOf(m)
-	describesMachine := Served(m) && !home.GetReleased() && home.GetProvider() == attached.GetProvider() && home.GetSet() == attached.GetSet()
+	home := s.DiskHome(m.GetSpec().GetSlot())
+	describesMachine := Served(m) && !home.GetReleased() && SameSet(home, DisksOf(m))
 	if !describesMachine || f.GetDisk() == 0 || s.FeatureLevel() < LevelLosses {
 		return 0
 	}

@@ -30,7 +30,7 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 		return provider.InGroup(record) && !provider.InGroup(recordOfSameGroup(before, record))
 	}
 	if poolview.Withdrawn(m) && slices.ContainsFunc(c.GetMemberships(), joins) {
-		if a.Compared(m) || m.Status.GetPhase() > provisionrv1.Phase_PHASE_DRAINING {
+		if !poolview.MayHaveRejoined(&a.Snapshot, m) {
 			return errs.New(errs.Conflict, "machine %s does not join a load balancer now", slot)
 		}
 		// The machine was withdrawn in a restored snapshot, and has returned since. It must leave again before it is interrupted or deleted.

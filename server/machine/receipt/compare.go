@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/machine/desired"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
@@ -70,7 +71,7 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 // lostMemberships returns a command that records the load balancers that a machine has joined since the snapshot, so that it is drained
 // from them before it is interrupted. It returns nil if there are none.
 func lostMemberships(s *state.Snapshot, m *provisionrv1.Machine, r *raftlogv1.Receipt) *raftlogv1.RecordMemberships {
-	if s.Compared(m) || !restored.Newer(s, r) || m.GetStatus().GetPhase() > provisionrv1.Phase_PHASE_DRAINING {
+	if !poolview.MayHaveRejoined(s, m) || !restored.Newer(s, r) {
 		return nil
 	}
 	memberships, lost := slices.Clone(m.GetStatus().GetLoadBalancers()), false

@@ -141,6 +141,12 @@ func WithdrawnApartFromTurn(m *provisionrv1.Machine) bool {
 	return status.GetPhase() >= draining || status.GetReboot() != nil || status.GetStandby() != nil || status.GetQuarantined() != ""
 }
 
+// MayHaveRejoined reports whether a machine may be back in its load balancers although a restored snapshot says that it is [Withdrawn].
+// That is so until the servers have compared it with the snapshot, unless its deletion had begun or it had failed.
+func MayHaveRejoined(s *state.Snapshot, m *provisionrv1.Machine) bool {
+	return !s.Compared(m) && m.GetStatus().GetPhase() <= draining
+}
+
 // successor returns the machine that has taken over the slot of another, or nil.
 func successor(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.Machine {
 	if id := s.Slot(m.GetSpec().GetSlot()).GetHolder(); id != m.GetMetadata().GetName() {

@@ -60,7 +60,7 @@ func dataAfter(s *state.Snapshot, before *raftlogv1.DiskHome, m *provisionrv1.Ma
 		after = &raftlogv1.DiskHome{Slot: before.GetSlot(), Provider: before.GetProvider(), Set: before.GetSet(), Released: true}
 	}
 	after.Begun = before.GetBegun()
-	if sameSet(before, after) && !before.GetReleased() {
+	if state.SameSet(before, after) && !before.GetReleased() {
 		after.Copied = before.GetCopied()
 	}
 	if s.FeatureLevel() >= state.LevelLosses {
@@ -69,15 +69,11 @@ func dataAfter(s *state.Snapshot, before *raftlogv1.DiskHome, m *provisionrv1.Ma
 		}
 	}
 	for _, mount := range before.GetDisks() {
-		if sameSet(before, after) && mountByNumber(after.Disks, mount.GetNumber()) == nil {
+		if state.SameSet(before, after) && mountByNumber(after.Disks, mount.GetNumber()) == nil {
 			after.Disks = append(after.Disks, &raftlogv1.Mount{Number: mount.GetNumber(), Path: mount.GetPath(), Label: mount.GetLabel(), Left: true})
 		}
 	}
 	return after
-}
-
-func sameSet(a, b *raftlogv1.DiskHome) bool {
-	return a.GetProvider() == b.GetProvider() && a.GetSet() == b.GetSet()
 }
 
 func mountByNumber(all []*raftlogv1.Mount, number uint32) *raftlogv1.Mount {
@@ -109,7 +105,7 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 		return nil
 	}
 	var inherited []*raftlogv1.Mount
-	if home := s.DiskHome(machineSpec.GetSlot()); state.DisksOf(m) == nil || sameSet(home, state.DisksOf(m)) {
+	if home := s.DiskHome(machineSpec.GetSlot()); state.DisksOf(m) == nil || state.SameSet(home, state.DisksOf(m)) {
 		inherited = home.GetDisks()
 	}
 	pool := s.Pool(machineSpec.GetPool())
