@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/e2e/harness"
 	"github.com/provisionr/provisionr/e2e/support/labtest"
+	"github.com/provisionr/provisionr/server/provider/local"
 )
 
 const (
@@ -236,11 +237,11 @@ func TestNamesWithoutTheAgent(t *testing.T) {
 	site.AddRecord(zone.ReverseName(netip.MustParseAddr(d.Subnet.Address(200))) + " PTR printer.site.example.")
 	id := d.MachinesBySlot("app")["app-1"].Metadata.Name
 	try := func(script string) error {
-		pid := strconv.Itoa(harness.FindInitPID(id))
-		if pid == "0" {
+		pid := harness.FindInitPID(id)
+		if pid == 0 {
 			return fmt.Errorf("machine %s is down", id)
 		}
-		out, err := exec.Command("nsenter", "--all", "--target", pid, "timeout", "60", "sh", "-euxc", d.Subnet.Fill(script)).CombinedOutput()
+		out, err := exec.Command("nsenter", local.NsenterArgs(pid, "timeout", "60", "sh", "-euxc", d.Subnet.Fill(script))...).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w:\n%s", err, out)
 		}
@@ -259,7 +260,6 @@ func TestNamesWithoutTheAgent(t *testing.T) {
 		oldInit := harness.FindInitPID(id)
 		_ = try("touch /run/before; systemctl reboot") // The reboot may end the shell.
 		d.Eventually("the machine has booted with names", 2*time.Minute, func() error {
-			// A shutdown suspends every process. nsenter would then suspend itself too, and its unreaped child would block the reboot.
 			if harness.FindInitPID(id) == oldInit {
 				return fmt.Errorf("machine %s is still shutting down", id)
 			}

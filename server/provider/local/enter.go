@@ -37,17 +37,24 @@ func (p *Provider) Enter(ctx context.Context, machineID string, command ...strin
 	}
 	defer func() { _ = aux.Close() }() // only read
 	// Joining a user namespace gives all capabilities in it, and a new bounding set: setpriv reduces it again.
-	args := []string{"--target=" + strconv.Itoa(init.PID), "--user", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
-		"--setuid=0", "--setgid=0", "--",
-		"/usr/bin/setpriv", "--bounding-set=" + container.BoundingSet(), "--inh-caps=-all", "--"}
-	cmd := exec.CommandContext(ctx, "nsenter", append(args, command...)...)
+	reduced := []string{"/usr/bin/setpriv", "--bounding-set=" + container.BoundingSet(), "--inh-caps=-all", "--"}
+	cmd := exec.CommandContext(ctx, "nsenter", NsenterArgs(init.PID, append(reduced, command...)...)...)
 	cmd.Env = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root", "TERM=dumb", "LC_ALL=C.UTF-8"}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, UseCgroupFD: true, CgroupFD: int(aux.Fd())}
-	// nsenter forks to enter the PID namespace, so kill the whole process group.
+	// The command is a child process, so kill the whole process group.
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = time.Second
 	out := &limitedBuffer{limit: outputLimit}
 	cmd.Stdout, cmd.Stderr = out, out
 	err = cmd.Run()
 	return out.buf.Bytes(), err
+}
+
+// NsenterArgs returns the arguments with which nsenter runs a command as root in the namespaces of a machine's init.
+//
+// A shell forks into the PID namespace in place of nsenter. A shutdown suspends every process of the machine before it kills them. nsenter
+// would then suspend itself too, and its unreaped child would block the shutdown forever.
+func NsenterArgs(initPID int, command ...string) []string {
+	return append([]string{"--target=" + strconv.Itoa(initPID), "--user", "--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup",
+		"--setuid=0", "--setgid=0", "--no-fork", "--", "/bin/sh", "-c", `"$@"; exit $?`, "sh"}, command...)
 }
