@@ -30,22 +30,23 @@ func Order(resources []Resource) ([]Resource, error) {
 // graph is the dependency graph of resources. All slices are indexed by resource, and the inner slices contain such indices.
 type graph struct {
 	names  []string
-	before [][]int // all predecessors
-	needs  [][]int // the predecessors whose failure blocks the resource
-	named  [][]int // the subset of needs that the resource lists by name instead of by kind
+	index  map[string]int // the position of each name
+	before [][]int        // all predecessors
+	needs  [][]int        // the predecessors whose failure blocks the resource
+	named  [][]int        // the subset of needs that the resource lists by name instead of by kind
 }
 
 func newGraph(resources []Resource) (*graph, error) {
 	n := len(resources)
 	g := &graph{names: make([]string, n), before: make([][]int, n), needs: make([][]int, n), named: make([][]int, n)}
-	byName := make(map[string]int, len(resources))
+	g.index = make(map[string]int, n)
 	byKind := make(map[string][]int)
 	for i, r := range resources {
 		name := r.Name()
-		if _, twice := byName[name]; twice {
+		if _, twice := g.index[name]; twice {
 			return nil, errs.New(errs.Invalid, "cannot order resources: %s is listed twice", name)
 		}
-		g.names[i], byName[name] = name, i
+		g.names[i], g.index[name] = name, i
 		byKind[kindOf(name)] = append(byKind[kindOf(name)], i)
 	}
 	for i, r := range resources {
@@ -55,7 +56,7 @@ func newGraph(resources []Resource) (*graph, error) {
 			continue
 		}
 		for _, after := range ordered.After() {
-			if j, ok := byName[after]; ok {
+			if j, ok := g.index[after]; ok {
 				g.before[i], g.named[i] = append(g.before[i], j), append(g.named[i], j)
 				continue
 			}

@@ -44,6 +44,9 @@ func (o *Outcome) refusal() *Refusal {
 // interrupt a service or for the pool's locked package versions.
 func (o *Outcome) Deferred() bool { return o.Waits() || o.Refused() || o.awaitsLockAfterFirstBoot() }
 
+// Failing reports whether the resource has an error other than a [Outcome.Deferred] change.
+func (o *Outcome) Failing() bool { return o.Err != nil && !o.Deferred() }
+
 // mayStartDespiteRefusal reports whether r may be applied although the change of a resource that it depends on was refused. For
 // example, if a new nginx.conf fails validation and nginx later crashes, nginx is restarted with the old file. r must be a service that
 // has run before. It must also be down, unless the refused change was applied and rolled back.

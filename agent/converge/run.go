@@ -340,10 +340,14 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	}
 }
 
-func (w *worker) check(ctx context.Context, i int, r Resource) (diff Diff, err error) {
+func (w *worker) check(ctx context.Context, i int, r Resource) (Diff, error) {
 	if w.onCheck != nil {
 		w.onCheck(i)
 	}
+	return checkSafely(ctx, r)
+}
+
+func checkSafely(ctx context.Context, r Resource) (diff Diff, err error) {
 	err = callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
 		diff, err = r.Check(ctx)
 		return err

@@ -92,6 +92,7 @@ type history struct {
 	matched    []bool   // whether each resource has matched, so that a new difference is drift
 	lastReason []string // the last reported reason of each resource, to avoid repeating it
 	repairs    []repairHistory
+	earlier    []Resource // during a hold, the version of each resource that the machine matched under an earlier plan, or nil
 }
 
 // New returns a Runner with nothing to do.
@@ -152,7 +153,10 @@ func newPlan(d Plan) (*plan, error) {
 	n := len(ordered)
 	p := &plan{epoch: d.Epoch, audit: d.Audit, wait: d.Wait, resources: ordered, graph: g,
 		schedule: schedule{entries: make([]scheduleEntry, n)},
-		history:  history{last: make([]Outcome, n), matched: make([]bool, n), lastReason: make([]string, n), repairs: make([]repairHistory, n)},
+		history: history{
+			last: make([]Outcome, n), matched: make([]bool, n), lastReason: make([]string, n),
+			repairs: make([]repairHistory, n), earlier: make([]Resource, n),
+		},
 	}
 	for i := range ordered {
 		p.last[i].Resource = g.names[i]
@@ -323,8 +327,10 @@ func (r *Runner) Run(ctx context.Context) error {
 			w := &worker{apply: !p.audit, audit: p.audit,
 				wait: next.wait, onApply: r.config.Now, confirm: r.config.Confirm, onCheck: func(i int) { r.clearEvents(p, i) }}
 			w.held, w.exempt = next.held && !p.audit, r.config.Exempt
-			if w.held && p != previous {
-				p.inheritFailures(previous)
+			if !w.held {
+				clear(p.earlier) // The agent is about to change the machine itself.
+			} else if p != previous {
+				p.inheritDuringHold(previous)
 			}
 			previous = p
 			run, checked := w.run(ctx, p, next.picked)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 )
 
 var (
@@ -53,16 +52,43 @@ func (r *Runner) endRound() {
 	}
 }
 
-// inheritFailures marks the resources that differed or failed under the previous plan. A new plan knows no history, so during a hold it
-// would otherwise take an operator's edit for a change that is merely outstanding, and the machine's proofs would hold again.
-// If the agent has just started, previous is nil, and any difference may be such an edit.
-func (p *plan) inheritFailures(previous *plan) {
+// inheritDuringHold carries over from the previous plan what tells an operator's edit from a change that is merely outstanding: which
+// resources had failed, and which version of each the machine last matched. Without that, the proofs of an edited machine would hold
+// again whenever a new desired state arrives. If the agent has just started, previous is nil, and any difference may be such an edit.
+func (p *plan) inheritDuringHold(previous *plan) {
 	for i, name := range p.graph.names {
-		failed := func(o Outcome) bool { return o.Resource == name && o.Err != nil && !o.Deferred() }
-		if previous == nil || slices.ContainsFunc(previous.last, failed) {
+		if previous == nil {
+			p.last[i].Err = ErrHeld
+			continue
+		}
+		j, known := previous.graph.index[name]
+		if !known {
+			continue
+		}
+		if previous.last[j].Failing() {
 			p.last[i].Err = ErrHeld
 		}
+		p.earlier[i] = previous.earlier[j]
+		if previous.matched[j] {
+			p.earlier[i] = previous.resources[j]
+		}
 	}
+}
+
+// driftFrom returns how the machine differs from an earlier version of a resource, if that would be a failure had no new desired state
+// arrived. known is false if earlier is nil or cannot be checked.
+func driftFrom(ctx context.Context, earlier Resource) (drift string, known bool) {
+	if earlier == nil {
+		return "", false
+	}
+	diff, err := checkSafely(ctx, earlier)
+	if err != nil || diff.Empty() || diff.Routine {
+		return "", err == nil
+	}
+	if what, _ := describeInterruption(ctx, earlier); what != "" {
+		return "", true
+	}
+	return diff.Text, true
 }
 
 // checkDuringHold checks resource i without applying it, and records the result in o. Drift, such as a service that the operator
@@ -76,17 +102,20 @@ func (w *worker) checkDuringHold(ctx context.Context, s *pass, i int, o *Outcome
 		return
 	}
 	if diff.Empty() {
+		s.earlier[i] = nil
 		return
 	}
 	// The operator's changes during a hold must not be mistaken for a program that keeps undoing repairs.
 	s.repairs[i] = repairHistory{}
 	o.Diff = clipDiff(diff.Text)
-	failedBefore := last.Err != nil && !last.Deferred()
+	drift, known := driftFrom(ctx, s.earlier[i])
 	switch what, _ := describeInterruption(ctx, r); { // An error is treated as no interruption.
+	case drift != "":
+		o.Diff, o.Err = clipDiff(drift), ErrHeld
 	case what != "":
 		o.Interrupts, o.Err = what, fmt.Errorf("%w: %s", ErrTurn, what)
 	// The resource was already failing, or has drifted: it matched before, and the difference is not a routine one.
-	case failedBefore, s.matched[i] && !diff.Routine:
+	case last.Failing() && !known, s.matched[i] && !diff.Routine:
 		o.Err = ErrHeld
 	default:
 		o.Err = errPostponedByHold

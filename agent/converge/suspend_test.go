@@ -62,6 +62,45 @@ func TestDriftOfAHeldMachineStaysAFailureInANewState(t *testing.T) {
 	})
 }
 
+// The first check after the edit compares the machine with a new desired state, from which it would differ even without the edit.
+func TestAnEditIsToldFromAChangeThatWaitsForTheEndOfAHold(t *testing.T) {
+	for name, statesBeforeEdit := range map[string]int{"just before a new state": 0, "while a change waits": 1, "while two changes wait": 2} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g, applied := startRunner(t), newWatched("file/a")
+				g.setWaiting(t, applied)
+				g.Suspend(true)
+				for range statesBeforeEdit {
+					if r := g.setWaiting(t, newDiffering("file/a")); !r.Run.Outcomes[0].Deferred() {
+						t.Fatalf("got %v before the edit, want a change that waits", r.Run.Err())
+					}
+				}
+				applied.drift()
+				if err := g.setWaiting(t, newDiffering("file/a")).Run.Err(); !errors.Is(err, converge.ErrHeld) {
+					t.Errorf("got %v, want drift that is not repaired", err)
+				}
+			})
+		})
+	}
+}
+
+func TestAChangeWaitsAgainOnceAnEditInAHoldIsUndone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, applied := startRunner(t), newWatched("file/a")
+		g.setWaiting(t, applied)
+		g.Suspend(true)
+		applied.drift()
+		g.setWaiting(t, newDiffering("file/a"))
+		if err := applied.Apply(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		g.Wake()
+		if r := g.lastReport(); !r.Run.Outcomes[0].Deferred() {
+			t.Errorf("got %v, want a change that waits", r.Run.Err())
+		}
+	})
+}
+
 func TestAnAgentThatStartsInAHoldTakesDifferencesForDrift(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := startRunner(t)

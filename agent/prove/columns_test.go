@@ -323,6 +323,21 @@ func TestSeenWithoutResources(t *testing.T) {
 	}
 }
 
+func TestAProofNamesAnEditedFileRatherThanOneWhoseChangeWaits(t *testing.T) {
+	w, s := fullyConfigured(t)
+	w.Results = func(context.Context) (*converge.Run, error) {
+		return &converge.Run{Held: true, Outcomes: []converge.Outcome{
+			{Resource: "file//etc/waits", Diff: "content:", Err: converge.ErrTurn},
+			{Resource: "file//etc/edited", Diff: "content:", Err: converge.ErrHeld},
+		}}, nil
+	}
+	proofs := w.Own(t.Context(), s)
+	p := proofs[slices.IndexFunc(proofs, func(p *agentv1.Proof) bool { return p.Assumption == "files" })]
+	if !strings.Contains(p.Found, "/etc/edited") {
+		t.Errorf("got %v, want it to name /etc/edited", p)
+	}
+}
+
 func TestAuditTellsWhoRepairs(t *testing.T) {
 	w, s := fullyConfigured(t)
 	w.Write(t, "etc/a", "spoiled")

@@ -68,12 +68,15 @@ func (p *Round) Resources(what string, kinds ...string) Verdict {
 		return Unprovable(expected, "not known: "+FirstLine(err.Error()), "wait for the agent's next run")
 	}
 	v := Proven(expected, "as desired")
-	// Backward, so that the first difference is the one that remains. A failure outranks any other difference.
+	failing := false
+	// Backward, so that the first difference is the one that remains. A failure outranks any other difference. A deferred change is
+	// named only if no resource is failing.
 	for _, o := range slices.Backward(r.Outcomes) {
 		kind, _, _ := strings.Cut(o.Resource, "/")
-		if !slices.Contains(kinds, kind) {
+		if !slices.Contains(kinds, kind) || (failing && o.Deferred()) {
 			continue
 		}
+		failing = failing || o.Failing()
 		switch f := o.Failure(); {
 		// A refused change leaves the resource as it was, so the cases below treat it as an ordinary difference.
 		case f != nil && !o.Refused():
@@ -117,6 +120,6 @@ func (p *Round) UnlessFailing(kind string, seen Verdict) Verdict {
 // was refused by validation is not treated as an error.
 func Failing(run *converge.Run, kind string) bool {
 	return slices.ContainsFunc(run.Outcomes, func(o converge.Outcome) bool {
-		return strings.HasPrefix(o.Resource, kind+"/") && o.Err != nil && !o.Deferred()
+		return strings.HasPrefix(o.Resource, kind+"/") && o.Failing()
 	})
 }
