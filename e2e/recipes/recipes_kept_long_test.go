@@ -70,10 +70,13 @@ func TestKeptCassandra(t *testing.T) {
 	for n := range 100 {
 		writes = append(writes, fmt.Sprintf("INSERT INTO k.t (n) VALUES (%d)", n+1))
 	}
-	cql("", writes...)
+	// 5050 is the sum of 1 to 100. A slow node acknowledges and drops writes while it still creates the table, and Cql does not wait for
+	// that as a driver would. So the writes are repeated until all rows are there.
+	const sum = "SELECT sum(n) FROM k.t"
+	cql("5050", append(writes, sum)...)
 	replaceGuest(d, "cassandra", "machine", "replace", "cassandra-1")
-	// 5050 is the sum of 1 to 100. Each row has one replica, so the sum is right only if the disk survived.
-	cql("5050", "SELECT sum(n) FROM k.t")
+	// Each row has one replica, so the sum is right only if the disk survived.
+	cql("5050", sum)
 }
 
 func TestKeptHadoop(t *testing.T) {
