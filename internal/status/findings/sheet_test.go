@@ -77,6 +77,12 @@ func TestSheetPassesOnlyIfEverythingIsUp(t *testing.T) {
 		{"held, and has missed a change", func(a poolFixture) {
 			a.Machines[0].Status.Hold, a.Machines[0].Status.Agent = &provisionrv1.Hold{}, &provisionrv1.AgentStatus{}
 		}, false, Totals{6}},
+		{"held, and passed over by a rollout", func(a poolFixture) {
+			a.Pool.Metadata.Generation, a.Machines[0].Status.ProvenGeneration, a.Machines[0].Status.Hold = 2, 1, &provisionrv1.Hold{}
+		}, false, Totals{6}},
+		{"held, and up to date", func(a poolFixture) {
+			a.Pool.Metadata.Generation, a.Machines[0].Status.ProvenGeneration, a.Machines[0].Status.Hold = 2, 2, &provisionrv1.Hold{}
+		}, true, Totals{6}},
 		{"waits for its turn", func(a poolFixture) {
 			a.Machines[0].Status.Agent = &provisionrv1.AgentStatus{Interrupts: []string{"restart web.service"}}
 		}, false, Totals{6}},

@@ -5,6 +5,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+const waitsForHold = "a change waits until its hold ends"
+
 // Unapplied returns the reason why a machine's agent has left a change unapplied, or "". The change may come from another pool, because
 // a machine's files and firewall can depend on other pools. hold is the operator's hold that freezes the machine, or nil.
 //
@@ -15,7 +17,7 @@ func Unapplied(agent *provisionrv1.AgentStatus, hold *provisionrv1.Hold) string 
 	case agent == nil, agent.GetConverged():
 		return ""
 	case hold != nil:
-		return "a change waits until its hold ends"
+		return waitsForHold
 	case agent.GetFailed(), agent.GetFailure() != nil: // During a retry, Failed is false but Failure stays set.
 		return "its agent cannot apply a change"
 	case len(agent.GetInterrupts()) > 0:
