@@ -26,6 +26,8 @@ type Detail struct {
 	Starter uint32
 	// Since is when the unit last became active, and Changed when its state last changed, if ever.
 	Since, Changed time.Time
+	// Configured is when the unit last began to start or to reload, and so to read its files.
+	Configured time.Time
 	// Restarts counts systemd's own restarts since the unit was last started on request.
 	Restarts int
 	// Result is success, exit-code, signal, oom-kill, timeout ... Status is the main process's exit status or signal.
@@ -85,6 +87,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	if micros := p.number("StateChangeTimestampMonotonic"); micros > 0 {
 		d.Changed = fromMonotonic(micros)
 	}
+	d.Configured = p.configured()
 	d.AssertionFailed = p["AssertResult"] == false && p.number("AssertTimestampMonotonic") > 0
 	d.Origins = p.origins()
 	d.After, d.Before = p.list("After"), p.list("Before")
@@ -123,6 +126,20 @@ type unitProperties map[string]any
 func (v unitProperties) text(name string) string   { s, _ := v[name].(string); return s }
 func (v unitProperties) number(name string) uint64 { n, _ := v[name].(uint64); return n }
 func (v unitProperties) list(name string) []string { l, _ := v[name].([]string); return l }
+
+// configured returns when the unit last began to start or to reload, or zero if it never has.
+func (v unitProperties) configured() time.Time {
+	micros := v.number("InactiveExitTimestampMonotonic")
+	// Each entry of ExecReload is a tuple with the monotonic time of the command's last start at index 4.
+	if reload, _ := v["ExecReload"].([][]any); len(reload) > 0 {
+		began, _ := reload[0][4].(uint64)
+		micros = max(micros, began)
+	}
+	if micros == 0 {
+		return time.Time{}
+	}
+	return fromMonotonic(micros)
+}
 
 // fromMonotonic converts microseconds of CLOCK_MONOTONIC, which setting the clock does not disturb.
 func fromMonotonic(micros uint64) time.Time {

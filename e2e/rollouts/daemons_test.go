@@ -97,6 +97,12 @@ func (row daemon) runSteps(t *testing.T, d *harness.Cluster) {
 		}
 		bad := func() { r.applyRejected(row.manifest(action, nextMark(), row.Typo), action, row.Says) }
 		r.step(t, action+" good", good)
+		if !testing.Short() || action == "restart" {
+			r.step(t, action+" with an edit", func() { r.loadEdit(row.Path, action, nextMark(), false) })
+		}
+		if !testing.Short() && !row.CannotReload {
+			r.step(t, action+" after a reloaded edit is undone", func() { r.loadEdit(row.Path, "reload", nextMark(), true) })
+		}
 		// Wrappers are tested without a dependent unit. It would count as a part of the wrapper that is still running and needs a
 		// restart, and that restart would reach the other parts too.
 		if testing.Short() || row.Type == "wrapper" {

@@ -127,6 +127,35 @@ func (r *daemonTrial) runWorkflow() {
 	r.expectAnswer(r.answer, allowedDisruption{})
 }
 
+// loadEdit edits the configuration in a hold, and has the daemon load it with the given systemctl command. After the release, the daemon
+// must give the manifest's answer again, also if the edit was undone by hand.
+func (r *daemonTrial) loadEdit(path, command, edited string, undo bool) {
+	slot, original := r.machine.Spec.Slot, r.answer
+	awaitAnswer := func(answer string) {
+		r.Eventually("the client gets "+answer, time.Minute, func() error {
+			_, err := r.client.takeHistory(answer)
+			return err
+		})
+	}
+	r.CLI("machine", "hold", slot, "--reason", "trying a setting")
+	r.CLI("exec", slot, "--", "sed", "-i", "s/"+original+"/"+edited+"/", path)
+	r.CLI("exec", slot, "--", "systemctl", command, r.unit)
+	awaitAnswer(edited)
+	if r.verify() == nil {
+		r.T.Error("verify passes while the daemon runs with an edit")
+	}
+	if undo {
+		r.CLI("exec", slot, "--", "sed", "-i", "s/"+edited+"/"+original+"/", path)
+		if r.verify() == nil {
+			r.T.Error("verify passes although the daemon has not read its restored file")
+		}
+	}
+	r.CLI("machine", "release", slot)
+	awaitAnswer(original)
+	r.CLI("wait", "pool/"+r.pool, "--timeout", "3m")
+	r.expectAnswer(original, allowedDisruption{restart: true, outages: 1})
+}
+
 // undo withdraws the rejected change.
 func (r *daemonTrial) undo() {
 	r.CLI("rollout", "undo", r.pool, "--yes", "--timeout", "3m")

@@ -204,12 +204,12 @@ func (c *certificate) ApplyRest(ctx context.Context) error {
 }
 
 // Apply writes the files. It first records each change that a service must pick up, so that a crash cannot lose the restart or reload.
-func (c *certificate) Apply(context.Context) error {
+func (c *certificate) Apply(ctx context.Context) error {
 	return c.write(func(f *conffile.File) error {
 		if !c.services.Watches(f.Path) {
 			return nil
 		}
-		return c.services.Begin(f.Path, starts.Sum(f.Content))
+		return c.services.Begin(ctx, f.Path, starts.Sum(f.Content))
 	})
 }
 

@@ -246,7 +246,7 @@ func (f *file) write(ctx context.Context) error {
 		if err := f.render(ctx); err != nil {
 			return err
 		}
-		return f.writeParts()
+		return f.writeParts(ctx)
 	}
 	if alone, err := f.leftAlone(ctx); alone || err != nil {
 		return errors.Join(err, f.managed.disown(f.want.Path))
@@ -260,7 +260,7 @@ func (f *file) write(ctx context.Context) error {
 
 func (f *file) writeWhole(ctx context.Context) error {
 	if f.want.Absent {
-		if err := f.recordPendingWrite(); err != nil {
+		if err := f.recordPendingWrite(ctx); err != nil {
 			return err
 		}
 		if err := f.backUpIfSmall(); err != nil {
@@ -274,7 +274,7 @@ func (f *file) writeWhole(ctx context.Context) error {
 	if err := f.resolve(); err != nil {
 		return err
 	}
-	if err := f.recordPendingWrite(); err != nil {
+	if err := f.recordPendingWrite(ctx); err != nil {
 		return err
 	}
 	if err := f.managed.recordParents(f.want.Path); err != nil {

@@ -59,7 +59,7 @@ func (f *file) desiredHash() (string, error) {
 
 // recordPendingWrite records on disk that the file is about to change, so that a crash cannot lose the restart or reload of its
 // services.
-func (f *file) recordPendingWrite() error {
+func (f *file) recordPendingWrite(ctx context.Context) error {
 	sum, err := f.desiredHash()
 	if err != nil || sum == "" {
 		return err
@@ -68,7 +68,7 @@ func (f *file) recordPendingWrite() error {
 	if err := f.pool.BeginReloads(f.want.Path); err != nil {
 		return err
 	}
-	return f.pool.Begin(f.want.Path, sum)
+	return f.pool.Begin(ctx, f.want.Path, sum)
 }
 
 // Reloads describes, for previews, the service reload that writing the file would cause, or returns "".

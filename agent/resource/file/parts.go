@@ -166,7 +166,7 @@ func (f *file) compareParts() (string, error) {
 }
 
 // writeParts records the old and the new changes before it writes, so that a crash loses neither.
-func (f *file) writeParts() error {
+func (f *file) writeParts(ctx context.Context) error {
 	want, err := f.partsFile()
 	if err != nil {
 		return err
@@ -187,7 +187,7 @@ func (f *file) writeParts() error {
 	if err := saveEdits(f.host, want.Path, &both); err != nil {
 		return err
 	}
-	if err := f.recordPendingWrite(); err != nil {
+	if err := f.recordPendingWrite(ctx); err != nil {
 		return err
 	}
 	if err := conffile.Apply(f.host, want); err != nil {

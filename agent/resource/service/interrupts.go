@@ -122,6 +122,9 @@ func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error
 	if err != nil || len(changed) > 0 {
 		return "changed since its start: " + strings.Join(changed, ", "), err
 	}
+	if why, err := s.runsWithEdit(ctx); err != nil || why != "" {
+		return why, err
+	}
 	replacedFile, err := s.code.Replaced(ctx, u)
 	if err != nil || replacedFile == "" {
 		return "", err

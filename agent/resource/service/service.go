@@ -157,6 +157,10 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 	}
 	diffs := append([]string{text}, s.compare(u, up)...)
 	if s.want.Running && up {
+		// This cannot wait for Apply. In a hold, the operator may undo an edit before anything is applied.
+		if err := s.pool.NoteEdits(ctx, s.want.Name, slices.Concat(s.watched, s.want.ReloadOn)); err != nil {
+			return converge.Diff{}, err
+		}
 		restartReason, err := s.outdated(ctx, u)
 		if err != nil {
 			return converge.Diff{}, err
@@ -201,11 +205,23 @@ func (s *service) outdated(ctx context.Context, u host.Unit) (string, error) {
 	if len(changed) > 0 {
 		return "changed since the unit started: " + strings.Join(changed, ", "), nil
 	}
+	if why, err := s.runsWithEdit(ctx); err != nil || why != "" {
+		return why, err
+	}
 	gone, err := s.code.Replaced(ctx, u)
 	if err != nil || gone == "" {
 		return "", err
 	}
 	return "replaced since the unit started: " + gone, nil
+}
+
+// runsWithEdit gives the reason for a restart if the unit has loaded an edit that is no longer in its files, and otherwise "".
+func (s *service) runsWithEdit(ctx context.Context) (string, error) {
+	file, err := starts.RunningEdit(ctx, s.host, s.want.Name)
+	if err != nil || file == "" {
+		return "", err
+	}
+	return "it has loaded an edited " + file, nil
 }
 
 // changed returns the files whose content, by hash, is not what the unit was started with.

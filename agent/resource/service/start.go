@@ -68,7 +68,8 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 		loading = nil // The reload stays due, and keeps failing.
 	}
 	// Record it even if a part has failed, so that retries do not restart the parts that work.
-	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), s.code.Started(), s.recordFilesLoaded())
+	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), starts.ClearEdits(s.host, s.want.Name),
+		s.code.Started(), s.recordFilesLoaded())
 }
 
 // daemonReloadIfNeeded runs daemon-reload if needed, so that systemd sees the unit as it would at boot. A wrapper such as postgresql.service only

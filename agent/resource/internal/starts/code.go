@@ -2,7 +2,6 @@ package starts
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -88,7 +87,7 @@ func (c *Code) upgradedAfter(ctx context.Context, u host.Unit, after time.Time) 
 		if err != nil {
 			return "", err
 		}
-		units = append(units, slices.DeleteFunc(slices.Clone(d.Parts), func(part string) bool { return !slices.Contains(d.Wants, part) })...)
+		units = append(units, wantedParts(d)...)
 	}
 	for _, unit := range units {
 		if found, err := findUpgrade(ctx, c.host, unit, after); err != nil || found.needed != "" {

@@ -17,8 +17,8 @@ import (
 // Pool determines which of a pool's services a change would interrupt, so that the agent can get the servers' permission first.
 //
 // Each service lists files in restartOn and reloadOn, and a [Record] has the hashes that it was last started with. For example, new
-// content for zoo.cfg interrupts zookeeper.service if that is running and restarts on the file. Undoing a manual edit does not, because
-// the service was started with the restored content.
+// content for zoo.cfg interrupts zookeeper.service if that is running and restarts on the file. Undoing a manual edit does not. If the
+// service has loaded the edit, its restart is a separate change: see [Pool.NoteEdits].
 type Pool struct {
 	host     *host.Host
 	services []*agentv1.Service
@@ -145,7 +145,7 @@ func (p *Pool) StartedWith(ctx context.Context, file string) ([]string, error) {
 
 // Begin records that a file is about to get content with hash sum. Call it even if nothing is interrupted, because a stopped unit may
 // start between two files of one change.
-func (p *Pool) Begin(file, sum string) error {
+func (p *Pool) Begin(ctx context.Context, file, sum string) error {
 	now, err := Hash(p.host, []string{file})
 	if err != nil || now[file] == sum {
 		return err
@@ -153,7 +153,13 @@ func (p *Pool) Begin(file, sum string) error {
 	if err := p.BeginReloads(file); err != nil {
 		return err
 	}
-	return New(p.host).recordPendingWrite(p.watching(file), file, sum)
+	units := p.watching(file)
+	for _, unit := range units {
+		if err := p.NoteEdits(ctx, unit, []string{file}); err != nil {
+			return err
+		}
+	}
+	return New(p.host).recordPendingWrite(units, file, sum)
 }
 
 // Using names the units that run code from a file, or from below a directory, or that list it in restartOn.

@@ -78,7 +78,7 @@ func TestWhatAFileRestarts(t *testing.T) {
 func TestPartlyWrittenChangeIsCompleted(t *testing.T) {
 	h, u, p := newRunningUnit(t)
 	u.Set(unit, down)
-	if err := p.Begin(conf, starts.Sum([]byte("new"))); err != nil {
+	if err := p.Begin(t.Context(), conf, starts.Sum([]byte("new"))); err != nil {
 		t.Fatal(err)
 	}
 	u.Set(unit, up)

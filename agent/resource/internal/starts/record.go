@@ -108,7 +108,7 @@ func (r *Record) Forget(unit string) error {
 		return nil
 	}
 	delete(r.units, unit)
-	return errors.Join(conffile.SaveJSON(r.host, startsPath, r.units), PutLoaded(r.host, unit, nil))
+	return errors.Join(conffile.SaveJSON(r.host, startsPath, r.units), PutLoaded(r.host, unit, nil), conffile.Remove(r.host, editsPath(unit)))
 }
 
 // Put records the hashes that a unit was started with, which completes any pending change.

@@ -1,0 +1,151 @@
+package starts
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/linux"
+)
+
+// edits records that a unit has loaded other files than the agent gave it. That happens if a file is edited, and an operator, a crash
+// or a reboot then starts or reloads the unit. Once the file is repaired, nothing else shows that the unit still runs with the edit.
+type edits struct {
+	// Started is when the agent last finished starting the unit. Earlier changes are ignored. Otherwise a program that rewrites its
+	// own files when it stops would be restarted without end.
+	Started time.Time `json:"started,omitzero"`
+	// Files names an edited file for each run that has loaded one. The key is systemd's invocation ID.
+	Files map[string]string `json:"files,omitempty"`
+}
+
+func editsPath(unit string) string { return conffile.StateDir + "/edits/" + unit }
+
+func editsOf(h *host.Host, unit string) (e edits, err error) {
+	err = conffile.LoadJSON(h, editsPath(unit), maxStarts, &e)
+	return e, err
+}
+
+// ClearEdits records that the agent has just started a unit with the files that are in place.
+func ClearEdits(h *host.Host, unit string) error {
+	return conffile.SaveJSON(h, editsPath(unit), edits{Started: time.Now()})
+}
+
+// RunningEdit returns an edited file that a running unit has loaded and that only a restart takes back, or "".
+func RunningEdit(ctx context.Context, h *host.Host, unit string) (string, error) {
+	e, err := editsOf(h, unit)
+	if err != nil || len(e.Files) == 0 {
+		return "", err
+	}
+	daemons, err := daemonsOf(ctx, h, unit)
+	for _, d := range daemons {
+		if file := e.Files[d.Invocation]; file != "" && d.Runs() {
+			return file, nil
+		}
+	}
+	return "", err
+}
+
+// NoteEdits finds out whether a unit has loaded an edited version of one of the files. If so, the unit is restarted or reloaded once the
+// edit is gone. Call it while the edit may still be in place.
+func (p *Pool) NoteEdits(ctx context.Context, unit string, files []string) error {
+	e, editsErr := editsOf(p.host, unit)
+	started, startsErr := read(p.host, startsPath)
+	loaded, loadedErr := Loaded(p.host, unit)
+	if err := errors.Join(editsErr, startsErr, loadedErr); err != nil {
+		return err
+	}
+	for _, file := range files {
+		recorded, restarts := started[unit][file]
+		if !restarts {
+			recorded = loaded[file]
+		}
+		changed := changeTime(p.host, file)
+		if recorded == "" || recorded == rewritten || !changed.After(e.Started) {
+			continue
+		}
+		runs, err := runsThatLoaded(ctx, p.host, unit, file, recorded, changed)
+		switch {
+		case err != nil, len(runs) == 0:
+		case restarts:
+			err = e.add(p.host, unit, file, runs)
+		default:
+			err = p.BeginReloads(file)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// add records that some runs of a unit have loaded an edited file.
+func (e *edits) add(h *host.Host, unit, file string, runs []string) error {
+	// A crash loop would otherwise add runs without end.
+	if len(e.Files) == 0 || len(e.Files) > maxUnits {
+		e.Files = make(map[string]string)
+	}
+	for _, run := range runs {
+		e.Files[run] = file
+	}
+	return conffile.SaveJSON(h, editsPath(unit), e)
+}
+
+// runsThatLoaded returns the unit's current runs that were started or reloaded after a file changed. It returns none if the file still
+// has the recorded hash.
+func runsThatLoaded(ctx context.Context, h *host.Host, unit, file, recorded string, changed time.Time) (runs []string, err error) {
+	now, err := Hash(h, []string{file})
+	if err != nil || now[file] == recorded {
+		return nil, err
+	}
+	daemons, err := daemonsOf(ctx, h, unit)
+	for _, d := range daemons {
+		if d.Invocation != "" && d.Configured.After(changed) {
+			runs = append(runs, d.Invocation)
+		}
+	}
+	return runs, err
+}
+
+// daemonsOf returns the unit, or its parts if it only wraps other units, as postgresql.service does.
+func daemonsOf(ctx context.Context, h *host.Host, unit string) ([]host.Detail, error) {
+	d, err := h.Units.Inspect(ctx, unit)
+	if err != nil {
+		return nil, err
+	}
+	names := wantedParts(d)
+	if hasDaemon := path.Ext(unit) == ".service" && !d.Oneshot; hasDaemon || len(names) == 0 {
+		return []host.Detail{d}, nil
+	}
+	parts := make([]host.Detail, len(names))
+	for i, name := range names {
+		if parts[i], err = h.Units.Inspect(ctx, name); err != nil {
+			return nil, err
+		}
+	}
+	return parts, nil
+}
+
+// wantedParts returns the units that start and stop with a unit.
+func wantedParts(d host.Detail) []string {
+	return slices.DeleteFunc(slices.Clone(d.Parts), func(part string) bool { return !slices.Contains(d.Wants, part) })
+}
+
+// changeTime returns when a file or the target of a link last changed, or zero if that is not known. For a missing file, it is the time
+// of its directory.
+func changeTime(h *host.Host, file string) (last time.Time) {
+	for _, name := range []string{file, h.Resolve(file)} {
+		st, err := conffile.Stat(h, name)
+		if errors.Is(err, fs.ErrNotExist) {
+			st, err = conffile.Stat(h, path.Dir(name))
+		}
+		if err == nil && linux.Ctime(&st).After(last) {
+			last = linux.Ctime(&st)
+		}
+	}
+	return last
+}
