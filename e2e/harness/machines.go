@@ -98,14 +98,17 @@ func (c *Cluster) WaitReady(pool string, n int) {
 // WaitProven waits up to a minute until `provisionr verify` succeeds for a pool. It also checks that the command's JSON output parses.
 func (c *Cluster) WaitProven(pool string) {
 	c.T.Helper()
-	c.Eventually("every proof of "+pool+" passes", time.Minute, func() error {
+	var report string
+	c.Eventually("every proof of "+pool+" passes", time.Minute, func() (err error) {
 		if table, err := c.TryCLI("verify", pool); err != nil {
 			return fmt.Errorf("%w\n%s", err, table)
 		}
-		return nil
+		// This runs the proofs again, and one may time out on a slow machine.
+		report, err = c.TryCLI("verify", pool, "-o", "json")
+		return err
 	})
 	var matrix any
-	if err := json.Unmarshal([]byte(c.CLI("verify", pool, "-o", "json")), &matrix); err != nil {
+	if err := json.Unmarshal([]byte(report), &matrix); err != nil {
 		c.T.Errorf("verify -o json is not JSON: %v", err)
 	}
 }
