@@ -275,7 +275,7 @@ func (s Sheet) Objection(m *provisionrv1.Machine) *provisionrv1.Failure {
 	why := Unapplied(status.GetAgent(), status.GetHold())
 	// A rollout passes over a held machine, so its agent may not know of the change.
 	if proven := status.GetProvenGeneration(); status.GetHold() != nil && proven != 0 && proven < s.Pool.GetMetadata().GetGeneration() {
-		why = waitsForHold
+		why = cmp.Or(why, waitsForHold)
 	}
 	if why != "" {
 		return &provisionrv1.Failure{Cause: "it is not up to date, because " + why, Command: "provisionr rollout status " + m.GetSpec().GetPool()}

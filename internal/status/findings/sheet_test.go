@@ -132,3 +132,13 @@ func TestGapOfAMachineThatWasNotGivenTheCheck(t *testing.T) {
 		}
 	}
 }
+
+func TestObjectionNamesWhatWaitsForAHold(t *testing.T) {
+	a := healthyPool()
+	m := a.Machines[0]
+	m.Status.Hold, m.Status.Agent = &provisionrv1.Hold{}, &provisionrv1.AgentStatus{Interrupts: []string{"restart web.service"}}
+	want := "it is not up to date, because a change waits until its hold ends: restart web.service"
+	if got := NewSheet(a.Pool, a.ListProofsResponse).Objection(m).GetCause(); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

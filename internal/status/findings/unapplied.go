@@ -16,6 +16,8 @@ func Unapplied(agent *provisionrv1.AgentStatus, hold *provisionrv1.Hold) string 
 	switch {
 	case agent == nil, agent.GetConverged():
 		return ""
+	case hold != nil && len(agent.GetInterrupts()) > 0:
+		return waitsForHold + ": " + text.Few(agent.GetInterrupts())
 	case hold != nil:
 		return waitsForHold
 	case agent.GetFailed(), agent.GetFailure() != nil: // During a retry, Failed is false but Failure stays set.
