@@ -229,7 +229,7 @@ func TestAdoptServerInUse(t *testing.T) {
 	expectUnchanged("leaving through the server")
 	d.WaitForOutput("machine adopt db-1", "get", "machines")
 	// At a terminal, `machine adopt` prints a command that installs the agent in audit mode.
-	d.RunScript(t, "script -qec 'exec provisionr machine adopt db-1 --address "+machine.Address+"' /dev/null | grep -q 'sh -s audit'")
+	d.RunScript(t, "script -qec 'exec provisionr machine adopt db-1 --address "+machine.Address+"' /dev/null | grep -c 'sh -s audit'")
 }
 
 // TestAdoptByScript has a user adopt a machine with sudo. She has only a password, so the adoption must not lock her out unless she
