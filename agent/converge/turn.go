@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
 )
@@ -112,8 +113,8 @@ func (s *pass) waitIfMissing(i int, o *Outcome) {
 // interrupt may have stopped, in which case they need not wait any longer.
 func (s *pass) pickWaitingPredecessors() {
 	// Predecessors have lower indices, so going backwards also picks the predecessors of those just picked.
-	for i := len(s.picked) - 1; i >= 0; i-- {
-		if !s.picked[i] {
+	for i, picked := range slices.Backward(s.picked) {
+		if !picked {
 			continue
 		}
 		for _, j := range s.graph.before[i] {

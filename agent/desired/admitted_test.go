@@ -151,7 +151,7 @@ func invalidChanges() []invalidChange {
 		{"rule's name", func(p *parts) { p.pool.Firewall.Rules[0].Name = "a\" accept" }, "name"},
 		{"rule's machine", func(p *parts) { p.pool.Firewall.Rules[1].Machines = []string{"a b"} }, "machine"},
 		{"egress", func(p *parts) { p.pool.Firewall.Egress[0].Cidrs = []string{"x"} }, "source"},
-		{"unit content", func(p *parts) { p.pool.Services[1].Content = proto.String("a\x00b") }, "content of service"},
+		{"unit content", func(p *parts) { p.pool.Services[1].Content = new("a\x00b") }, "content of service"},
 		{"restart path", func(p *parts) { p.pool.Services[1].RestartOn = []string{"etc/x"} }, "depends on"},
 		{"sysctl out of its tree", func(p *parts) { p.pool.Sysctl["net/../../../etc/passwd"] = "x" }, "kernel parameter"},
 		{"sysctl value", func(p *parts) { p.pool.Sysctl["vm.swappiness"] = "1\nkernel.panic=1" }, "kernel parameter"},

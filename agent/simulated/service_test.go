@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
@@ -27,7 +25,7 @@ func TestWhatInterruptsAService(t *testing.T) {
 		{"enabling it", func() { app.Enabled = true }, ""},
 		{"another file", func() { _ = write(h, "/other.conf", "1", 0o644) }, ""},
 		{"its file", func() { _ = write(h, "/app.conf", "1", 0o644) }, "restart app.service"},
-		{"its unit", func() { app.Override = proto.String("[Service]") }, "restart app.service"},
+		{"its unit", func() { app.Override = new("[Service]") }, "restart app.service"},
 		{"stopping it", func() { app.Running = false }, "stop app.service"},
 		{"starting it", func() { app.Running = true }, ""},
 		{"removing it", func() { pool.Services = nil }, "stop app.service"},

@@ -76,7 +76,7 @@ func parseFlags() (s settings, err error) {
 	sizes := flag.String("sizes", "", "numbers of machines")
 	selected := flag.String("scenarios", "", "scenarios to run (default: all but stall, return and day)")
 	flag.Parse()
-	for _, word := range strings.Fields(*sizes) {
+	for word := range strings.FieldsSeq(*sizes) {
 		size, err := strconv.Atoi(word)
 		if err != nil || s.pools < 1 || size < s.pools || size > maxMachines || size%s.pools != 0 {
 			return s, fmt.Errorf("cannot divide %q machines among %d pools: give a multiple, at most %d", word, s.pools, maxMachines)

@@ -101,7 +101,7 @@ func TestBakesOnEC2(t *testing.T) {
 			w.Apply(&provisionrv1.Object{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{
 				Metadata: &provisionrv1.Metadata{Name: pool}, Spec: &provisionrv1.PoolSpec{
 					Size: n, Provider: "cloud", Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
-					Bake: proto.Bool(true), Packages: []*provisionrv1.Package{{Name: "nginx"}},
+					Bake: new(true), Packages: []*provisionrv1.Package{{Name: "nginx"}},
 				},
 			}}})
 		}

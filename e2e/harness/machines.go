@@ -224,7 +224,7 @@ func FindInitPID(machineID string) (pid int) {
 					return nil
 				}
 				data, _ := os.ReadFile(path)
-				for _, id := range strings.Fields(string(data)) {
+				for id := range strings.FieldsSeq(string(data)) {
 					status, _ := os.ReadFile("/proc/" + id + "/status")
 					if _, ids, ok := strings.Cut(string(status), "\nNSpid:"); ok {
 						ids, _, _ = strings.Cut(ids, "\n")

@@ -69,7 +69,7 @@ func TestSetups(t *testing.T) {
 func setupScript(t *testing.T, dir string) string {
 	steps := []string{". ./start", ". ./change"}
 	for _, verb := range []struct{ name, flags string }{{"replace", "--yes"}, {"reboot", ""}} {
-		for _, slot := range strings.Fields(string(harness.ReadFile(t, filepath.Join(dir, verb.name)))) {
+		for slot := range strings.FieldsSeq(string(harness.ReadFile(t, filepath.Join(dir, verb.name)))) {
 			steps = append(steps, fmt.Sprintf("disturb %s %s %s", verb.name, slot, verb.flags))
 		}
 	}

@@ -218,7 +218,7 @@ func (w *walk) checkJournal(s *walkSlot, d walkDisk, journal string) {
 		w.T.Errorf("%s: the journal in %s was %q, and is %q", s.name, d.path, v.journal, journal)
 	}
 	var events []string
-	for _, word := range strings.Fields(added) {
+	for word := range strings.FieldsSeq(added) {
 		if word == "stop" || word[0] == 'v' {
 			events = append(events, word)
 		}

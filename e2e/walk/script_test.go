@@ -115,7 +115,7 @@ func shrink(script []string, fails func([]string) bool) []string {
 			continue
 		}
 		all := strings.Split(words[2], "; ")
-		for k := len(all) - 1; k >= 0; k-- {
+		for k := range slices.Backward(all) {
 			if fewer := slices.Concat(all[:k], all[k+1:]); try(i, i+1, strings.TrimSpace("apply "+words[1]+" "+strings.Join(fewer, "; "))) {
 				all = fewer
 			}

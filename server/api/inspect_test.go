@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -57,7 +56,7 @@ func TestViewersReadUsageWithinBounds(t *testing.T) {
 	c.commit(pool("web", 1))
 	c.addRunningMachine("web", 1)
 	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
-		m := &agentv1.Measurement{MemoryBytes: 8, CpuBusy: proto.Float64(math.NaN())}
+		m := &agentv1.Measurement{MemoryBytes: 8, CpuBusy: new(math.NaN())}
 		if ask.GetMeasure().GetActivity() {
 			m.Services = slices.Repeat([]*agentv1.UnitActivity{{Unit: "nginx.service"}}, 1000)
 		}

@@ -19,7 +19,7 @@ func TestPlanLeadsWithLosses(t *testing.T) {
 	web := pool("web", 2)
 	web.GetPool().Spec.Aliases = []string{"shop", "old"}
 	web.GetPool().Spec.Users = []*provisionrv1.UserAccount{{Name: "ops", Admin: true, SshKeys: []string{firstKey, secondKey}}, {Name: "gone"}}
-	web.GetPool().Spec.Files, web.GetPool().Spec.Timezone = []*provisionrv1.File{{Path: "/etc/motd", Content: proto.String("x")}}, "Europe/Berlin"
+	web.GetPool().Spec.Files, web.GetPool().Spec.Timezone = []*provisionrv1.File{{Path: "/etc/motd", Content: new("x")}}, "Europe/Berlin"
 	web.GetPool().Spec.Firewall = &provisionrv1.Firewall{SshFrom: []string{"10.0.0.0/8"}}
 	spec.Default(web)
 	c.commit(web)

@@ -105,7 +105,7 @@ func TestSecretsOverREST(t *testing.T) {
 	if status, data := c.request(web, http.MethodPut, "/v1/secrets/db", body); status != http.StatusOK {
 		t.Errorf("set: got %d %s, want 200", status, data)
 	}
-	c.commit(withFiles(pool("web", 0), &provisionrv1.File{Path: "/a", Template: proto.String(`{{ secret "db" }}`)}))
+	c.commit(withFiles(pool("web", 0), &provisionrv1.File{Path: "/a", Template: new(`{{ secret "db" }}`)}))
 	if status, data := c.request(web, http.MethodDelete, "/v1/secrets/db", ""); status != http.StatusConflict || !strings.Contains(string(data), "pool web") {
 		t.Errorf("deleting a secret in use: got %d %s, want 409 that names the pool", status, data)
 	}

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -82,7 +81,7 @@ func TestVpnsPeersAndSecretsSurviveSaveAndRestore(t *testing.T) {
 // A pool uses the secrets that its files or templates name. Literal content is not rendered, so the secret "no" is not used.
 func TestSecretsOfAPool(t *testing.T) {
 	p := &provisionrv1.Pool{Metadata: metadataFor("p"), Spec: &provisionrv1.PoolSpec{Files: []*provisionrv1.File{
-		{Path: "/a", Secret: "z"}, {Path: "/b", Template: proto.String(`{{ if .X }}{{ secret "a" }}{{ end }}{{ secret "z" }}`)}, {Path: "/c", Content: proto.String(`{{ secret "no" }}`)},
+		{Path: "/a", Secret: "z"}, {Path: "/b", Template: new(`{{ if .X }}{{ secret "a" }}{{ end }}{{ secret "z" }}`)}, {Path: "/c", Content: new(`{{ secret "no" }}`)},
 	}}}
 	if got := SecretsOf(p); !slices.Equal(got, []string{"a", "z"}) {
 		t.Errorf("secrets %v, want [a z]", got)

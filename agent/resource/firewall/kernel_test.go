@@ -105,8 +105,7 @@ func (nft) Run(ctx context.Context, c host.Command) (host.Result, error) {
 	var stderr bytes.Buffer
 	cmd.Stdin, cmd.Stderr = c.Stdin, &stderr
 	err := cmd.Run()
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return host.Result{Exit: exit.ExitCode(), Stderr: stderr.Bytes()}, nil
 	}
 	return host.Result{Stderr: stderr.Bytes()}, err

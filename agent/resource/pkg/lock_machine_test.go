@@ -49,7 +49,7 @@ func debPath(file string) string { return "/archive/pool/main/" + file + "_all.d
 // "?" marks a package as optional: it gets the locked version only where it is installed.
 func (m *lockedMachine) pool(listed, files string) *desired.State {
 	lock, index := &agentv1.PackageLock{Id: listed + ": " + files}, []byte{}
-	for _, file := range strings.Fields(files) {
+	for file := range strings.FieldsSeq(files) {
 		file, optional := strings.CutSuffix(file, "?")
 		name, version, _ := strings.Cut(file, "_")
 		content := read(m.T, &m.host, debPath(file))
@@ -61,7 +61,7 @@ func (m *lockedMachine) pool(listed, files string) *desired.State {
 	}
 	lock.IndexSha256 = m.store.Add(index)
 	pool := &agentv1.PoolComponent{PackageLock: lock}
-	for _, name := range strings.Fields(listed) {
+	for name := range strings.FieldsSeq(listed) {
 		pool.Packages = append(pool.Packages, &agentv1.Package{Name: name})
 	}
 	pool.Packages = append(pool.Packages, &agentv1.Package{Name: chrony, Absent: true})

@@ -25,9 +25,9 @@ func interrupts(t *testing.T, r converge.Resource) string {
 // Interrupts must report a stop or restart only for a unit that is running. The unit is first started with "one" in its restartOn file.
 // Each case then gives the new manifest entry, the unit's state and the file's content.
 func TestWhatAServiceInterrupts(t *testing.T) {
-	running := &agentv1.Service{Name: unit, Running: true, Enabled: true, RestartOn: []string{"/etc/f"}, Override: proto.String("[Service]\n")}
+	running := &agentv1.Service{Name: unit, Running: true, Enabled: true, RestartOn: []string{"/etc/f"}, Override: new("[Service]\n")}
 	changed := proto.CloneOf(running)
-	changed.Override = proto.String("[Service]\nNice=5\n")
+	changed.Override = new("[Service]\nNice=5\n")
 	disabled := proto.CloneOf(running)
 	disabled.Enabled = false
 	noOverride := proto.CloneOf(running)
@@ -95,12 +95,12 @@ func TestANewServiceWaitsForARestart(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	u.Set("new.service", host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
 	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled"})
-	old := &agentv1.Service{Name: unit, Running: true, Enabled: true, Override: proto.String("[Service]\n")}
+	old := &agentv1.Service{Name: unit, Running: true, Enabled: true, Override: new("[Service]\n")}
 	if err := resource(&h, old).Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	old = proto.CloneOf(old)
-	old.Override = proto.String("[Service]\nEnvironment=PORT=81\n")
+	old.Override = new("[Service]\nEnvironment=PORT=81\n")
 	list := service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "new.service", Running: true, Enabled: true}, old}}}, &h)
 	if what := interrupts(t, list[1]); what == "" || what != interrupts(t, list[2]) {
 		t.Errorf("the new one waits for %q, the other for %q", what, interrupts(t, list[2]))

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
@@ -15,7 +13,7 @@ import (
 
 // unitWith returns a service whose [Unit] section has the given lines.
 func unitWith(name, lines string) *agentv1.Service {
-	return &agentv1.Service{Name: name, Content: proto.String("[Unit]\n" + lines + "\n")}
+	return &agentv1.Service{Name: name, Content: new("[Unit]\n" + lines + "\n")}
 }
 
 func TestUnitsStartInTheirDeclaredOrder(t *testing.T) {

@@ -36,7 +36,7 @@ func apply(t *testing.T, h *host.Host, u *hosttest.Units, services ...*agentv1.S
 
 func TestATemplateHasItsInstancesStarted(t *testing.T) {
 	h, _, u := hosttest.New(t)
-	template := &agentv1.Service{Name: "worker@.service", Running: true, Enabled: true, Content: proto.String("[Service]\nExecStart=/bin/sleep %i\n")}
+	template := &agentv1.Service{Name: "worker@.service", Running: true, Enabled: true, Content: new("[Service]\nExecStart=/bin/sleep %i\n")}
 	one := &agentv1.Service{Name: "worker@1.service", Running: true, Enabled: true}
 	u.Set(template.Name, host.Unit{Load: "loaded", Active: "inactive", File: "disabled"})
 	u.Set(one.Name, host.Unit{Load: "loaded", Active: "inactive", File: "disabled"})
@@ -44,7 +44,7 @@ func TestATemplateHasItsInstancesStarted(t *testing.T) {
 		t.Errorf("new: %s, want the instance enabled and started", got)
 	}
 	template = proto.CloneOf(template)
-	template.Content = proto.String("[Service]\nExecStart=/bin/sleep 1%i\n")
+	template.Content = new("[Service]\nExecStart=/bin/sleep 1%i\n")
 	list := service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{template, one}}}, &h)
 	if what := interrupts(t, list[1]); !strings.HasPrefix(what, "restart worker@1.service: ") {
 		t.Errorf("the template says that it interrupts %q, want a restart of its instance", what)
@@ -77,8 +77,8 @@ func TestAUnitMayNeedOneThatIsListedLater(t *testing.T) {
 	h.Units = unitsRequiring{u, "second.service", &h}
 	u.Set("first.service", host.Unit{Load: "loaded", Active: "inactive", File: "static"})
 	got := apply(t, &h, u,
-		&agentv1.Service{Name: "first.service", Running: true, Enabled: true, Content: proto.String("[Unit]\nRequires=second.service\n")},
-		&agentv1.Service{Name: "second.service", Content: proto.String("[Service]\n")})
+		&agentv1.Service{Name: "first.service", Running: true, Enabled: true, Content: new("[Unit]\nRequires=second.service\n")},
+		&agentv1.Service{Name: "second.service", Content: new("[Service]\n")})
 	if got != "daemon-reload, daemon-reload, start first.service" {
 		t.Errorf("units: %s, want two daemon-reloads and the start of first.service", got)
 	}

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
@@ -58,12 +56,12 @@ func TestUnitFiles(t *testing.T) {
 		name, log, content, override string
 		want                         *agentv1.Service
 	}{
-		{"new", "daemon-reload, start " + unit, "[Unit]\n", "none", &agentv1.Service{Content: proto.String("[Unit]\n")}},
-		{"again", "", "[Unit]\n", "none", &agentv1.Service{Content: proto.String("[Unit]\n")}},
-		{"changed", "daemon-reload, restart " + unit, "[Unit]\n#2\n", "none", &agentv1.Service{Content: proto.String("[Unit]\n#2\n")}},
-		{"drop-in", "daemon-reload, restart " + unit, "[Unit]\n#2\n", "[Service]\n", &agentv1.Service{Content: proto.String("[Unit]\n#2\n"), Override: proto.String("[Service]\n")}},
+		{"new", "daemon-reload, start " + unit, "[Unit]\n", "none", &agentv1.Service{Content: new("[Unit]\n")}},
+		{"again", "", "[Unit]\n", "none", &agentv1.Service{Content: new("[Unit]\n")}},
+		{"changed", "daemon-reload, restart " + unit, "[Unit]\n#2\n", "none", &agentv1.Service{Content: new("[Unit]\n#2\n")}},
+		{"drop-in", "daemon-reload, restart " + unit, "[Unit]\n#2\n", "[Service]\n", &agentv1.Service{Content: new("[Unit]\n#2\n"), Override: new("[Service]\n")}},
 		{"another target", "daemon-reload, disable " + unit + ", enable " + unit + ", restart " + unit, "[Unit]\n[Install]\nWantedBy=b.target\n", "none",
-			&agentv1.Service{Content: proto.String("[Unit]\n[Install]\nWantedBy=b.target\n")}},
+			&agentv1.Service{Content: new("[Unit]\n[Install]\nWantedBy=b.target\n")}},
 		{"the system's own", "daemon-reload, restart " + unit, "none", "none", &agentv1.Service{}},
 	} {
 		step.want.Name, step.want.Running, step.want.Enabled = unit, true, true
@@ -143,7 +141,7 @@ func TestRestartsWhenItsProgramWasReplaced(t *testing.T) {
 
 func TestTriggers(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	r, ok := resource(&h, &agentv1.Service{Name: unit, Override: proto.String("")}).(converge.Triggered)
+	r, ok := resource(&h, &agentv1.Service{Name: unit, Override: new("")}).(converge.Triggered)
 	want := []converge.Trigger{{Kind: converge.OnUnit, Name: unit}, {Kind: converge.OnFile, Name: "/" + dropIn}}
 	if !ok || !slices.Equal(r.Triggers(), want) {
 		t.Errorf("triggers = %v, want %v", r.Triggers(), want)

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource/user"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -49,7 +47,7 @@ func TestExistingKeysStayUnlessExclusive(t *testing.T) {
 	if got := m.read(bobKeysPath); got != originalKeys+"ssh-ed25519 NEW\n" {
 		t.Errorf("keys = %q, want the original and NEW", got)
 	}
-	bob.ExclusiveKeys = proto.Bool(true)
+	bob.ExclusiveKeys = new(true)
 	m.mustConverge(m.resources(bob)[0])
 	if got := m.read(bobKeysPath); got != "ssh-ed25519 NEW\n" {
 		t.Errorf("exclusive: keys = %q, want only NEW", got)

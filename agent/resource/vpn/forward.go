@@ -65,7 +65,7 @@ func restoreForwarding(h *host.Host) error {
 	if err != nil {
 		return err
 	}
-	for _, path := range strings.Fields(string(list)) {
+	for path := range strings.FieldsSeq(string(list)) {
 		if path == forward4 || path == forward6 {
 			if err := writeSysctl(h, path, "0\n"); err != nil {
 				return err

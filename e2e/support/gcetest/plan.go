@@ -70,7 +70,7 @@ func (s *Server) planInsert(zone string, wanted *compute.Instance) (*insertPlan,
 		}
 	}
 	if h := wanted.Hostname; h != "" {
-		for _, label := range strings.Split(h, ".") {
+		for label := range strings.SplitSeq(h, ".") {
 			if !regexp.MustCompile(`^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?$`).MatchString(label) || !strings.Contains(h, ".") || len(h) > 253 {
 				return nil, invalid("resource.hostname", "'%s'. Must be a fully qualified domain name", h)
 			}

@@ -22,7 +22,7 @@ func Start(t testing.TB, env ...string) string {
 		"-master.peers=none",
 		"-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock",
 		"-s3", fmt.Sprint("-s3.port=", port), "-s3.port.iceberg=0", "-s3.localSocket=s3.sock")
-	for _, flag := range strings.Fields("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
+	for flag := range strings.FieldsSeq("master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc s3.port.grpc") {
 		cmd.Args = append(cmd.Args, fmt.Sprintf("-%s=%d", flag, porttest.Reserve(t)))
 	}
 	log, err := os.Create(filepath.Join(dir, "log"))

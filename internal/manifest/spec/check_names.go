@@ -20,7 +20,7 @@ const maxFullName = 253
 
 func checkZone(d *document, z *provisionrv1.ZoneSpec) {
 	domain := z.GetDomain()
-	for _, label := range strings.Split(domain, ".") {
+	for label := range strings.SplitSeq(domain, ".") {
 		if len(label) > 63 {
 			d.addProblem("spec.domain", "", "has a label of %d characters, but at most 63 are allowed", len(label))
 		}
@@ -28,8 +28,8 @@ func checkZone(d *document, z *provisionrv1.ZoneSpec) {
 	if strings.HasSuffix(domain, ".arpa") {
 		d.addProblem("spec.domain", "reverse zones are generated from the networks", "must not be a reverse zone")
 	}
-	if strings.HasSuffix(domain, ".local") {
-		d.addProblem("spec.domain", "for example "+strings.TrimSuffix(domain, ".local")+".internal",
+	if stem, ok := strings.CutSuffix(domain, ".local"); ok {
+		d.addProblem("spec.domain", "for example "+stem+".internal",
 			"must not end in .local, which belongs to multicast DNS (RFC 6762)")
 	}
 	checkRecords(d, "spec.records", domain, true, z.GetRecords())

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -130,7 +129,7 @@ func defaultPool(s *provisionrv1.PoolSpec) {
 	for _, v := range s.Services {
 		v.State = cmp.Or(v.State, "running")
 		if v.Enabled == nil {
-			v.Enabled = proto.Bool(v.State == "running")
+			v.Enabled = new(v.State == "running")
 		}
 	}
 	defaultSystem(s)

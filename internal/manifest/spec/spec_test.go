@@ -112,7 +112,7 @@ func TestDefaultIsIdempotentAndValid(t *testing.T) {
 		Metadata: &provisionrv1.Metadata{Name: "web"},
 		Spec: &provisionrv1.PoolSpec{
 			Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
-			Files:    []*provisionrv1.File{{Path: "/etc/a", Content: proto.String("")}, {Path: "/etc/b", Absent: true}},
+			Files:    []*provisionrv1.File{{Path: "/etc/a", Content: new("")}, {Path: "/etc/b", Absent: true}},
 			Users:    []*provisionrv1.UserAccount{{Name: "ops"}},
 			Services: []*provisionrv1.Service{{Name: "nginx"}, {Name: "cron", State: "stopped"}},
 			Firewall: &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "http", Ports: []string{"80"}, From: []string{"any"}}}},

@@ -143,7 +143,7 @@ func parseTarget(s string) target {
 	s, quoted, _ := strings.Cut(s, " command=[")
 	t := target{fields: map[string]string{}}
 	var objects []string
-	for _, part := range strings.Fields(s) {
+	for part := range strings.FieldsSeq(s) {
 		if name, value, ok := strings.Cut(part, "="); ok {
 			t.fields[name] = cmp.Or(t.fields[name], value)
 		} else if kind, name, ok := strings.Cut(part, "/"); ok {

@@ -44,7 +44,7 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		agent.Version, agent.BootId = clip(agent.GetVersion(), 128), clip(agent.GetBootId(), 128)
 		agent.DesiredHash = clip(agent.GetDesiredHash(), 128)
 		if agent.ProvenHash != nil {
-			agent.ProvenHash = proto.String(clip(agent.GetProvenHash(), 128))
+			agent.ProvenHash = new(clip(agent.GetProvenHash(), 128))
 		}
 		agent.Failure = rules.CleanFailure(agent.GetFailure())
 		agent.Reported = cmp.Or(agent.Reported, a.now)

@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -60,7 +59,7 @@ func TestSecretInUse(t *testing.T) {
 	w.mustApply(putSecret(secret("db", 1, 1, "one")))
 	p := pool("a", 1)
 	p.GetPool().Spec.Files = []*provisionrv1.File{
-		{Path: "/a", Template: proto.String(`{{ if false }}{{ secret "db" }}{{ end }}`)}, {Path: "/b", Secret: "not-yet"},
+		{Path: "/a", Template: new(`{{ if false }}{{ secret "db" }}{{ end }}`)}, {Path: "/b", Secret: "not-yet"},
 	}
 	w.mustApply(put(p))
 	w.mustRefuse(errs.Conflict, remove("secrets", "db"))

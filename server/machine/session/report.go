@@ -347,7 +347,7 @@ func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
 		}
 	}
 	if in.ProvenHash != nil {
-		status.ProvenHash = proto.String(hex.EncodeToString(in.GetProvenHash()))
+		status.ProvenHash = new(hex.EncodeToString(in.GetProvenHash()))
 	}
 	return status
 }

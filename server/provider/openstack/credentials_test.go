@@ -2,6 +2,7 @@ package openstack
 
 import (
 	"context"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,9 +25,7 @@ func TestCredentialsFromEnvironment(t *testing.T) {
 	base := map[string]string{"OS_AUTH_URL": "https://keystone/v3"}
 	with := func(pairs ...string) map[string]string {
 		m := map[string]string{}
-		for k, v := range base {
-			m[k] = v
-		}
+		maps.Copy(m, base)
 		for n := 0; n < len(pairs); n += 2 {
 			m[pairs[n]] = pairs[n+1]
 		}

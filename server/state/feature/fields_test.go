@@ -19,12 +19,12 @@ func TestSinceLevel(t *testing.T) {
 	one, many := descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(), descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
 	self, text := descriptorpb.FieldDescriptorProto_TYPE_MESSAGE.Enum(), descriptorpb.FieldDescriptorProto_TYPE_STRING.Enum()
 	file, err := protodesc.NewFile(&descriptorpb.FileDescriptorProto{
-		Name: proto.String("t.proto"), Package: proto.String("t"), Syntax: proto.String("proto3"),
-		MessageType: []*descriptorpb.DescriptorProto{{Name: proto.String("M"), Field: []*descriptorpb.FieldDescriptorProto{
-			{Name: proto.String("old"), Number: proto.Int32(1), Label: one, Type: text},
-			{Name: proto.String("new"), Number: proto.Int32(2), Label: one, Type: text, Options: since},
-			{Name: proto.String("one"), Number: proto.Int32(3), Label: one, Type: self, TypeName: proto.String(".t.M")},
-			{Name: proto.String("many"), Number: proto.Int32(4), Label: many, Type: self, TypeName: proto.String(".t.M")},
+		Name: new("t.proto"), Package: new("t"), Syntax: new("proto3"),
+		MessageType: []*descriptorpb.DescriptorProto{{Name: new("M"), Field: []*descriptorpb.FieldDescriptorProto{
+			{Name: new("old"), Number: proto.Int32(1), Label: one, Type: text},
+			{Name: new("new"), Number: proto.Int32(2), Label: one, Type: text, Options: since},
+			{Name: new("one"), Number: proto.Int32(3), Label: one, Type: self, TypeName: new(".t.M")},
+			{Name: new("many"), Number: proto.Int32(4), Label: many, Type: self, TypeName: new(".t.M")},
 		}}},
 	}, nil)
 	if err != nil {

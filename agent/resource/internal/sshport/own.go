@@ -115,7 +115,7 @@ func withIncludes(h *host.Host, config string, depth int) string {
 	if depth == 0 {
 		return config
 	}
-	for _, pattern := range strings.Fields(strings.Join(parse(config)["include"], " ")) {
+	for pattern := range strings.FieldsSeq(strings.Join(parse(config)["include"], " ")) {
 		if !path.IsAbs(pattern) {
 			pattern = path.Join(path.Dir(ConfigPath), pattern)
 		}

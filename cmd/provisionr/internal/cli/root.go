@@ -107,8 +107,7 @@ func Main(root *cobra.Command, s render.Streams, args []string) int {
 	context.AfterFunc(ctx, stop)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
-	var code session.Exit
-	if errors.As(err, &code) {
+	if code, ok := errors.AsType[session.Exit](err); ok {
 		return int(code)
 	}
 	if err != nil {

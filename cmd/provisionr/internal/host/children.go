@@ -134,8 +134,7 @@ func (f *devFlags) joinToken(ctx context.Context, program string) (string, error
 	cmd := exec.CommandContext(ctx, program, "--context", f.name, "cluster", "join-token")
 	out, err := cmd.Output()
 	if err != nil {
-		var exit *exec.ExitError
-		if errors.As(err, &exit) {
+		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 			err = errors.New(strings.TrimSpace(string(exit.Stderr)))
 		}
 		return "", errs.New(errs.Unavailable, "cannot get a join token: %w", err)

@@ -55,14 +55,12 @@ func (e failuresError) Unwrap() error { return e.error }
 
 // PrintError prints an error and its hint.
 func PrintError(w io.Writer, err error) {
-	var problems spec.Problems
-	if errors.As(err, &problems) {
+	if problems, ok := errors.AsType[spec.Problems](err); ok {
 		fmt.Fprintln(w, problems.Error())
 		fmt.Fprintf(w, "provisionr: cannot use the manifest: %s\n", text.Count(len(problems), "problem"))
 		return
 	}
-	var caused failuresError
-	if errors.As(err, &caused) {
+	if caused, ok := errors.AsType[failuresError](err); ok {
 		WriteFailures(w, caused.failures...)
 	}
 	fmt.Fprintf(w, "provisionr: %s\n", strings.TrimSpace(err.Error()))

@@ -23,8 +23,7 @@ func RunAttached(ctx context.Context, s render.Streams, program string, args []s
 	}
 	defer context.AfterFunc(terminated, func() { _ = cmd.Process.Signal(syscall.SIGTERM) })()
 	err := cmd.Wait()
-	var ended *exec.ExitError
-	if errors.As(err, &ended) {
+	if ended, ok := errors.AsType[*exec.ExitError](err); ok {
 		if ended.ExitCode() < 0 || ctx.Err() != nil {
 			return ExitInterrupted
 		}
