@@ -13,6 +13,7 @@ GOARCH   := $(shell go env GOARCH)
 TAGS     :=
 BUNDLE   := server/console/assets/built/editor.js
 NPM_CI   := npm ci --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
+HAS_NODE := node -e 'process.exitCode = Number(parseInt(process.versions.node) < 26)' 2>/dev/null
 TOOL     := $(CURDIR)/tools/pinned
 
 # Binaries, checks and tests use the same compiler flags, so that they share the build cache. Debugging information is not generated,
@@ -64,7 +65,7 @@ test: ## Run the unit tests, the main job on booted machines and a failover (15 
 	@echo "To run the rest too (clouds, virtual machines, the console, the race detector, lint): make test-all"
 
 .PHONY: test-all
-test-all: ## Run all that CI runs (about an hour; installs some 50 Debian packages)
+test-all: ## Run all that CI runs (about an hour; needs Node.js 26 and Python 3.15, installs some 50 Debian packages)
 	@.ci/run
 
 ##@ Build
@@ -74,7 +75,8 @@ prerequisites: ## Install what building and the demo need (Debian packages)
 	@tools/prerequisites
 
 .PHONY: build
-build: editor ## Build the server and CLI, the agent and its helper, into bin/
+build: ## Build the server and CLI, the agent and its helper, into bin/
+	@if $(HAS_NODE); then $(MAKE) --silent editor; else echo "Node.js 26 is not installed, so the web console gets a plain editor"; fi
 	@$(MAKE) --no-print-directory programs
 
 # The server embeds the console's editor if that has been built.
@@ -99,10 +101,10 @@ agent: ## Build the agent alone
 	@$(GOBUILD) -o $(BIN)/provisionr-agent-$(GOARCH) ./cmd/provisionr-agent
 
 .PHONY: editor
-editor: $(BUNDLE) ## Bundle the console's manifest editor, which the server embeds (needs npm)
+editor: $(BUNDLE) ## Bundle the console's manifest editor, which the server embeds (needs Node.js 26)
 
 $(BUNDLE): $(wildcard $(addprefix server/console/editor/,*.ts *.json bundle.mjs))
-	@command -v npm >/dev/null || { echo "the console's editor needs npm: run 'make prerequisites', or install Node.js 18 or newer" >&2; exit 1; }
+	@$(HAS_NODE) || { echo "the console's editor needs Node.js 26 or newer: install it, with npm" >&2; exit 1; }
 	@echo "building the console's editor"
 	@cd server/console/editor && $(NPM_CI) --omit=dev >/dev/null && node bundle.mjs
 
@@ -111,7 +113,7 @@ cli: ## Build the command line without the server, into bin/
 	@$(GOBUILD) -tags noserver -o $(BIN)/provisionr ./cmd/provisionr
 
 .PHONY: manual
-manual: ## Build the manual into a static site with search, in bin/manual/site, and check its links (needs python3-venv)
+manual: ## Build the manual into a static site with search, in bin/manual/site, and check its links (needs Python 3.15)
 	@tools/manual
 
 PLUGINS ?= $(HOME)/.terraform.d/plugins

@@ -23,7 +23,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The tests need root on Debian 12, whose packages they install.
-      image: golang:1.26-bookworm
+      image: python:3.15-bookworm
       # They boot containers, which takes mounts, namespaces and cgroups. --init reaps the machines' orphaned processes.
       options: --privileged --cgroupns=host --init
       # The machines' overlays cannot live on the overlay that is this container's root.
@@ -35,6 +35,13 @@ jobs:
           persist-credentials: false
       - name: Let root use the runner's checkout
         run: git config --system --add safe.directory "$PWD"
+      - uses: actions/setup-go@d8cbb8045d7f43706b9177cceb36c1f91a6644d5 # v7.1.0
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: 26
       - run: .ci/run
 
   # Vulnerabilities are found in code that has not changed, so this runs by the calendar.
@@ -42,7 +49,7 @@ jobs:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:

@@ -30,7 +30,7 @@ const ec2PrivateName = "ip-172-31-0-2." + ec2Domain
 
 func startEC2(t *testing.T, w *testEnv) *cloud {
 	ebs := filepath.Join(t.TempDir(), "ebs.so")
-	if _, err := runProgram("gcc", "-shared", "-fPIC", "-o", ebs, "testdata/ebs.c"); err != nil {
+	if _, err := runProgram("gcc", "-std=gnu2x", "-shared", "-fPIC", "-o", ebs, "testdata/ebs.c"); err != nil {
 		t.Fatal(err)
 	}
 	w.addAddress(ec2Resolver)

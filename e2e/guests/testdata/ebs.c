@@ -17,9 +17,7 @@ static void pad(char *field, size_t size, const char *text) {
 }
 
 // Debian builds QEMU with _FORTIFY_SOURCE, so this is its snprintf.
-int __snprintf_chk(char *to, size_t size, int flag, size_t room, const char *format, ...) {
-	(void)flag;
-	(void)room;
+int __snprintf_chk(char *to, size_t size, [[maybe_unused]] int flag, [[maybe_unused]] size_t room, const char *format, ...) {
 	va_list arguments;
 	va_start(arguments, format);
 	int length = vsnprintf(to, size, format, arguments);

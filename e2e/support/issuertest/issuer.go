@@ -1,5 +1,4 @@
-// Package issuertest runs npm's oidc-provider, a certified OpenID Connect issuer, for tests. Version 8 is the last that runs on
-// the Node.js of Debian 12.
+// Package issuertest runs npm's oidc-provider, a certified OpenID Connect issuer, for tests.
 //
 // Anybody can sign in without a password. The login "ann" is ann@example.com, "bob+sre" is bob@example.com in the group sre, and
 // "unverified" has an unverified email address. Clients may redirect to /callback or /oidc/callback on any port of 127.0.0.1.
