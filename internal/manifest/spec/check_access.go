@@ -123,14 +123,13 @@ func checkAuthorizedKey(d *document, p, line string, index int, seen map[string]
 		return
 	}
 	key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(line))
-	if err != nil {
-		d.addProblem(p, hint, "is not an ssh public key")
-		return
-	}
 	const another = "make an ed25519 key: ssh-keygen -t ed25519"
 	switch _, certificate := key.(*ssh.Certificate); {
-	case key.Type() == "ssh-dss":
+	case err != nil && slices.Contains(strings.Fields(line), "ssh-dss"):
 		d.addProblem(p, another, "is a DSA key, which sshd refuses")
+		return
+	case err != nil:
+		d.addProblem(p, hint, "is not an ssh public key")
 		return
 	case certificate:
 		d.addProblem(p, "use the .pub file without -cert in its name; certificates issued by the cluster need no entry here",

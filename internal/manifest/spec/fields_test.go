@@ -150,7 +150,7 @@ func TestKeyTypes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	certificate := &ssh.Certificate{Key: keys[0], CertType: ssh.UserCert}
+	certificate := &ssh.Certificate{Key: keys[0], CertType: ssh.UserCert, ValidPrincipals: []string{"ops"}}
 	if err := certificate.SignCert(rand.Reader, signer); err != nil {
 		t.Fatal(err)
 	}
