@@ -146,6 +146,7 @@ func TestRESTAppliesListsAndReportsErrors(t *testing.T) {
 		{"no such pool", http.MethodGet, "/v1/pools/none", "", errs.NotFound},
 		{"no such machine", http.MethodGet, "/v1/machines/none", "", errs.NotFound},
 		{"broken JSON", http.MethodPost, "/v1/apply", "{", errs.Invalid},
+		{"two objects", http.MethodPost, "/v1/pools/web:scale", `{"size":3}{"size":4}`, errs.Invalid},
 		{"unknown field", http.MethodPost, "/v1/pools/web:scale", `{"sise":1}`, errs.Invalid},
 		{"no size", http.MethodPost, "/v1/pools/web:scale", `{}`, errs.Invalid},
 		{"no size and no body", http.MethodPost, "/v1/pools/web:scale", "", errs.Invalid},
