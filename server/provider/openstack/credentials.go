@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 
@@ -30,9 +31,9 @@ func (p *Provider) credentials() (loginOptions, error) {
 	var err error
 	cloud := cmp.Or(p.spec.GetCloud(), p.getenv("OS_CLOUD"))
 	if cloud != "" {
-		where := cmp.Or(p.getenv("OS_CLIENT_CONFIG_FILE"), "./, ~/.config/openstack/ or /etc/openstack/")
-		a.source = "cloud " + cloud + " of clouds.yaml and secure.yaml in " + where
-		a.auth, a.endpoint, a.tls, err = clouds.Parse(clouds.WithCloudName(cloud))
+		files := p.cloudsFiles()
+		a.source = "cloud " + cloud + " of clouds.yaml and secure.yaml in " + strings.Join(files, " or ")
+		a.auth, a.endpoint, a.tls, err = clouds.Parse(clouds.WithCloudName(cloud), clouds.WithLocations(files...))
 		if err != nil {
 			return a, a.unusableError("it cannot be read: " + redactYAMLError(err))
 		}
@@ -52,6 +53,16 @@ func (p *Provider) credentials() (loginOptions, error) {
 	}
 	a.auth.AllowReauth = a.auth.TokenID == ""
 	return a, a.validate()
+}
+
+// cloudsFiles lists where clouds.yaml may be. Given this list, the library reads the secure.yaml beside the first file that exists.
+// Without it, the library would search for secure.yaml separately, and could take the password of another installation.
+func (p *Provider) cloudsFiles() []string {
+	if file := p.getenv("OS_CLIENT_CONFIG_FILE"); file != "" {
+		return []string{file}
+	}
+	config := cmp.Or(p.getenv("XDG_CONFIG_HOME"), filepath.Join(p.getenv("HOME"), ".config"))
+	return []string{"./clouds.yaml", filepath.Join(config, "openstack", "clouds.yaml"), "/etc/openstack/clouds.yaml"}
 }
 
 var yamlLine = regexp.MustCompile(`line [0-9]+`)
