@@ -176,11 +176,6 @@ func keyFromWireFields(t *testing.T, kind string, fields ...[]byte) string {
 	return keyLine(key)
 }
 
-// mpint returns a positive integer with the given number of bits, in SSH's wire format (RFC 4251 section 5).
-func mpint(bits uint) []byte {
-	return append([]byte{0}, new(big.Int).Lsh(big.NewInt(1), bits-1).Bytes()...)
-}
-
 func TestKeysThatAreCertified(t *testing.T) {
 	c := sshCluster(t)
 	ec := func(curve elliptic.Curve) string {
@@ -205,7 +200,7 @@ func TestKeysThatAreCertified(t *testing.T) {
 		"sk ed25519":  {keyFromWireFields(t, ssh.KeyAlgoSKED25519, bytes.Repeat([]byte{7}, 32), []byte("ssh:")), true},
 		"sk ecdsa":    {keyFromWireFields(t, ssh.KeyAlgoSKECDSA256, []byte("nistp256"), point, []byte("ssh:")), true},
 		"rsa 1024":    {lineOf(t, &rsa.PublicKey{N: new(big.Int).Lsh(big.NewInt(3), 1022), E: 65537}), false},
-		"dss":         {keyFromWireFields(t, "ssh-dss", mpint(1024), mpint(160), mpint(1000), mpint(1000)), false},
+		"dss":         {"ssh-dss AAAAB3NzaC1kc3MAAAABFwAAAAELAAAAAQQAAAABEg==", false},
 		"certificate": {cert.Line, false},
 		"noise":       {"hello", false},
 		"two keys":    {userKey(t) + "\n" + userKey(t), false},
