@@ -202,11 +202,11 @@ func TestConsoleReportsProblemsAtTheirLines(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "private")
 	c.must(os.WriteFile(file, []byte("the server's own"), 0o600))
 	for text, want := range map[string]string{
-		"  sise: 3":                                   "Line 6, column 3: spec.sise",
-		"  size: 3\n  zone: [":                        "this is not YAML",
-		"  vpn: {name: none}":                         "spec.vpn.name: there is no Vpn",
-		"  extends: other":                            "Line 6, column 12: spec.extends",
-		"  providers: [locl]":                         `Line 6, column 15: spec.providers[0]: there is no Provider "locl"`,
+		"  sise: 3":            "Line 6, column 3: spec.sise",
+		"  size: 3\n  zone: [": "this is not YAML",
+		"  vpn: {name: none}":  "spec.vpn.name: there is no Vpn",
+		"  extends: other":     "Line 6, column 12: spec.extends",
+		"  providers: [locl]":  `Line 6, column 15: spec.providers[0]: there is no Provider "locl"`,
 		"  files: [{path: /a, source: " + file + "}]": "spec.files[0].source",
 		"#" + strings.Repeat("ä", 1<<19):              "larger than 1 MiB",
 	} {

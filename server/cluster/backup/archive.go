@@ -31,6 +31,7 @@ type Archive struct {
 }
 
 func parseRecipients(keys []string) ([]age.Recipient, error) {
+	//lint:ignore SA1019 Users have X25519 keys, and Debian 12's age makes and reads no others. Post-quantum keys are accepted too.
 	recipients, err := age.ParseRecipients(strings.NewReader(strings.Join(keys, "\n")))
 	if err != nil {
 		// The cause is omitted because it could quote a private key that was passed by mistake.

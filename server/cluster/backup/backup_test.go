@@ -34,6 +34,7 @@ func must[T any](v T, err error) T {
 
 // newHourlyScheduler returns a scheduler that keeps two backups, and the key that decrypts them.
 func newHourlyScheduler(destination string) (s *Scheduler, key string) {
+	//lint:ignore SA1019 This is the kind of key that the manual has users make.
 	id := must(age.GenerateX25519Identity())
 	c := Config{Destination: destination, Recipients: []string{id.Recipient().String()}, Interval: time.Hour, Keep: 2}
 	return must(New(c, slog.New(slog.DiscardHandler))), id.String()

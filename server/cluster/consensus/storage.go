@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
+	bolterrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -159,7 +160,7 @@ func catchDamage(what, path string, open func() error) (err error) {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, bbolt.ErrTimeout):
+	case errors.Is(err, bolterrors.ErrTimeout):
 		return errs.New(errs.Conflict, "cannot %s: another process uses %s", what, path).
 			WithHint("stop the other server, or give this one a data directory of its own")
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, os.ErrPermission):
