@@ -61,8 +61,13 @@ func (p *Provider) cloudsFiles() []string {
 	if file := p.getenv("OS_CLIENT_CONFIG_FILE"); file != "" {
 		return []string{file}
 	}
-	config := cmp.Or(p.getenv("XDG_CONFIG_HOME"), filepath.Join(p.getenv("HOME"), ".config"))
-	return []string{"./clouds.yaml", filepath.Join(config, "openstack", "clouds.yaml"), "/etc/openstack/clouds.yaml"}
+	files := []string{"./clouds.yaml"}
+	if config := p.getenv("XDG_CONFIG_HOME"); config != "" {
+		files = append(files, filepath.Join(config, "openstack", "clouds.yaml"))
+	} else if home := p.getenv("HOME"); home != "" {
+		files = append(files, filepath.Join(home, ".config", "openstack", "clouds.yaml"))
+	}
+	return append(files, "/etc/openstack/clouds.yaml")
 }
 
 var yamlLine = regexp.MustCompile(`line [0-9]+`)

@@ -120,6 +120,20 @@ func TestCredentialsFromFiles(t *testing.T) {
 	}
 }
 
+func TestWhereCloudsFileIsSought(t *testing.T) {
+	for want, variables := range map[string]map[string]string{
+		"./clouds.yaml /etc/openstack/clouds.yaml":                                  nil,
+		"./clouds.yaml /h/.config/openstack/clouds.yaml /etc/openstack/clouds.yaml": {"HOME": "/h"},
+		"./clouds.yaml /x/openstack/clouds.yaml /etc/openstack/clouds.yaml":         {"HOME": "/h", "XDG_CONFIG_HOME": "/x"},
+		"/c.yaml": {"HOME": "/h", "OS_CLIENT_CONFIG_FILE": "/c.yaml"},
+	} {
+		p := Provider{getenv: env(variables)}
+		if got := strings.Join(p.cloudsFiles(), " "); got != want {
+			t.Errorf("with %v: got %s, want %s", variables, got, want)
+		}
+	}
+}
+
 func TestWithGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
