@@ -188,7 +188,7 @@ func parseSSHKey(line string) (ssh.PublicKey, error) {
 	key, _, options, rest, err := ssh.ParseAuthorizedKey([]byte(line))
 	if err != nil || len(options) > 0 || len(strings.TrimSpace(string(rest))) > 0 {
 		return nil, errs.New(errs.Invalid, "cannot certify key: it is not one public key of a supported type, in the form of authorized_keys(5)").
-			WithHint("pass the content of a .pub file, such as ~/.ssh/id_ed25519.pub")
+			WithHint("pass the content of a .pub file, such as ~/.ssh/id_ed25519.pub, which ssh-keygen -t ed25519 makes")
 	}
 	switch key.Type() {
 	case ssh.KeyAlgoRSA:
