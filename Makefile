@@ -13,7 +13,7 @@ GOARCH   := $(shell go env GOARCH)
 TAGS     :=
 BUNDLE   := server/console/assets/built/editor.js
 NPM_CI   := npm ci --prefer-offline --no-audit --no-fund --no-update-notifier --loglevel=error
-HAS_NODE := node -e 'process.exitCode = Number(parseInt(process.versions.node) < 26)' 2>/dev/null
+HAS_NODE := command -v npm >/dev/null && node -e 'process.exitCode = Number(parseInt(process.versions.node) < 26)' 2>/dev/null
 TOOL     := $(CURDIR)/tools/pinned
 
 # Binaries, checks and tests use the same compiler flags, so that they share the build cache. Debugging information is not generated,
@@ -76,7 +76,9 @@ prerequisites: ## Install what building and the demo need (Debian packages)
 
 .PHONY: build
 build: ## Build the server and CLI, the agent and its helper, into bin/
-	@if $(HAS_NODE); then $(MAKE) --silent editor; else echo "Node.js 26 is not installed, so the web console gets a plain editor"; fi
+	@if $(HAS_NODE); then $(MAKE) --silent editor; \
+	elif [ -e $(BUNDLE) ]; then echo "Node.js 26 or npm is not installed, so the web console keeps the editor that was bundled earlier"; \
+	else echo "Node.js 26 or npm is not installed, so the web console gets a plain editor"; fi
 	@$(MAKE) --no-print-directory programs
 
 # The server embeds the console's editor if that has been built.
