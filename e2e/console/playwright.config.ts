@@ -50,6 +50,7 @@ export default defineConfig({
     // The same engine without the browser's windows, which take longer to open than most tests take to run.
     { name: "short", ...specs, grepInvert: /@long/, use: { launchOptions: chromium("chromium-headless-shell") } },
     // A stock Firefox is driven through WebDriver BiDi. Tests that need more than Playwright can do through it are tagged.
+    // Playwright stays at 1.64 until Debian's Firefox knows emulation.setMediaFeaturesOverride, which later releases always send.
     {
       name: "firefox",
       ...specs,
