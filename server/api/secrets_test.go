@@ -90,6 +90,22 @@ func TestSecretsAreSealedAndNeverShown(t *testing.T) {
 	}
 }
 
+func TestRESTDoesNotRepeatRefusedSecret(t *testing.T) {
+	c := newCluster(t)
+	web := c.httpClient(c.cert(pki.User, "admin"))
+	for body, want := range map[string]string{
+		`{"value": "hunter2!"}`:   "line 1, column 11: value is not base64",
+		`"hunter2!"`:              "line 1, column 1: this value is not expected",
+		`{"value": ["hunter2!"]}`: "value is not base64",
+		`{"value": hunter2}`:      "invalid character",
+	} {
+		status, data := c.request(web, http.MethodPut, "/v1/secrets/db", body)
+		if text := string(data); status != http.StatusBadRequest || !strings.Contains(text, want) || strings.Contains(text, "hunter") {
+			t.Errorf("%s: got %d %s, want 400 with %q and without the value", body, status, data, want)
+		}
+	}
+}
+
 func TestSecretsOverREST(t *testing.T) {
 	c := newCluster(t)
 	c.putUser("olga", operator)

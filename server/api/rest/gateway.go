@@ -42,7 +42,7 @@ func NewGateway(c Config) (http.Handler, error) {
 			MarshalOptions: protojson.MarshalOptions{EmitDefaultValues: true},
 		}),
 		runtime.WithErrorHandler(func(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
-			auth.WriteError(w, errs.FromRPC(err))
+			auth.WriteError(w, explainBody(errs.FromRPC(err)))
 		}),
 		runtime.WithRoutingErrorHandler(routingError),
 		runtime.WithForwardResponseOption(setResponseHeaders),

@@ -80,7 +80,7 @@ func decodeYAML(ctx context.Context, body []byte, req manifestRequest) error {
 func decodeJSON(ctx context.Context, pools provisionrv1.PoolServiceClient, body []byte, req manifestRequest) error {
 	var raw struct{ Objects []struct{ Pool any } }
 	if err := cmp.Or(protojson.Unmarshal(body, req), json.Unmarshal(body, &raw)); err != nil {
-		return errs.New(errs.Invalid, "cannot read the request: %w", err)
+		return explainBody(errs.New(errs.Invalid, "cannot read the request: %w", err))
 	}
 	currentPools := sync.OnceValues(func() (map[string]*provisionrv1.Pool, error) {
 		list, err := pools.ListPools(ctx, &provisionrv1.ListPoolsRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})

@@ -2,10 +2,31 @@ package rest
 
 import (
 	"net/http"
+	"regexp"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/access/auth"
 )
+
+// wrongValue matches the errors of protojson that quote a value. Its groups are the line, the column, and the type and name of the field.
+var wrongValue = regexp.MustCompile(`\(line (\d+):(\d+)\): (?:invalid value for (\S+) field (\S+):|invalid value|unexpected token)`)
+
+// explainBody rewrites an error about a value in a request's JSON, so that it does not repeat the value, which may be a secret.
+func explainBody(err error) error {
+	m := wrongValue.FindStringSubmatch(err.Error())
+	if m == nil || !errs.Is(err, errs.Invalid) {
+		return err
+	}
+	problem, hint := "this value is not expected here", "see /openapi.json"
+	switch kind, field := m[3], m[4]; {
+	case kind == "bytes":
+		problem, hint = field+" is not base64", "encode it, for example with base64 -w0"
+	case kind != "":
+		problem = field + " is not a valid " + kind
+	}
+	return errs.New(errs.Invalid, "cannot read the request: line %s, column %s: %s", m[1], m[2], problem).WithHint("%s", hint)
+}
 
 func accepts(r *http.Request, media string) bool {
 	return strings.Contains(strings.Join(r.Header.Values("Accept"), ","), media)
