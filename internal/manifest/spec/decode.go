@@ -119,7 +119,8 @@ func (d *decoder) decodeMessage(node *yaml.Node, m protoreflect.Message, path st
 		case field == nil:
 			d.unknownField(key, m.Descriptor(), path)
 		case OutputOnly(field):
-			d.addProblemAt(positionOf(key), join(path, key.Value), "remove it: the server sets this field", "cannot be set")
+			const hint = "remove it: the server sets this field, and get -o manifest omits it"
+			d.addProblemAt(positionOf(key), join(path, key.Value), hint, "cannot be set")
 		default:
 			if other := conflictingField(m, field); other != "" {
 				d.addProblemAt(positionOf(key), join(path, key.Value), "remove one of them", "cannot be combined with %s", other)

@@ -36,6 +36,7 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 		if writableOnly {
 			n = tree.FoldVariables(n, tree.YAML)
 		}
+		quoteLeadingTabs(n)
 		if err := encoder.Encode(n); err != nil {
 			return nil, err
 		}
@@ -44,6 +45,16 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 		return nil, err
 	}
 	return out.Bytes(), nil
+}
+
+// quoteLeadingTabs quotes each text that begins with a tab. The encoder would write one of several lines as a block that the parser refuses.
+func quoteLeadingTabs(n *yaml.Node) {
+	if strings.HasPrefix(n.Value, "\t") {
+		n.Style = yaml.DoubleQuotedStyle
+	}
+	for _, child := range n.Content {
+		quoteLeadingTabs(child)
+	}
 }
 
 // MarshalJSON writes a message as JSON with the same content as Marshal, indented by two spaces, ending in a newline.

@@ -87,6 +87,22 @@ func TestManifestRoundTrip(t *testing.T) {
 	}
 }
 
+func TestManifestKeepsLeadingTab(t *testing.T) {
+	objects, err := spec.Parse("web.yaml", []byte(minimalPool+`  files: [{path: /etc/a, content: "\tx\ny\n"}]
+  variables: {text: "\t\n", list: ["\tx\ny"]}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text, err := spec.Manifest(objects...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	again, err := spec.Parse("again.yaml", text)
+	if diff := cmp.Diff(objects, again, protocmp.Transform()); diff != "" {
+		t.Errorf("%v\n%s", err, diff)
+	}
+}
+
 func TestMarshalShowsOutput(t *testing.T) {
 	machine := &provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{Name: "m-1", Generation: 7, Created: timestamppb.New(timestamppb.New(timestamppb.Now().AsTime()).AsTime())},

@@ -72,6 +72,10 @@ func TestAsEditorsSaveIt(t *testing.T) {
 		"space from a page":  {strings.Replace(minimalPool, "size: 2", "size:\u00a02", 1), "no-break space"},
 		"fence from a page":  {"```yaml\n" + minimalPool + "```\n", "remove the Markdown fence lines"},
 		"tab":                {strings.Replace(minimalPool, "  size", "\tsize", 1), "indented with a tab"},
+		"tab after a value":  {minimalPool + "  files:\n  - path: /a\n\tcontent: x\n", "web.yaml:9:1: this is not YAML: found a tab"},
+		"terminal colours":   {minimalPool + "  # \x1b[0m\n  files: []\n", "web.yaml:7:1: this is not YAML: control characters are not allowed (remove"},
+		"windows path":       {minimalPool + `  variables: {home: "C:\data"}`, "web.yaml:7:1: this is not YAML: found unknown escape character (remove"},
+		"version of YAML":    {"# A pool\n%YAML 1.2\n---\n" + minimalPool, "web.yaml:2:1: this is not YAML: found incompatible YAML document (remove"},
 		"indent from a page": {strings.Replace(minimalPool, "  size", "\u00a0\u00a0size", 1), "no-break space"},
 	} {
 		_, err := spec.Parse("web.yaml", []byte(tt.text))

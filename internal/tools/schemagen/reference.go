@@ -41,6 +41,7 @@ For completion and validation in your editor, use the [JSON Schema](../schema/pr
 ` + "```" + `
 
 - Durations need a unit, as in ` + "`30s`" + ` or ` + "`1h30m`" + `.
+- An alias may stand for a whole value. Merge keys (` + "`<<`" + `) are refused.
 - Fields that the server sets, such as ` + "`status`" + `, are read-only. ` + "`provisionr get pools -o yaml`" + ` shows them;
   ` + "`-o manifest`" + ` omits them.
 - A manifest replaces the object's whole spec, so an omitted field returns to its default. The exception is ` + "`size`" + `,

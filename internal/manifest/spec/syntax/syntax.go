@@ -52,6 +52,8 @@ func Documents(file string, data []byte, more func(count int) bool) (found []*ya
 var (
 	yamlLine      = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?s:(.*))$`)
 	unknownAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced$`)
+	// For these errors, the parser names no line, or the one on which the enclosing object, list or text begins.
+	misplaced = regexp.MustCompile(`did not find expected|found a tab character|control characters|unknown escape|incompatible YAML`)
 )
 
 // explain converts a YAML parser error, which has no column, into a Fault.
@@ -63,8 +65,7 @@ func explain(data []byte, err error) *Fault {
 			f.Line, _ = strconv.Atoi(m[1])
 		}
 	}
-	// For these errors, the parser names the line on which the enclosing object or list begins.
-	if strings.Contains(f.Message, "did not find expected") && utf8.Valid(data) {
+	if misplaced.MatchString(f.Message) && utf8.Valid(data) {
 		f.Line = firstLineWith(data, err)
 	}
 	line := lineOf(data, f.Line)
@@ -73,6 +74,12 @@ func explain(data []byte, err error) *Fault {
 		f.Hint = "remove the Markdown fence lines (```)"
 	case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
 		f.Hint = "the line is indented with a tab: use spaces"
+	case strings.Contains(f.Message, "control characters"):
+		f.Hint = `remove the invisible character, or write it within double quotes as an escape such as \x1b`
+	case strings.Contains(f.Message, "unknown escape"):
+		f.Hint = "remove the backslash, double it, or use single quotes"
+	case strings.Contains(f.Message, "incompatible YAML"):
+		f.Hint = "remove the %YAML line"
 	case strings.Contains(f.Message, "cannot start any token"):
 		f.Hint = "quote a value that begins with a special character"
 	case strings.Contains(f.Message, "mapping values are not allowed"):
