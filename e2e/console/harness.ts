@@ -73,6 +73,12 @@ export async function signIn(page: Page, secret: string, path = "/") {
 let adminToken: string | undefined;
 
 export const test = base.extend<{ admin: Page; expectedErrors: RegExp[] }>({
+  // In Firefox a click returns before its page has loaded, and Playwright confuses a navigation that begins meanwhile with that one.
+  page: async ({ page }, use) => {
+    const goto = page.goto.bind(page);
+    if (!isChromium(page)) page.goto = (url, options) => page.waitForLoadState().then(() => goto(url, options));
+    await use(page);
+  },
   // Fails a test on any request to another origin, and on any error in the browser's console that the test has not added here.
   expectedErrors: [
     async ({ page, baseURL }, use) => {
