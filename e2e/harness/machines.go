@@ -104,8 +104,10 @@ func (c *Cluster) WaitProven(pool string) {
 			return fmt.Errorf("%w\n%s", err, table)
 		}
 		// This runs the proofs again, and one may time out on a slow machine.
-		report, err = c.TryCLI("verify", pool, "-o", "json")
-		return err
+		if report, err = c.TryCLI("verify", pool, "-o", "json"); err != nil {
+			return fmt.Errorf("%w\n%s", err, report)
+		}
+		return nil
 	})
 	var matrix any
 	if err := json.Unmarshal([]byte(report), &matrix); err != nil {
