@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/netip"
+	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -51,7 +52,8 @@ func must[T any](t *testing.T) func(T, error) T {
 func newLab(t *testing.T) *lab {
 	t.Helper()
 	client := func(cloud string) (*gophercloud.ProviderClient, gophercloud.EndpointOpts) {
-		auth, endpoint, _, err := clouds.Parse(clouds.WithCloudName(cloud))
+		// The library reads the secure.yaml beside clouds.yaml only if it is given the location.
+		auth, endpoint, _, err := clouds.Parse(clouds.WithCloudName(cloud), clouds.WithLocations(os.Getenv("OS_CLIENT_CONFIG_FILE")))
 		if err != nil {
 			t.Fatal(err)
 		}
