@@ -50,8 +50,12 @@ func (s *Server) Client(tb testing.TB) *http.Client {
 	return network.Client()
 }
 
-// Config returns the server's configuration with its defaults.
-func (s *Server) Config() Config { return s.config }
+// Config returns the server's current configuration with its defaults.
+func (s *Server) Config() Config {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.config
+}
 
 // Inject sets a hook that chooses the fault to inject into each call. A nil hook injects none. The hook is never called concurrently,
 // and must not call the server.
