@@ -100,6 +100,7 @@ func withClusterAt(t *testing.T, seed uint64, starts map[string]starter, trouble
 	}
 	names := slices.Sorted(maps.Keys(starts))
 	config := reconciletest.Config{
+		NoAgents:  true, // They read the vendors, so they are started below, once those exist.
 		Instances: func() []reconciletest.Instance { return toWorldInstances(l.instances()) }, Renew: renew, Tick: time.Second, Patience: 4 * time.Hour,
 	}
 	for _, name := range names {
@@ -122,6 +123,7 @@ func withClusterAt(t *testing.T, seed uint64, starts map[string]starter, trouble
 			vendors[name], networks[name], proxies = v, memnet.Serve(p), append(proxies, p)
 		}
 		l.vendors, l.vendor = vendors, vendors[home]
+		go w.RunAgents(ctx)
 		var leading sync.WaitGroup
 		defer func() {
 			cancel()
