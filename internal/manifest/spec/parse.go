@@ -181,7 +181,8 @@ func explainSpaces(s Source, problems Problems) {
 		// The parser may report the line after the faulty one.
 		for _, n := range []int{problems[i].Line, problems[i].Line - 1} {
 			if problems[i].File == s.Name && n > 0 && n <= len(lines) && strings.Contains(lines[n-1], noBreakSpace) {
-				problems[i].Hint = "the line contains a no-break space, probably from a web page or word processor: replace it with a normal space"
+				problems[i].Hint = fmt.Sprintf("line %d contains a no-break space, probably from a web page or word processor: "+
+					"replace it with a normal space", n)
 				break
 			}
 		}

@@ -77,6 +77,12 @@ func TestAsEditorsSaveIt(t *testing.T) {
 		"windows path":       {minimalPool + `  variables: {home: "C:\data"}`, "web.yaml:7:1: this is not YAML: found unknown escape character (remove"},
 		"version of YAML":    {"# A pool\n%YAML 1.2\n---\n" + minimalPool, "web.yaml:2:1: this is not YAML: found incompatible YAML document (remove"},
 		"indent from a page": {strings.Replace(minimalPool, "  size", "\u00a0\u00a0size", 1), "no-break space"},
+		"space a line above": {minimalPool + "  files:\n  - path: /a\n    \u00a0\u00a0owner\n      mode: x\n", "line 9 contains a no-break space"},
+		"windows home":       {minimalPool + `  variables: {home: "C:\Users"}`, "(remove the backslash"},
+		"tab begins a text":  {minimalPool + "  files:\n  - path: /a\n    content: |\n      \tx\n", "write |2 instead of |"},
+		"template unquoted":  {minimalPool + "  files:\n  - path: /a\n    template: {{ .Machine.FQDN }} x\n", "(quote a value"},
+		"bracket left open":  {minimalPool + "  packages: [curl\n  files: []\n", "(close the bracket"},
+		"colon and no space": {minimalPool + "  files:[]\n  users: []\n", "(write a colon and a space"},
 	} {
 		_, err := spec.Parse("web.yaml", []byte(tt.text))
 		switch {

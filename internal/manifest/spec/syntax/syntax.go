@@ -52,6 +52,7 @@ func Documents(file string, data []byte, more func(count int) bool) (found []*ya
 var (
 	yamlLine      = regexp.MustCompile(`^yaml: (?:line (\d+): )?(?s:(.*))$`)
 	unknownAnchor = regexp.MustCompile(`^unknown anchor '(.*)' referenced$`)
+	bareTemplate  = regexp.MustCompile(`^[ -]*(\w+: +)?\{\{`)
 	// For these errors, the parser names no line, or the one on which the enclosing object, list or text begins.
 	misplaced = regexp.MustCompile(`did not find expected|found a tab character|control characters|unknown escape|incompatible YAML`)
 )
@@ -72,18 +73,24 @@ func explain(data []byte, err error) *Fault {
 	switch {
 	case strings.HasPrefix(line, "```"):
 		f.Hint = "remove the Markdown fence lines (```)"
+	case strings.Contains(f.Message, "where an indentation space is expected"):
+		f.Hint = "the line is indented with a tab: use spaces, or write |2 instead of | if a text begins with a tab"
 	case strings.HasPrefix(strings.TrimLeft(line, " "), "\t"):
 		f.Hint = "the line is indented with a tab: use spaces"
 	case strings.Contains(f.Message, "control characters"):
 		f.Hint = `remove the invisible character, or write it within double quotes as an escape such as \x1b`
-	case strings.Contains(f.Message, "unknown escape"):
+	case strings.Contains(f.Message, "unknown escape"), strings.Contains(f.Message, "hexdecimal number"): // The parser spells it so.
 		f.Hint = "remove the backslash, double it, or use single quotes"
 	case strings.Contains(f.Message, "incompatible YAML"):
 		f.Hint = "remove the %YAML line"
-	case strings.Contains(f.Message, "cannot start any token"):
+	case strings.Contains(f.Message, "cannot start any token"), bareTemplate.MatchString(line):
 		f.Hint = "quote a value that begins with a special character"
 	case strings.Contains(f.Message, "mapping values are not allowed"):
 		f.Hint = "check the indentation, and quote a value that has a colon and a space in it"
+	case strings.Contains(f.Message, "could not find expected ':'"):
+		f.Hint = "write a colon and a space after the field's name"
+	case strings.Contains(f.Message, "did not find expected ',' or"):
+		f.Hint = "close the bracket, put commas between its items, and quote an item that has brackets in it"
 	case strings.Contains(f.Message, "did not find expected"):
 		f.Hint = "check the indentation: the fields of an object must line up"
 	}
