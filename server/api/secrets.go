@@ -81,6 +81,10 @@ func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecr
 		if err == nil {
 			hidden := func(r *provisionrv1.RolloutStatus) bool { return !auth.Sees(ctx, r.GetPool()) }
 			resp.Rollouts = slices.DeleteFunc(why.RolloutsOfSecret(s.State.Read(), req.Name, time.Now()), hidden)
+			// An empty value is allowed, and Protocol Buffers do not distinguish it from a missing one.
+			if len(req.Value) == 0 {
+				resp.Note = "the value was empty or missing, so the secret is now empty; if that is a mistake, set it again"
+			}
 		}
 		// Do not retry a request with an ID, because the same ID always returns its first result.
 		if !errs.Is(err, errs.Conflict) || req.RequestId != "" || try == secretTries {

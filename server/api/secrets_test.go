@@ -106,6 +106,17 @@ func TestRESTDoesNotRepeatRefusedSecret(t *testing.T) {
 	}
 }
 
+func TestRESTWarnsOfEmptySecret(t *testing.T) {
+	c := newCluster(t)
+	web := c.httpClient(c.cert(pki.User, "admin"))
+	for body, warns := range map[string]bool{`{}`: true, `{"value": null}`: true, `{"value": ""}`: true, `{"value": "dg=="}`: false} {
+		status, data := c.request(web, http.MethodPut, "/v1/secrets/db", body)
+		if status != http.StatusOK || strings.Contains(string(data), "the secret is now empty") != warns {
+			t.Errorf("%s: got %d %s, want 200 and a warning: %t", body, status, data, warns)
+		}
+	}
+}
+
 func TestSecretsOverREST(t *testing.T) {
 	c := newCluster(t)
 	c.putUser("olga", operator)

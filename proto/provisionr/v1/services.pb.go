@@ -1734,7 +1734,7 @@ type WriteResponse struct {
 	// After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.
 	Rollouts []*RolloutStatus `protobuf:"bytes,10,rep,name=rollouts,proto3" json:"rollouts,omitempty"`
 	// After DeleteInfra: a human-readable message if a slot's data was abandoned without deleting its disks. After DeleteUser: the items
-	// that remain valid although the user is deleted, one per line.
+	// that remain valid although the user is deleted, one per line. After PutSecret: a warning if the value is empty.
 	Note          string `protobuf:"bytes,15,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -3075,7 +3075,7 @@ const (
 // SecretService manages secrets. No method returns a secret's value.
 type SecretServiceClient interface {
 	ListSecrets(ctx context.Context, in *ListSecretsRequest, opts ...grpc.CallOption) (*ListSecretsResponse, error)
-	// PutSecret creates or updates a secret. The new value is sent immediately to the machines that use it.
+	// PutSecret creates or updates a secret. Each pool that uses it gets the new value in a rollout. A missing value counts as empty.
 	PutSecret(ctx context.Context, in *PutSecretRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// DeleteSecret removes a secret that no pool refers to.
 	DeleteSecret(ctx context.Context, in *DeleteSecretRequest, opts ...grpc.CallOption) (*WriteResponse, error)
@@ -3126,7 +3126,7 @@ func (c *secretServiceClient) DeleteSecret(ctx context.Context, in *DeleteSecret
 // SecretService manages secrets. No method returns a secret's value.
 type SecretServiceServer interface {
 	ListSecrets(context.Context, *ListSecretsRequest) (*ListSecretsResponse, error)
-	// PutSecret creates or updates a secret. The new value is sent immediately to the machines that use it.
+	// PutSecret creates or updates a secret. Each pool that uses it gets the new value in a rollout. A missing value counts as empty.
 	PutSecret(context.Context, *PutSecretRequest) (*WriteResponse, error)
 	// DeleteSecret removes a secret that no pool refers to.
 	DeleteSecret(context.Context, *DeleteSecretRequest) (*WriteResponse, error)

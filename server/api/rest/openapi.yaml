@@ -2687,7 +2687,7 @@ paths:
         - Secret
       x-role: operator
     put:
-      description: PutSecret creates or updates a secret. The new value is sent immediately to the machines that use it.
+      description: PutSecret creates or updates a secret. Each pool that uses it gets the new value in a rollout. A missing value counts as empty.
       operationId: PutSecret
       parameters:
         - in: path
@@ -21867,7 +21867,7 @@ components:
       description: WriteResponse reports the version at which a write was committed.
       properties:
         note:
-          description: 'After DeleteInfra: a human-readable message if a slot''s data was abandoned without deleting its disks. After DeleteUser: the items that remain valid although the user is deleted, one per line.'
+          description: 'After DeleteInfra: a human-readable message if a slot''s data was abandoned without deleting its disks. After DeleteUser: the items that remain valid although the user is deleted, one per line. After PutSecret: a warning if the value is empty.'
           type: string
         rollouts:
           description: 'After PutSecret: the rollouts that have yet to bring the value to all machines of their pools.'
