@@ -27,7 +27,7 @@ var exempt = map[string][]string{
 	"it is refused for what a pool uses":             {"DeleteVpn", "DeleteSecret"},
 	"it only decides whether a schedule starts runs": {"SteerWorkflow"},
 	"it needs real servers, with Raft and keys": {
-		"CreateJoinToken", "DeleteJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreLockFiles", "SetLogLevel",
+		"CreateJoinToken", "DeleteJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreLockFiles", "SetLogLevel", "FinishUpgrade",
 	},
 	"it needs Raft; the verb `snapshot restore` prepares the state with the same code": {"RestoreSnapshot"},
 	"it concerns where backups are stored, and the model's machines store none":        {"SetDefaultRepository", "RevealRepository"},

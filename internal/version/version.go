@@ -27,6 +27,9 @@ var table string
 // Earlier lists the previous releases, oldest first. Current is the release that this source tree builds.
 var Earlier, Current = parse(table)
 
+// Previous is the release before [Current]. It is the oldest whose servers, agents and clients work together with this build's.
+var Previous = Earlier[len(Earlier)-1]
+
 func init() { Version = cmp.Or(Version, Current.Version) }
 
 func parse(table string) (earlier []Release, current Release) {

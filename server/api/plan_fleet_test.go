@@ -56,7 +56,7 @@ func TestDataProtectionIsNotDroppedSilently(t *testing.T) {
 	c.commit(pool("db", 3))
 	protected := pool("db", 3)
 	s := protected.GetPool().Spec
-	s.Timezone, s.Rollout, s.Safety = "UTC", &provisionrv1.RolloutPolicy{MustDrain: true}, &provisionrv1.Safety{KeepAtLeast: 3}
+	s.Timezone, s.Rollout, s.Safety = "UTC", &provisionrv1.RolloutPolicy{MustDrain: new(true)}, &provisionrv1.Safety{KeepAtLeast: 3}
 	c.commit(protected)
 	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(viewer)).Plan(t.Context(), &provisionrv1.PlanRequest{
 		Objects: []*provisionrv1.Object{pool("db", 3)},

@@ -382,7 +382,7 @@ func TestRebootMachine(t *testing.T) {
 
 func TestPlanWarnsOfMustDrainWithoutAWorkflow(t *testing.T) {
 	c, o := newCluster(t), pool("db", 1)
-	o.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true}
+	o.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MustDrain: new(true)}
 	resp, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(t.Context(), &provisionrv1.ApplyRequest{
 		Objects: []*provisionrv1.Object{o},
 	})

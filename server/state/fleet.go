@@ -54,7 +54,7 @@ func Reverted(current, earlier *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	s.Bake, s.RebakeAfter = keep.Bake, keep.RebakeAfter
 	if keep.GetRollout().GetMustDrain() {
 		s.Rollout = cmp.Or(s.Rollout, &provisionrv1.RolloutPolicy{})
-		s.Rollout.MustDrain = true
+		s.Rollout.MustDrain = new(true)
 	}
 	if least := keep.GetSafety().GetKeepAtLeast(); least > s.GetSafety().GetKeepAtLeast() {
 		s.Safety = cmp.Or(s.Safety, &provisionrv1.Safety{})

@@ -15,7 +15,10 @@ import (
 const BaseLevel = 4
 
 // LevelHint is the remedy for a request that needs a higher feature level than the cluster has.
-const LevelHint = "upgrade all servers and run them without --hold-feature-level: the level then rises by itself"
+const LevelHint = "upgrade all servers, and then run `provisionr cluster upgrade --finish`"
+
+// LevelSafeDefaults is the feature level at which stored values that select an old, unsafe behaviour are migrated.
+const LevelSafeDefaults = 9
 
 // The feature levels at which behaviour changes.
 const (

@@ -68,7 +68,7 @@ func TestWaitStepDoesNotWaitForItsOwnTurn(t *testing.T) {
 func TestWaitStepDoesNotWaitForItsOwnDrain(t *testing.T) {
 	withWebPoolOfSize(t, 2, func(w *testEnv) {
 		w.installWithTriggers(`{event: MachineDraining, parameters: {x: MACHINE}}`, waitForWeb)
-		w.Pool("web", 1, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true} })
+		w.Pool("web", 1, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: new(true)} })
 		w.waitForRun(runstate.Succeeded, "")
 	})
 }

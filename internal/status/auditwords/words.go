@@ -81,6 +81,7 @@ var phraseTemplates = map[string]string{
 	"SaveSnapshot":       "save a snapshot",
 	"RestoreSnapshot":    "restore a snapshot",
 	"ResumeCluster":      "resume the cluster after a restore",
+	"FinishUpgrade":      "finish an upgrade",
 	"SaveLockFiles":      "save the files of package locks",
 	"RestoreLockFiles":   "restore the files of package locks",
 	"SetLogLevel":        "set the log level to {level}",

@@ -809,7 +809,7 @@ var File_provisionr_v1_backup_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/backup.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xd6\a\n" +
+	"\x1aprovisionr/v1/backup.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd6\a\n" +
 	"\aBackups\x12'\n" +
 	"\x05paths\x18\x01 \x03(\tB\x11\xbaH\x0e\x92\x01\v\x10\x10\x18\x01\"\x05r\x03\x18\x80\bR\x05paths\x12+\n" +
 	"\aexclude\x18\x02 \x03(\tB\x11\xbaH\x0e\x92\x01\v\x10@\"\ar\x05\x10\x01\x18\x80\bR\aexclude\x12\x1d\n" +
@@ -853,12 +853,12 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\x05daily\x18\x03 \x01(\rR\x05daily\x12\x16\n" +
 	"\x06weekly\x18\x04 \x01(\rR\x06weekly\x12\x18\n" +
 	"\amonthly\x18\x05 \x01(\rR\amonthly\x12\x16\n" +
-	"\x06yearly\x18\x06 \x01(\rR\x06yearly\"\xb5\x01\n" +
+	"\x06yearly\x18\x06 \x01(\rR\x06yearly\"\xaf\x01\n" +
 	"\x05Drill\x12\x1f\n" +
 	"\x05check\x18\x01 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x05check\x12$\n" +
 	"\bschedule\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\bschedule\x12<\n" +
-	"\x02of\x18\x03 \x01(\tB,\xbaH)r'\x18?2#^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$R\x02of\x12'\n" +
-	"\fonline_setup\x18\x04 \x01(\bB\x04\xb0\xed\x18\bR\vonlineSetup\"\xcc\x01\n" +
+	"\x02of\x18\x03 \x01(\tB,\xbaH)r'\x18?2#^([a-z0-9][-a-z0-9]*-[1-9][0-9]*)?$R\x02of\x12!\n" +
+	"\fonline_setup\x18\x04 \x01(\bR\vonlineSetup\"\xcc\x01\n" +
 	"\bSnapshot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\tR\x04slot\x12.\n" +
@@ -866,7 +866,7 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\tinherited\x18\x04 \x01(\bR\tinherited\x12\"\n" +
 	"\fsmaller_than\x18\xdc\x01 \x01(\tR\vsmallerThan\x12\x13\n" +
 	"\x04kept\x18\xdd\x01 \x01(\tR\x04kept\x12\x15\n" +
-	"\x05lacks\x18\xde\x01 \x03(\tR\x05lacks\"\x80\x02\n" +
+	"\x05lacks\x18\xde\x01 \x03(\tR\x05lacks\"\xf4\x01\n" +
 	"\fBackupReport\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
@@ -874,9 +874,9 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\x05since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x05 \x01(\tR\n" +
-	"repository\x12\x1f\n" +
-	"\asuspect\x18\xdc\x01 \x01(\tB\x04\xb0\xed\x18\bR\asuspect\x12\x1b\n" +
-	"\x05notes\x18\xdd\x01 \x03(\tB\x04\xb0\xed\x18\bR\x05notes\"\xe9\x02\n" +
+	"repository\x12\x19\n" +
+	"\asuspect\x18\xdc\x01 \x01(\tR\asuspect\x12\x15\n" +
+	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\"\xe9\x02\n" +
 	"\fBackupStatus\x12\x14\n" +
 	"\x05slots\x18\x01 \x01(\rR\x05slots\x12\x18\n" +
 	"\awithout\x18\x02 \x01(\rR\awithout\x12\x1f\n" +
@@ -940,7 +940,6 @@ func file_provisionr_v1_backup_proto_init() {
 	if File_provisionr_v1_backup_proto != nil {
 		return
 	}
-	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

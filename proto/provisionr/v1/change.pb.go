@@ -369,7 +369,7 @@ var File_provisionr_v1_change_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_change_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/change.proto\x12\rprovisionr.v1\x1a\x18provisionr/v1/meta.proto\"\xe7\x03\n" +
+	"\x1aprovisionr/v1/change.proto\x12\rprovisionr.v1\"\xe1\x03\n" +
 	"\x06Change\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\tR\x06action\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12\x12\n" +
@@ -390,8 +390,8 @@ const file_provisionr_v1_change_proto_rawDesc = "" +
 	"generation\x12\x18\n" +
 	"\aeffects\x18\x1e \x03(\tR\aeffects\x12\x14\n" +
 	"\x05moves\x18# \x03(\tR\x05moves\x12 \n" +
-	"\vfingerprint\x18$ \x01(\tR\vfingerprint\x129\n" +
-	"\boverview\x18% \x01(\v2\x17.provisionr.v1.OverviewB\x04\xb0\xed\x18\bR\boverview\"\xce\x01\n" +
+	"\vfingerprint\x18$ \x01(\tR\vfingerprint\x123\n" +
+	"\boverview\x18% \x01(\v2\x17.provisionr.v1.OverviewR\boverview\"\xce\x01\n" +
 	"\bOverview\x124\n" +
 	"\asummary\x18\x01 \x03(\v2\x1a.provisionr.v1.FieldChangeR\asummary\x12\x1a\n" +
 	"\bdefaults\x18\x02 \x03(\tR\bdefaults\x12\x16\n" +
@@ -439,7 +439,6 @@ func file_provisionr_v1_change_proto_init() {
 	if File_provisionr_v1_change_proto != nil {
 		return
 	}
-	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

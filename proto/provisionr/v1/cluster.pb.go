@@ -894,25 +894,25 @@ var File_provisionr_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xe4\x05\n" +
+	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xba\x05\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\x12V\n" +
-	"\x12default_repository\x18\xfa\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryB\x04\xb0\xed\x18\bR\x11defaultRepository\x12?\n" +
-	"\rdeleted_pools\x18\xfb\x01 \x03(\v2\x13.provisionr.v1.PoolB\x04\xb0\xed\x18\bR\fdeletedPools\x12 \n" +
-	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x12:\n" +
-	"\brecovery\x18\xc8\x01 \x01(\v2\x17.provisionr.v1.RecoveryB\x04\xb0\xed\x18\bR\brecovery\x12C\n" +
-	"\rlast_recovery\x18\xc9\x01 \x01(\v2\x17.provisionr.v1.RecoveryB\x04\xb0\xed\x18\bR\flastRecovery\x12D\n" +
-	"\flast_restore\x18\xd2\x01 \x01(\v2\x1a.provisionr.v1.LastRestoreB\x04\xb0\xed\x18\bR\vlastRestore\x12#\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12P\n" +
+	"\x12default_repository\x18\xfa\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryR\x11defaultRepository\x129\n" +
+	"\rdeleted_pools\x18\xfb\x01 \x03(\v2\x13.provisionr.v1.PoolR\fdeletedPools\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x124\n" +
+	"\brecovery\x18\xc8\x01 \x01(\v2\x17.provisionr.v1.RecoveryR\brecovery\x12=\n" +
+	"\rlast_recovery\x18\xc9\x01 \x01(\v2\x17.provisionr.v1.RecoveryR\flastRecovery\x12>\n" +
+	"\flast_restore\x18\xd2\x01 \x01(\v2\x1a.provisionr.v1.LastRestoreR\vlastRestore\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12\x1f\n" +
 	"\vserial_base\x18\x05 \x01(\rR\n" +
 	"serialBase\x12\x1d\n" +
 	"\n" +
 	"zone_index\x18\x06 \x01(\x04R\tzoneIndex\x124\n" +
 	"\acreated\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12!\n" +
-	"\fdefault_zone\x18\b \x01(\tR\vdefaultZone\x12\x1c\n" +
-	"\x06paused\x18\t \x01(\tB\x04\xb0\xed\x18\x05R\x06paused\x12W\n" +
-	"\x13automatic_deletions\x18\x14 \x03(\v2 .provisionr.v1.AutomaticDeletionB\x04\xb0\xed\x18\bR\x12automaticDeletions\"\xab\x04\n" +
+	"\fdefault_zone\x18\b \x01(\tR\vdefaultZone\x12\x16\n" +
+	"\x06paused\x18\t \x01(\tR\x06paused\x12Q\n" +
+	"\x13automatic_deletions\x18\x14 \x03(\v2 .provisionr.v1.AutomaticDeletionR\x12automaticDeletions\"\x9f\x04\n" +
 	"\x06Member\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -927,10 +927,10 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\aversion\x18\b \x01(\tR\aversion\x12L\n" +
 	"\rnetwork_hosts\x18\t \x03(\v2'.provisionr.v1.Member.NetworkHostsEntryR\fnetworkHosts\x12'\n" +
 	"\x0fkey_fingerprint\x18\n" +
-	" \x01(\tR\x0ekeyFingerprint\x12#\n" +
+	" \x01(\tR\x0ekeyFingerprint\x12\x1d\n" +
 	"\n" +
-	"non_voting\x18\v \x01(\bB\x04\xb0\xed\x18\x05R\tnonVoting\x12%\n" +
-	"\vname_server\x18\f \x01(\tB\x04\xb0\xed\x18\x05R\n" +
+	"non_voting\x18\v \x01(\bR\tnonVoting\x12\x1f\n" +
+	"\vname_server\x18\f \x01(\tR\n" +
 	"nameServer\x1a?\n" +
 	"\x11NetworkHostsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +

@@ -215,7 +215,7 @@ var File_provisionr_v1_event_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_event_proto_rawDesc = "" +
 	"\n" +
-	"\x19provisionr/v1/event.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x18provisionr/v1/meta.proto\"\xda\x04\n" +
+	"\x19provisionr/v1/event.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x18provisionr/v1/meta.proto\"\xb6\x04\n" +
 	"\x05Event\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
@@ -229,14 +229,14 @@ const file_provisionr_v1_event_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\n" +
 	" \x01(\tR\trequestId\x12\x10\n" +
-	"\x03run\x18\v \x01(\tR\x03run\x126\n" +
-	"\afailure\x18\f \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12\x1a\n" +
-	"\x05count\x18\r \x01(\rB\x04\xb0\xed\x18\x06R\x05count\x12=\n" +
-	"\tlast_time\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\blastTime\x12\x1e\n" +
-	"\asubject\x18\x0f \x01(\tB\x04\xb0\xed\x18\aR\asubject\x12)\n" +
-	"\rnotice_target\x18\x10 \x01(\tB\x04\xb0\xed\x18\aR\fnoticeTarget\x12#\n" +
+	"\x03run\x18\v \x01(\tR\x03run\x120\n" +
+	"\afailure\x18\f \x01(\v2\x16.provisionr.v1.FailureR\afailure\x12\x14\n" +
+	"\x05count\x18\r \x01(\rR\x05count\x127\n" +
+	"\tlast_time\x18\x0e \x01(\v2\x1a.google.protobuf.TimestampR\blastTime\x12\x18\n" +
+	"\asubject\x18\x0f \x01(\tR\asubject\x12#\n" +
+	"\rnotice_target\x18\x10 \x01(\tR\fnoticeTarget\x12\x1d\n" +
 	"\n" +
-	"notice_key\x18\x11 \x01(\tB\x04\xb0\xed\x18\aR\tnoticeKeyBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"notice_key\x18\x11 \x01(\tR\tnoticeKeyBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_event_proto_rawDescOnce sync.Once

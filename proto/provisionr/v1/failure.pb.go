@@ -247,7 +247,7 @@ var File_provisionr_v1_failure_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/failure.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xb2\x02\n" +
+	"\x1bprovisionr/v1/failure.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xac\x02\n" +
 	"\aFailure\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.provisionr.v1.FailureKindR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
@@ -258,8 +258,8 @@ const file_provisionr_v1_failure_proto_rawDesc = "" +
 	"\acommand\x18\a \x01(\tR\acommand\x12\x1e\n" +
 	"\n" +
 	"generation\x18\b \x01(\x04R\n" +
-	"generation\x12+\n" +
-	"\x0einstance_state\x18\t \x01(\tB\x04\xb0\xed\x18\bR\rinstanceState*\xa1\x03\n" +
+	"generation\x12%\n" +
+	"\x0einstance_state\x18\t \x01(\tR\rinstanceState*\xa1\x03\n" +
 	"\vFailureKind\x12\x1c\n" +
 	"\x18FAILURE_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11FAILURE_KIND_STEP\x10\x01\x12\x15\n" +

@@ -3326,19 +3326,19 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	" \x01(\v2\x17.provisionr.v1.HardwareR\bhardware\x12*\n" +
 	"\x05image\x18\v \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\f \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xe1\x02\n" +
+	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xc9\x02\n" +
 	"\x04Slot\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\rR\x05index\x12\x16\n" +
 	"\x06holder\x18\x04 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04heir\x18\x05 \x01(\tR\x04heir\x12\x12\n" +
-	"\x04fqdn\x18\x06 \x01(\tR\x04fqdn\x12\x1c\n" +
-	"\x06served\x18\a \x01(\bB\x04\xb0\xed\x18\x05R\x06served\x12 \n" +
-	"\bfallback\x18\x0f \x01(\tB\x04\xb0\xed\x18\x06R\bfallback\x12?\n" +
+	"\x04fqdn\x18\x06 \x01(\tR\x04fqdn\x12\x16\n" +
+	"\x06served\x18\a \x01(\bR\x06served\x12\x1a\n" +
+	"\bfallback\x18\x0f \x01(\tR\bfallback\x129\n" +
 	"\n" +
-	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\x06R\tdisksWith\x129\n" +
-	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\"\xa1\x10\n" +
+	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecR\tdisksWith\x123\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xa3\x0f\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3369,32 +3369,32 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x03vpn\x18\x16 \x01(\tR\x03vpn\x12-\n" +
 	"\x06reboot\x18\x17 \x01(\v2\x15.provisionr.v1.RebootR\x06reboot\x126\n" +
 	"\vlast_reboot\x18\x18 \x01(\v2\x15.provisionr.v1.RebootR\n" +
-	"lastReboot\x121\n" +
-	"\x11proven_generation\x18\x19 \x01(\x04B\x04\xb0\xed\x18\x05R\x10provenGeneration\x12\x18\n" +
-	"\x04lost\x18\x1a \x01(\bB\x04\xb0\xed\x18\x05R\x04lost\x12\x1e\n" +
-	"\arelease\x18\x1b \x01(\x04B\x04\xb0\xed\x18\x05R\arelease\x12-\n" +
-	"\x04turn\x18\x1c \x01(\v2\x13.provisionr.v1.TurnB\x04\xb0\xed\x18\x05R\x04turn\x12=\n" +
-	"\tproven_at\x18\x1d \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x05R\bprovenAt\x12\x1e\n" +
-	"\areplace\x18\x1e \x01(\tB\x04\xb0\xed\x18\x05R\areplace\x120\n" +
-	"\x03job\x18# \x01(\v2\x18.provisionr.v1.JobStatusB\x04\xb0\xed\x18\x05R\x03job\x126\n" +
-	"\afailure\x18$ \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
-	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
-	"\fstill_serves\x18& \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\x126\n" +
-	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartB\x04\xb0\xed\x18\x06R\arestart\x127\n" +
-	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptB\x04\xb0\xed\x18\bR\x05start\x12A\n" +
-	"\vlast_backup\x18\x84\x02 \x01(\v2\x19.provisionr.v1.LastBackupB\x04\xb0\xed\x18\bR\n" +
-	"lastBackup\x12-\n" +
-	"\x04hold\x18. \x01(\v2\x13.provisionr.v1.HoldB\x04\xb0\xed\x18\x06R\x04hold\x12%\n" +
-	"\vgrown_disks\x18F \x03(\rB\x04\xb0\xed\x18\x06R\n" +
-	"grownDisks\x12:\n" +
-	"\astandby\x18< \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\astandby\x12+\n" +
-	"\x0epublic_address\x18= \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\x12\x1e\n" +
-	"\aretries\x18G \x01(\rB\x04\xb0\xed\x18\aR\aretries\x12F\n" +
-	"\x0eload_balancers\x18H \x03(\v2\x19.provisionr.v1.MembershipB\x04\xb0\xed\x18\aR\rloadBalancers\x12>\n" +
+	"lastReboot\x12+\n" +
+	"\x11proven_generation\x18\x19 \x01(\x04R\x10provenGeneration\x12\x12\n" +
+	"\x04lost\x18\x1a \x01(\bR\x04lost\x12\x18\n" +
+	"\arelease\x18\x1b \x01(\x04R\arelease\x12'\n" +
+	"\x04turn\x18\x1c \x01(\v2\x13.provisionr.v1.TurnR\x04turn\x127\n" +
+	"\tproven_at\x18\x1d \x01(\v2\x1a.google.protobuf.TimestampR\bprovenAt\x12\x18\n" +
+	"\areplace\x18\x1e \x01(\tR\areplace\x12*\n" +
+	"\x03job\x18# \x01(\v2\x18.provisionr.v1.JobStatusR\x03job\x120\n" +
+	"\afailure\x18$ \x01(\v2\x16.provisionr.v1.FailureR\afailure\x122\n" +
+	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureR\bwarnings\x12!\n" +
+	"\fstill_serves\x18& \x01(\bR\vstillServes\x120\n" +
+	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartR\arestart\x121\n" +
+	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptR\x05start\x12;\n" +
+	"\vlast_backup\x18\x84\x02 \x01(\v2\x19.provisionr.v1.LastBackupR\n" +
+	"lastBackup\x12'\n" +
+	"\x04hold\x18. \x01(\v2\x13.provisionr.v1.HoldR\x04hold\x12\x1f\n" +
+	"\vgrown_disks\x18F \x03(\rR\n" +
+	"grownDisks\x124\n" +
+	"\astandby\x18< \x01(\v2\x1a.google.protobuf.TimestampR\astandby\x12%\n" +
+	"\x0epublic_address\x18= \x01(\tR\rpublicAddress\x12\x18\n" +
+	"\aretries\x18G \x01(\rR\aretries\x12@\n" +
+	"\x0eload_balancers\x18H \x03(\v2\x19.provisionr.v1.MembershipR\rloadBalancers\x128\n" +
 	"\n" +
-	"deleted_by\x18[ \x01(\x0e2\x19.provisionr.v1.PermissionB\x04\xb0\xed\x18\bR\tdeletedBy\x12@\n" +
+	"deleted_by\x18[ \x01(\x0e2\x19.provisionr.v1.PermissionR\tdeletedBy\x12:\n" +
 	"\n" +
-	"comparison\x18\xd2\x01 \x01(\v2\x19.provisionr.v1.ComparisonB\x04\xb0\xed\x18\bR\n" +
+	"comparison\x18\xd2\x01 \x01(\v2\x19.provisionr.v1.ComparisonR\n" +
 	"comparison\"^\n" +
 	"\n" +
 	"Comparison\x12\x18\n" +
@@ -3405,12 +3405,12 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x87\x02\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x81\x02\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x125\n" +
-	"\x05stage\x18\x04 \x01(\x0e2\x19.provisionr.v1.Turn.StageB\x04\xb0\xed\x18\aR\x05stage\"F\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12/\n" +
+	"\x05stage\x18\x04 \x01(\x0e2\x19.provisionr.v1.Turn.StageR\x05stage\"F\n" +
 	"\x05Stage\x12\x15\n" +
 	"\x11STAGE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTAGE_LEAVING\x10\x01\x12\x13\n" +
@@ -3419,7 +3419,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xd5\x03\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xbd\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -3430,12 +3430,12 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x0freboot_required\x18\x06 \x01(\tR\x0erebootRequired\x12\x12\n" +
 	"\x04cpus\x18\a \x01(\rR\x04cpus\x12\x1d\n" +
 	"\n" +
-	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12@\n" +
-	"\vfilesystems\x18\t \x03(\v2\x18.provisionr.v1.DiskUsageB\x04\xb0\xed\x18\x06R\vfilesystems\x129\n" +
+	"memory_mib\x18\b \x01(\rR\tmemoryMib\x12:\n" +
+	"\vfilesystems\x18\t \x03(\v2\x18.provisionr.v1.DiskUsageR\vfilesystems\x123\n" +
 	"\x06backup\x18\n" +
-	" \x01(\v2\x1b.provisionr.v1.BackupReportB\x04\xb0\xed\x18\aR\x06backup\x12\x1f\n" +
-	"\bssh_port\x18\x14 \x01(\rB\x04\xb0\xed\x18\bR\asshPort\x12-\n" +
-	"\x0fpackages_digest\x18F \x01(\tB\x04\xb0\xed\x18\bR\x0epackagesDigest\"\xaa\x01\n" +
+	" \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\x12\x19\n" +
+	"\bssh_port\x18\x14 \x01(\rR\asshPort\x12'\n" +
+	"\x0fpackages_digest\x18F \x01(\tR\x0epackagesDigest\"\xaa\x01\n" +
 	"\tDiskUsage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
 	"\n" +
@@ -3459,13 +3459,13 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x120\n" +
 	"\x05ended\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12\x1a\n" +
-	"\bdraining\x18\x05 \x01(\bR\bdraining\"\x87\x01\n" +
+	"\bdraining\x18\x05 \x01(\bR\bdraining\"\x81\x01\n" +
 	"\x06Notice\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
-	"\amessage\x18\x03 \x01(\tR\amessage\x12#\n" +
+	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1d\n" +
 	"\n" +
-	"from_agent\x18\x04 \x01(\bB\x04\xb0\xed\x18\x06R\tfromAgent\"\xf9\x04\n" +
+	"from_agent\x18\x04 \x01(\bR\tfromAgent\"\xc9\x04\n" +
 	"\vAgentStatus\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12!\n" +
@@ -3474,20 +3474,20 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\tconverged\x18\x05 \x01(\bR\tconverged\x12\x18\n" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x126\n" +
 	"\breported\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\breported\x12\x18\n" +
-	"\aprogram\x18\b \x01(\tR\aprogram\x12*\n" +
-	"\vproven_hash\x18\t \x01(\tB\x04\xb0\xed\x18\x05H\x00R\n" +
-	"provenHash\x88\x01\x01\x12$\n" +
+	"\aprogram\x18\b \x01(\tR\aprogram\x12$\n" +
+	"\vproven_hash\x18\t \x01(\tH\x00R\n" +
+	"provenHash\x88\x01\x01\x12\x1e\n" +
 	"\n" +
 	"interrupts\x18\n" +
-	" \x03(\tB\x04\xb0\xed\x18\x05R\n" +
-	"interrupts\x12%\n" +
-	"\vtakes_turns\x18\v \x01(\bB\x04\xb0\xed\x18\x05R\n" +
-	"takesTurns\x12\x1c\n" +
-	"\x06failed\x18\f \x01(\bB\x04\xb0\xed\x18\x05R\x06failed\x126\n" +
-	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12/\n" +
-	"\x10started_services\x18\x0e \x01(\bB\x04\xb0\xed\x18\x06R\x0fstartedServices\x12\x1a\n" +
-	"\x05level\x18\x0f \x01(\rB\x04\xb0\xed\x18\x06R\x05level\x125\n" +
-	"\x04copy\x182 \x01(\v2\x1b.provisionr.v1.CopyProgressB\x04\xb0\xed\x18\x06R\x04copyB\x0e\n" +
+	" \x03(\tR\n" +
+	"interrupts\x12\x1f\n" +
+	"\vtakes_turns\x18\v \x01(\bR\n" +
+	"takesTurns\x12\x16\n" +
+	"\x06failed\x18\f \x01(\bR\x06failed\x120\n" +
+	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureR\afailure\x12)\n" +
+	"\x10started_services\x18\x0e \x01(\bR\x0fstartedServices\x12\x14\n" +
+	"\x05level\x18\x0f \x01(\rR\x05level\x12/\n" +
+	"\x04copy\x182 \x01(\v2\x1b.provisionr.v1.CopyProgressR\x04copyB\x0e\n" +
 	"\f_proven_hash\"\xa3\x01\n" +
 	"\fCopyProgress\x12\x14\n" +
 	"\x05final\x18\x01 \x01(\x03R\x05final\x12\x1c\n" +
@@ -3499,7 +3499,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x05error\x18\x06 \x01(\tR\x05error\"Z\n" +
 	"\fBootEvidence\x12\x18\n" +
 	"\aconsole\x18\x01 \x01(\tR\aconsole\x120\n" +
-	"\x05taken\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\xfb\a\n" +
+	"\x05taken\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05taken\"\xdd\a\n" +
 	"\rLaunchRequest\x12\x1d\n" +
 	"\n" +
 	"machine_id\x18\x01 \x01(\tR\tmachineId\x12\x1d\n" +
@@ -3526,14 +3526,14 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x05image\x18\x12 \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\x13 \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
 	"\x04spot\x18\x14 \x01(\v2\x13.provisionr.v1.SpotR\x04spot\x12@\n" +
-	"\x06labels\x18\x15 \x03(\v2(.provisionr.v1.LaunchRequest.LabelsEntryR\x06labels\x12#\n" +
+	"\x06labels\x18\x15 \x03(\v2(.provisionr.v1.LaunchRequest.LabelsEntryR\x06labels\x12\x1d\n" +
 	"\n" +
-	"kept_disks\x18\x16 \x03(\rB\x04\xb0\xed\x18\x05R\tkeptDisks\x12+\n" +
-	"\x0epublic_address\x18\x17 \x01(\tB\x04\xb0\xed\x18\x05R\rpublicAddress\x12\x1f\n" +
-	"\bdisk_set\x18\x18 \x01(\rB\x04\xb0\xed\x18\x06R\adiskSet\x12#\n" +
+	"kept_disks\x18\x16 \x03(\rR\tkeptDisks\x12%\n" +
+	"\x0epublic_address\x18\x17 \x01(\tR\rpublicAddress\x12\x19\n" +
+	"\bdisk_set\x18\x18 \x01(\rR\adiskSet\x12\x1d\n" +
 	"\n" +
-	"baked_from\x18# \x01(\tB\x04\xb0\xed\x18\x06R\tbakedFrom\x12!\n" +
-	"\tfor_image\x18( \x01(\bB\x04\xb0\xed\x18\x06R\bforImage\x1a9\n" +
+	"baked_from\x18# \x01(\tR\tbakedFrom\x12\x1b\n" +
+	"\tfor_image\x18( \x01(\bR\bforImage\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xaf\x01\n" +
@@ -3579,7 +3579,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
 	"ExtraEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd9\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcd\x03\n" +
 	"\x04Wish\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
@@ -3590,9 +3590,9 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\tplacement\x18\x06 \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
 	"\x04spot\x18\a \x01(\v2\x13.provisionr.v1.SpotR\x04spot\x120\n" +
 	"\anetwork\x18\b \x01(\v2\x16.provisionr.v1.NetworkR\anetwork\x12\x14\n" +
-	"\x05count\x18\t \x01(\rR\x05count\x12\x1a\n" +
-	"\x05bakes\x18\x14 \x01(\bB\x04\xb0\xed\x18\x06R\x05bakes\x12H\n" +
-	"\x0eload_balancers\x18\x15 \x03(\v2\x1b.provisionr.v1.LoadBalancerB\x04\xb0\xed\x18\aR\rloadBalancers\"\x9b\x01\n" +
+	"\x05count\x18\t \x01(\rR\x05count\x12\x14\n" +
+	"\x05bakes\x18\x14 \x01(\bR\x05bakes\x12B\n" +
+	"\x0eload_balancers\x18\x15 \x03(\v2\x1b.provisionr.v1.LoadBalancerR\rloadBalancers\"\x9b\x01\n" +
 	"\x05Offer\x12/\n" +
 	"\achoices\x18\x01 \x03(\v2\x15.provisionr.v1.ChoiceR\achoices\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarnings\x12\x14\n" +
@@ -3609,7 +3609,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\ragent_version\x18\x05 \x01(\tR\fagentVersion\x1a>\n" +
 	"\x10AgentSha256Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xea\x03\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd8\x03\n" +
 	"\x05Proof\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x1e\n" +
 	"\n" +
@@ -3621,12 +3621,12 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x05found\x18\x06 \x01(\tR\x05found\x12\x16\n" +
 	"\x06remedy\x18\a \x01(\tR\x06remedy\x12*\n" +
 	"\x02at\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12!\n" +
-	"\fdesired_hash\x18\t \x01(\tR\vdesiredHash\x126\n" +
+	"\fdesired_hash\x18\t \x01(\tR\vdesiredHash\x120\n" +
 	"\afailure\x18\n" +
-	" \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x12\x1f\n" +
-	"\x05holds\x18\v \x01(\bB\x04\xb0\xed\x18\x06H\x00R\x05holds\x88\x01\x01\x125\n" +
-	"\amissing\x18\f \x01(\v2\x1b.provisionr.v1.MissingProofR\amissing\x12'\n" +
-	"\fstill_serves\x18\r \x01(\bB\x04\xb0\xed\x18\bR\vstillServesB\b\n" +
+	" \x01(\v2\x16.provisionr.v1.FailureR\afailure\x12\x19\n" +
+	"\x05holds\x18\v \x01(\bH\x00R\x05holds\x88\x01\x01\x125\n" +
+	"\amissing\x18\f \x01(\v2\x1b.provisionr.v1.MissingProofR\amissing\x12!\n" +
+	"\fstill_serves\x18\r \x01(\bR\vstillServesB\b\n" +
 	"\x06_holds\"\x8d\x01\n" +
 	"\fMissingProof\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x126\n" +

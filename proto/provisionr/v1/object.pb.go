@@ -365,7 +365,7 @@ var File_provisionr_v1_object_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_object_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/object.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\xb1\a\n" +
+	"\x1aprovisionr/v1/object.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1aprovisionr/v1/access.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/event.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/pool.proto\x1a\x1aprovisionr/v1/secret.proto\x1a\x17provisionr/v1/vpn.proto\x1a\x1cprovisionr/v1/workflow.proto\"\xa5\a\n" +
 	"\x06Object\x12)\n" +
 	"\x04pool\x18\x01 \x01(\v2\x13.provisionr.v1.PoolH\x00R\x04pool\x12)\n" +
 	"\x04zone\x18\x02 \x01(\v2\x13.provisionr.v1.ZoneH\x00R\x04zone\x122\n" +
@@ -383,9 +383,9 @@ const file_provisionr_v1_object_proto_rawDesc = "" +
 	"\bvpn_peer\x18\r \x01(\v2\x16.provisionr.v1.VpnPeerH\x00R\avpnPeer\x12/\n" +
 	"\x06secret\x18\x0e \x01(\v2\x15.provisionr.v1.SecretH\x00R\x06secret\x123\n" +
 	"\bzone_key\x18\x0f \x01(\v2\x16.provisionr.v1.ZoneKeyH\x00R\azoneKey\x125\n" +
-	"\brevision\x18\x10 \x01(\v2\x17.provisionr.v1.RevisionH\x00R\brevision\x12;\n" +
-	"\bworkflow\x18\x14 \x01(\v2\x17.provisionr.v1.WorkflowB\x04\xb0\xed\x18\x05H\x00R\bworkflow\x12E\n" +
-	"\fworkflow_run\x18\x15 \x01(\v2\x1a.provisionr.v1.WorkflowRunB\x04\xb0\xed\x18\x05H\x00R\vworkflowRunB\r\n" +
+	"\brevision\x18\x10 \x01(\v2\x17.provisionr.v1.RevisionH\x00R\brevision\x125\n" +
+	"\bworkflow\x18\x14 \x01(\v2\x17.provisionr.v1.WorkflowH\x00R\bworkflow\x12?\n" +
+	"\fworkflow_run\x18\x15 \x01(\v2\x1a.provisionr.v1.WorkflowRunH\x00R\vworkflowRunB\r\n" +
 	"\x04kind\x12\x05\xbaH\x02\b\x01BCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
@@ -458,7 +458,6 @@ func file_provisionr_v1_object_proto_init() {
 	file_provisionr_v1_event_proto_init()
 	file_provisionr_v1_infra_proto_init()
 	file_provisionr_v1_machine_proto_init()
-	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
 	file_provisionr_v1_secret_proto_init()
 	file_provisionr_v1_vpn_proto_init()

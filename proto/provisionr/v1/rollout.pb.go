@@ -53,7 +53,7 @@ type RolloutPolicy struct {
 	// aliases and SRV records. Runs without a shell.
 	BeforeLeaving []string `protobuf:"bytes,9,rep,name=before_leaving,json=beforeLeaving,proto3" json:"before_leaving,omitempty"`
 	// Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes.
-	MustDrain bool `protobuf:"varint,17,opt,name=must_drain,json=mustDrain,proto3" json:"must_drain,omitempty"`
+	MustDrain *bool `protobuf:"varint,17,opt,name=must_drain,json=mustDrain,proto3,oneof" json:"must_drain,omitempty"`
 	// What becomes of the data on kept disks when a slot moves to another provider. With copy, the file systems are copied to the new
 	// machine. With drain, the new machine starts with empty disks, for services that replicate their data themselves. The old disks stay
 	// either way. Default: copy.
@@ -159,8 +159,8 @@ func (x *RolloutPolicy) GetBeforeLeaving() []string {
 }
 
 func (x *RolloutPolicy) GetMustDrain() bool {
-	if x != nil {
-		return x.MustDrain
+	if x != nil && x.MustDrain != nil {
+		return *x.MustDrain
 	}
 	return false
 }
@@ -378,7 +378,7 @@ var File_provisionr_v1_rollout_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_rollout_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/rollout.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x18provisionr/v1/meta.proto\"\xa9\x05\n" +
+	"\x1bprovisionr/v1/rollout.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\"\xb9\x05\n" +
 	"\rRolloutPolicy\x12I\n" +
 	"\x05waves\x18\x01 \x03(\tB3\xbaH0\x92\x01-\x10\x10\")r'2%^([1-9][0-9]{0,4}|[1-9][0-9]?%|100%)$R\x05waves\x12\x14\n" +
 	"\x05pause\x18\x02 \x01(\bR\x05pause\x12J\n" +
@@ -392,13 +392,14 @@ const file_provisionr_v1_rollout_proto_rawDesc = "" +
 	"\awindows\x18\x06 \x03(\v2\x15.provisionr.v1.WindowB\b\xbaH\x05\x92\x01\x02\x10\x10R\awindows\x12#\n" +
 	"\x04last\x18\a \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\x04last\x120\n" +
 	"\x0fmembers_at_once\x18\b \x01(\rB\b\xbaH\x05*\x03\x18\x90NR\rmembersAtOnce\x126\n" +
-	"\x0ebefore_leaving\x18\t \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\rbeforeLeaving\x12\x1d\n" +
+	"\x0ebefore_leaving\x18\t \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\rbeforeLeaving\x12\"\n" +
 	"\n" +
-	"must_drain\x18\x11 \x01(\bR\tmustDrain\x125\n" +
-	"\tmove_data\x18\x12 \x01(\tB\x18\xbaH\x11r\x0fR\x00R\x04copyR\x05drain\xb0\xed\x18\x06R\bmoveData\x12N\n" +
+	"must_drain\x18\x11 \x01(\bH\x00R\tmustDrain\x88\x01\x01\x121\n" +
+	"\tmove_data\x18\x12 \x01(\tB\x14\xbaH\x11r\x0fR\x00R\x04copyR\x05drainR\bmoveData\x12N\n" +
 	"\fleave_within\x18\n" +
 	" \x01(\v2\x19.google.protobuf.DurationB\x10\xbaH\r\xaa\x01\n" +
-	"\"\x04\b\x80\xa3\x052\x02\b\x01R\vleaveWithin\"\x9f\x02\n" +
+	"\"\x04\b\x80\xa3\x052\x02\b\x01R\vleaveWithinB\r\n" +
+	"\v_must_drain\"\x9f\x02\n" +
 	"\x06Window\x12E\n" +
 	"\x04days\x18\x01 \x03(\tB1\xbaH.\x92\x01+\x10\a\x18\x01\"%r#R\x03monR\x03tueR\x03wedR\x03thuR\x03friR\x03satR\x03sunR\x04days\x12=\n" +
 	"\x04from\x18\x02 \x01(\tB)\xbaH&\xc8\x01\x01r!2\x1f^([01][0-9]|2[0-3]):[0-5][0-9]$R\x04from\x12A\n" +
@@ -452,7 +453,7 @@ func file_provisionr_v1_rollout_proto_init() {
 	if File_provisionr_v1_rollout_proto != nil {
 		return
 	}
-	file_provisionr_v1_meta_proto_init()
+	file_provisionr_v1_rollout_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -125,7 +125,7 @@ var File_provisionr_v1_secret_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xae\x02\n" +
+	"\x1aprovisionr/v1/secret.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\x9c\x02\n" +
 	"\x06Secret\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1e\n" +
@@ -133,10 +133,10 @@ const file_provisionr_v1_secret_proto_rawDesc = "" +
 	"ciphertext\x18\x03 \x01(\fR\n" +
 	"ciphertext\x12\x1f\n" +
 	"\vkey_version\x18\x04 \x01(\x04R\n" +
-	"keyVersion\x125\n" +
-	"\aearlier\x18\x05 \x03(\v2\x15.provisionr.v1.SecretB\x04\xb0\xed\x18\x06R\aearlier\x12:\n" +
-	"\achanged\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x06R\achanged\x12\x1f\n" +
-	"\arestore\x18\xd2\x01 \x01(\x03B\x04\xb0\xed\x18\bR\arestoreBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"keyVersion\x12/\n" +
+	"\aearlier\x18\x05 \x03(\v2\x15.provisionr.v1.SecretR\aearlier\x124\n" +
+	"\achanged\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\achanged\x12\x19\n" +
+	"\arestore\x18\xd2\x01 \x01(\x03R\arestoreBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_secret_proto_rawDescOnce sync.Once

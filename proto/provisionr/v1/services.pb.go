@@ -8006,10 +8006,12 @@ func (x *EarlierSecretUse) GetStays() bool {
 }
 
 type PutSecretRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	RequestId     string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Value     []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
+	RequestId string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Store the value even if it is empty. Otherwise an empty value is refused.
+	AllowEmpty    bool `protobuf:"varint,4,opt,name=allow_empty,json=allowEmpty,proto3" json:"allow_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8063,6 +8065,13 @@ func (x *PutSecretRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *PutSecretRequest) GetAllowEmpty() bool {
+	if x != nil {
+		return x.AllowEmpty
+	}
+	return false
 }
 
 type DeleteSecretRequest struct {
@@ -11375,6 +11384,42 @@ func (x *RemoveMemberRequest) GetAbandon() bool {
 	return false
 }
 
+type FinishUpgradeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishUpgradeRequest) Reset() {
+	*x = FinishUpgradeRequest{}
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishUpgradeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishUpgradeRequest) ProtoMessage() {}
+
+func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
+func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
+}
+
 type ResumeClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only report what resuming would do.
@@ -11387,7 +11432,7 @@ type ResumeClusterRequest struct {
 
 func (x *ResumeClusterRequest) Reset() {
 	*x = ResumeClusterRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11399,7 +11444,7 @@ func (x *ResumeClusterRequest) String() string {
 func (*ResumeClusterRequest) ProtoMessage() {}
 
 func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[163]
+	mi := &file_provisionr_v1_services_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11412,7 +11457,7 @@ func (x *ResumeClusterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterRequest.ProtoReflect.Descriptor instead.
 func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{163}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ResumeClusterRequest) GetDryRun() bool {
@@ -11442,7 +11487,7 @@ type ResumeClusterResponse struct {
 
 func (x *ResumeClusterResponse) Reset() {
 	*x = ResumeClusterResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11454,7 +11499,7 @@ func (x *ResumeClusterResponse) String() string {
 func (*ResumeClusterResponse) ProtoMessage() {}
 
 func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[164]
+	mi := &file_provisionr_v1_services_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11467,7 +11512,7 @@ func (x *ResumeClusterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeClusterResponse.ProtoReflect.Descriptor instead.
 func (*ResumeClusterResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{164}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *ResumeClusterResponse) GetRecovery() *Recovery {
@@ -11499,7 +11544,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11511,7 +11556,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[165]
+	mi := &file_provisionr_v1_services_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11524,7 +11569,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{165}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
 }
 
 type SnapshotChunk struct {
@@ -11536,7 +11581,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11548,7 +11593,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[166]
+	mi := &file_provisionr_v1_services_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11561,7 +11606,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{166}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *SnapshotChunk) GetData() []byte {
@@ -11579,7 +11624,7 @@ type GetSessionRequest struct {
 
 func (x *GetSessionRequest) Reset() {
 	*x = GetSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11591,7 +11636,7 @@ func (x *GetSessionRequest) String() string {
 func (*GetSessionRequest) ProtoMessage() {}
 
 func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[167]
+	mi := &file_provisionr_v1_services_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11604,7 +11649,7 @@ func (x *GetSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionRequest.ProtoReflect.Descriptor instead.
 func (*GetSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{167}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
 }
 
 type GetSessionResponse struct {
@@ -11624,7 +11669,7 @@ type GetSessionResponse struct {
 
 func (x *GetSessionResponse) Reset() {
 	*x = GetSessionResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11636,7 +11681,7 @@ func (x *GetSessionResponse) String() string {
 func (*GetSessionResponse) ProtoMessage() {}
 
 func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[168]
+	mi := &file_provisionr_v1_services_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11649,7 +11694,7 @@ func (x *GetSessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSessionResponse.ProtoReflect.Descriptor instead.
 func (*GetSessionResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{168}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *GetSessionResponse) GetCaller() *Caller {
@@ -11695,7 +11740,7 @@ type EndSessionRequest struct {
 
 func (x *EndSessionRequest) Reset() {
 	*x = EndSessionRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11707,7 +11752,7 @@ func (x *EndSessionRequest) String() string {
 func (*EndSessionRequest) ProtoMessage() {}
 
 func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[169]
+	mi := &file_provisionr_v1_services_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11720,7 +11765,7 @@ func (x *EndSessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndSessionRequest.ProtoReflect.Descriptor instead.
 func (*EndSessionRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{169}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
 }
 
 type CreateSignInLinkRequest struct {
@@ -11733,7 +11778,7 @@ type CreateSignInLinkRequest struct {
 
 func (x *CreateSignInLinkRequest) Reset() {
 	*x = CreateSignInLinkRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11745,7 +11790,7 @@ func (x *CreateSignInLinkRequest) String() string {
 func (*CreateSignInLinkRequest) ProtoMessage() {}
 
 func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[170]
+	mi := &file_provisionr_v1_services_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11758,7 +11803,7 @@ func (x *CreateSignInLinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkRequest.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{170}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CreateSignInLinkRequest) GetPage() string {
@@ -11782,7 +11827,7 @@ type CreateSignInLinkResponse struct {
 
 func (x *CreateSignInLinkResponse) Reset() {
 	*x = CreateSignInLinkResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11794,7 +11839,7 @@ func (x *CreateSignInLinkResponse) String() string {
 func (*CreateSignInLinkResponse) ProtoMessage() {}
 
 func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[171]
+	mi := &file_provisionr_v1_services_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11807,7 +11852,7 @@ func (x *CreateSignInLinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSignInLinkResponse.ProtoReflect.Descriptor instead.
 func (*CreateSignInLinkResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{171}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *CreateSignInLinkResponse) GetPath() string {
@@ -11842,7 +11887,7 @@ type RevokeCertificateRequest struct {
 
 func (x *RevokeCertificateRequest) Reset() {
 	*x = RevokeCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[172]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11854,7 +11899,7 @@ func (x *RevokeCertificateRequest) String() string {
 func (*RevokeCertificateRequest) ProtoMessage() {}
 
 func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[172]
+	mi := &file_provisionr_v1_services_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11867,7 +11912,7 @@ func (x *RevokeCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertificateRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{172}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *RevokeCertificateRequest) GetSerial() string {
@@ -11896,7 +11941,7 @@ type SignSshKeyRequest struct {
 
 func (x *SignSshKeyRequest) Reset() {
 	*x = SignSshKeyRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[173]
+	mi := &file_provisionr_v1_services_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11908,7 +11953,7 @@ func (x *SignSshKeyRequest) String() string {
 func (*SignSshKeyRequest) ProtoMessage() {}
 
 func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[173]
+	mi := &file_provisionr_v1_services_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11921,7 +11966,7 @@ func (x *SignSshKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyRequest.ProtoReflect.Descriptor instead.
 func (*SignSshKeyRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{173}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *SignSshKeyRequest) GetPublicKey() string {
@@ -11950,7 +11995,7 @@ type SignSshKeyResponse struct {
 
 func (x *SignSshKeyResponse) Reset() {
 	*x = SignSshKeyResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[174]
+	mi := &file_provisionr_v1_services_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11962,7 +12007,7 @@ func (x *SignSshKeyResponse) String() string {
 func (*SignSshKeyResponse) ProtoMessage() {}
 
 func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[174]
+	mi := &file_provisionr_v1_services_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11975,7 +12020,7 @@ func (x *SignSshKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshKeyResponse.ProtoReflect.Descriptor instead.
 func (*SignSshKeyResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{174}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *SignSshKeyResponse) GetCertificate() string {
@@ -12010,7 +12055,7 @@ type RevokeSshCertificatesRequest struct {
 
 func (x *RevokeSshCertificatesRequest) Reset() {
 	*x = RevokeSshCertificatesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[175]
+	mi := &file_provisionr_v1_services_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12022,7 +12067,7 @@ func (x *RevokeSshCertificatesRequest) String() string {
 func (*RevokeSshCertificatesRequest) ProtoMessage() {}
 
 func (x *RevokeSshCertificatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[175]
+	mi := &file_provisionr_v1_services_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12035,7 +12080,7 @@ func (x *RevokeSshCertificatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeSshCertificatesRequest.ProtoReflect.Descriptor instead.
 func (*RevokeSshCertificatesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{175}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *RevokeSshCertificatesRequest) GetName() string {
@@ -12062,7 +12107,7 @@ type GetSshStatusRequest struct {
 
 func (x *GetSshStatusRequest) Reset() {
 	*x = GetSshStatusRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[176]
+	mi := &file_provisionr_v1_services_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12074,7 +12119,7 @@ func (x *GetSshStatusRequest) String() string {
 func (*GetSshStatusRequest) ProtoMessage() {}
 
 func (x *GetSshStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[176]
+	mi := &file_provisionr_v1_services_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12087,7 +12132,7 @@ func (x *GetSshStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetSshStatusRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{176}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *GetSshStatusRequest) GetUser() string {
@@ -12111,7 +12156,7 @@ type GetSshStatusResponse struct {
 
 func (x *GetSshStatusResponse) Reset() {
 	*x = GetSshStatusResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[177]
+	mi := &file_provisionr_v1_services_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12123,7 +12168,7 @@ func (x *GetSshStatusResponse) String() string {
 func (*GetSshStatusResponse) ProtoMessage() {}
 
 func (x *GetSshStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[177]
+	mi := &file_provisionr_v1_services_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12136,7 +12181,7 @@ func (x *GetSshStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetSshStatusResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{177}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *GetSshStatusResponse) GetConfirmed() uint32 {
@@ -12172,7 +12217,7 @@ type UnconfirmedMachine struct {
 
 func (x *UnconfirmedMachine) Reset() {
 	*x = UnconfirmedMachine{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[178]
+	mi := &file_provisionr_v1_services_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12184,7 +12229,7 @@ func (x *UnconfirmedMachine) String() string {
 func (*UnconfirmedMachine) ProtoMessage() {}
 
 func (x *UnconfirmedMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[178]
+	mi := &file_provisionr_v1_services_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12197,7 +12242,7 @@ func (x *UnconfirmedMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnconfirmedMachine.ProtoReflect.Descriptor instead.
 func (*UnconfirmedMachine) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{178}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *UnconfirmedMachine) GetMachine() string {
@@ -12232,7 +12277,7 @@ type SshLogin struct {
 
 func (x *SshLogin) Reset() {
 	*x = SshLogin{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[179]
+	mi := &file_provisionr_v1_services_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12244,7 +12289,7 @@ func (x *SshLogin) String() string {
 func (*SshLogin) ProtoMessage() {}
 
 func (x *SshLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[179]
+	mi := &file_provisionr_v1_services_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12257,7 +12302,7 @@ func (x *SshLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshLogin.ProtoReflect.Descriptor instead.
 func (*SshLogin) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{179}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *SshLogin) GetMachine() string {
@@ -12303,7 +12348,7 @@ type GetSshAuthoritiesRequest struct {
 
 func (x *GetSshAuthoritiesRequest) Reset() {
 	*x = GetSshAuthoritiesRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[180]
+	mi := &file_provisionr_v1_services_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12315,7 +12360,7 @@ func (x *GetSshAuthoritiesRequest) String() string {
 func (*GetSshAuthoritiesRequest) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[180]
+	mi := &file_provisionr_v1_services_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12328,7 +12373,7 @@ func (x *GetSshAuthoritiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesRequest.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{180}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{181}
 }
 
 type GetSshAuthoritiesResponse struct {
@@ -12342,7 +12387,7 @@ type GetSshAuthoritiesResponse struct {
 
 func (x *GetSshAuthoritiesResponse) Reset() {
 	*x = GetSshAuthoritiesResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[181]
+	mi := &file_provisionr_v1_services_proto_msgTypes[182]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12354,7 +12399,7 @@ func (x *GetSshAuthoritiesResponse) String() string {
 func (*GetSshAuthoritiesResponse) ProtoMessage() {}
 
 func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[181]
+	mi := &file_provisionr_v1_services_proto_msgTypes[182]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12367,7 +12412,7 @@ func (x *GetSshAuthoritiesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSshAuthoritiesResponse.ProtoReflect.Descriptor instead.
 func (*GetSshAuthoritiesResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{181}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{182}
 }
 
 func (x *GetSshAuthoritiesResponse) GetPublicKeys() []string {
@@ -12402,7 +12447,7 @@ type ListUsersRequest struct {
 
 func (x *ListUsersRequest) Reset() {
 	*x = ListUsersRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[182]
+	mi := &file_provisionr_v1_services_proto_msgTypes[183]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12414,7 +12459,7 @@ func (x *ListUsersRequest) String() string {
 func (*ListUsersRequest) ProtoMessage() {}
 
 func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[182]
+	mi := &file_provisionr_v1_services_proto_msgTypes[183]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12427,7 +12472,7 @@ func (x *ListUsersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersRequest.ProtoReflect.Descriptor instead.
 func (*ListUsersRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{182}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{183}
 }
 
 func (x *ListUsersRequest) GetLabelSelector() string {
@@ -12476,7 +12521,7 @@ type ListUsersResponse struct {
 
 func (x *ListUsersResponse) Reset() {
 	*x = ListUsersResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[183]
+	mi := &file_provisionr_v1_services_proto_msgTypes[184]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12488,7 +12533,7 @@ func (x *ListUsersResponse) String() string {
 func (*ListUsersResponse) ProtoMessage() {}
 
 func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[183]
+	mi := &file_provisionr_v1_services_proto_msgTypes[184]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12501,7 +12546,7 @@ func (x *ListUsersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsersResponse.ProtoReflect.Descriptor instead.
 func (*ListUsersResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{183}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{184}
 }
 
 func (x *ListUsersResponse) GetUsers() []*User {
@@ -12530,7 +12575,7 @@ type DeleteUserRequest struct {
 
 func (x *DeleteUserRequest) Reset() {
 	*x = DeleteUserRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[184]
+	mi := &file_provisionr_v1_services_proto_msgTypes[185]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12542,7 +12587,7 @@ func (x *DeleteUserRequest) String() string {
 func (*DeleteUserRequest) ProtoMessage() {}
 
 func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[184]
+	mi := &file_provisionr_v1_services_proto_msgTypes[185]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12555,7 +12600,7 @@ func (x *DeleteUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteUserRequest.ProtoReflect.Descriptor instead.
 func (*DeleteUserRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{184}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{185}
 }
 
 func (x *DeleteUserRequest) GetName() string {
@@ -12589,7 +12634,7 @@ type ListLeftoversRequest struct {
 
 func (x *ListLeftoversRequest) Reset() {
 	*x = ListLeftoversRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[185]
+	mi := &file_provisionr_v1_services_proto_msgTypes[186]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12601,7 +12646,7 @@ func (x *ListLeftoversRequest) String() string {
 func (*ListLeftoversRequest) ProtoMessage() {}
 
 func (x *ListLeftoversRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[185]
+	mi := &file_provisionr_v1_services_proto_msgTypes[186]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12614,7 +12659,7 @@ func (x *ListLeftoversRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeftoversRequest.ProtoReflect.Descriptor instead.
 func (*ListLeftoversRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{185}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{186}
 }
 
 func (x *ListLeftoversRequest) GetUser() string {
@@ -12633,7 +12678,7 @@ type ListLeftoversResponse struct {
 
 func (x *ListLeftoversResponse) Reset() {
 	*x = ListLeftoversResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[186]
+	mi := &file_provisionr_v1_services_proto_msgTypes[187]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12645,7 +12690,7 @@ func (x *ListLeftoversResponse) String() string {
 func (*ListLeftoversResponse) ProtoMessage() {}
 
 func (x *ListLeftoversResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[186]
+	mi := &file_provisionr_v1_services_proto_msgTypes[187]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12658,7 +12703,7 @@ func (x *ListLeftoversResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeftoversResponse.ProtoReflect.Descriptor instead.
 func (*ListLeftoversResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{186}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{187}
 }
 
 func (x *ListLeftoversResponse) GetLeftovers() []*Leftover {
@@ -12686,7 +12731,7 @@ type Leftover struct {
 
 func (x *Leftover) Reset() {
 	*x = Leftover{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[187]
+	mi := &file_provisionr_v1_services_proto_msgTypes[188]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12698,7 +12743,7 @@ func (x *Leftover) String() string {
 func (*Leftover) ProtoMessage() {}
 
 func (x *Leftover) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[187]
+	mi := &file_provisionr_v1_services_proto_msgTypes[188]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12711,7 +12756,7 @@ func (x *Leftover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leftover.ProtoReflect.Descriptor instead.
 func (*Leftover) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{187}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{188}
 }
 
 func (x *Leftover) GetKind() string {
@@ -12762,7 +12807,7 @@ type IssueCertificateRequest struct {
 
 func (x *IssueCertificateRequest) Reset() {
 	*x = IssueCertificateRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[188]
+	mi := &file_provisionr_v1_services_proto_msgTypes[189]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12774,7 +12819,7 @@ func (x *IssueCertificateRequest) String() string {
 func (*IssueCertificateRequest) ProtoMessage() {}
 
 func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[188]
+	mi := &file_provisionr_v1_services_proto_msgTypes[189]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12787,7 +12832,7 @@ func (x *IssueCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateRequest.ProtoReflect.Descriptor instead.
 func (*IssueCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{188}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{189}
 }
 
 func (x *IssueCertificateRequest) GetUser() string {
@@ -12821,7 +12866,7 @@ type IssueCertificateResponse struct {
 
 func (x *IssueCertificateResponse) Reset() {
 	*x = IssueCertificateResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[189]
+	mi := &file_provisionr_v1_services_proto_msgTypes[190]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12833,7 +12878,7 @@ func (x *IssueCertificateResponse) String() string {
 func (*IssueCertificateResponse) ProtoMessage() {}
 
 func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[189]
+	mi := &file_provisionr_v1_services_proto_msgTypes[190]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12846,7 +12891,7 @@ func (x *IssueCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueCertificateResponse.ProtoReflect.Descriptor instead.
 func (*IssueCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{189}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{190}
 }
 
 func (x *IssueCertificateResponse) GetCertificate() string {
@@ -12872,7 +12917,7 @@ type ListTokensRequest struct {
 
 func (x *ListTokensRequest) Reset() {
 	*x = ListTokensRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[190]
+	mi := &file_provisionr_v1_services_proto_msgTypes[191]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12884,7 +12929,7 @@ func (x *ListTokensRequest) String() string {
 func (*ListTokensRequest) ProtoMessage() {}
 
 func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[190]
+	mi := &file_provisionr_v1_services_proto_msgTypes[191]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12897,7 +12942,7 @@ func (x *ListTokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensRequest.ProtoReflect.Descriptor instead.
 func (*ListTokensRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{190}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{191}
 }
 
 func (x *ListTokensRequest) GetFieldSelector() string {
@@ -12939,7 +12984,7 @@ type ListTokensResponse struct {
 
 func (x *ListTokensResponse) Reset() {
 	*x = ListTokensResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[191]
+	mi := &file_provisionr_v1_services_proto_msgTypes[192]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12951,7 +12996,7 @@ func (x *ListTokensResponse) String() string {
 func (*ListTokensResponse) ProtoMessage() {}
 
 func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[191]
+	mi := &file_provisionr_v1_services_proto_msgTypes[192]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12964,7 +13009,7 @@ func (x *ListTokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTokensResponse.ProtoReflect.Descriptor instead.
 func (*ListTokensResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{191}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{192}
 }
 
 func (x *ListTokensResponse) GetTokens() []*Token {
@@ -12999,7 +13044,7 @@ type CreateTokenRequest struct {
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[192]
+	mi := &file_provisionr_v1_services_proto_msgTypes[193]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13011,7 +13056,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[192]
+	mi := &file_provisionr_v1_services_proto_msgTypes[193]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13024,7 +13069,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{192}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{193}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -13072,7 +13117,7 @@ type DeleteTokenRequest struct {
 
 func (x *DeleteTokenRequest) Reset() {
 	*x = DeleteTokenRequest{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[193]
+	mi := &file_provisionr_v1_services_proto_msgTypes[194]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13084,7 +13129,7 @@ func (x *DeleteTokenRequest) String() string {
 func (*DeleteTokenRequest) ProtoMessage() {}
 
 func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[193]
+	mi := &file_provisionr_v1_services_proto_msgTypes[194]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13097,7 +13142,7 @@ func (x *DeleteTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTokenRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTokenRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{193}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{194}
 }
 
 func (x *DeleteTokenRequest) GetName() string {
@@ -13125,7 +13170,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_provisionr_v1_services_proto_msgTypes[194]
+	mi := &file_provisionr_v1_services_proto_msgTypes[195]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13137,7 +13182,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_services_proto_msgTypes[194]
+	mi := &file_provisionr_v1_services_proto_msgTypes[195]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13150,7 +13195,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{194}
+	return file_provisionr_v1_services_proto_rawDescGZIP(), []int{195}
 }
 
 func (x *CreateTokenResponse) GetToken() *Token {
@@ -13436,7 +13481,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x1a.provisionr.v1.ConsistencyR\vconsistency\"\x84\x01\n" +
 	"\x15ListRevisionsResponse\x129\n" +
 	"\trevisions\x18\x01 \x03(\v2\x1b.provisionr.v1.RevisionInfoR\trevisions\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xb9\x02\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xb3\x02\n" +
 	"\fRevisionInfo\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
@@ -13447,8 +13492,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x02as\x18\x05 \x01(\x04R\x02as\x12\x16\n" +
 	"\x06proven\x18\x06 \x01(\bR\x06proven\x12\x1a\n" +
 	"\bmachines\x18\a \x01(\rR\bmachines\x12'\n" +
-	"\x04undo\x18\b \x01(\v2\x13.provisionr.v1.UndoR\x04undo\x12'\n" +
-	"\fpackage_lock\x18\t \x01(\tB\x04\xb0\xed\x18\bR\vpackageLock\"\x8c\x01\n" +
+	"\x04undo\x18\b \x01(\v2\x13.provisionr.v1.UndoR\x04undo\x12!\n" +
+	"\fpackage_lock\x18\t \x01(\tR\vpackageLock\"\x8c\x01\n" +
 	"\x14DiffRevisionsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -13812,12 +13857,14 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x1a\n" +
 	"\bmachines\x18\x03 \x01(\rR\bmachines\x12\x14\n" +
-	"\x05stays\x18\x04 \x01(\bR\x05stays\"\x93\x01\n" +
+	"\x05stays\x18\x04 \x01(\bR\x05stays\"\xb4\x01\n" +
 	"\x10PutSecretRequest\x12?\n" +
 	"\x04name\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04name\x12\x1f\n" +
 	"\x05value\x18\x02 \x01(\fB\t\xbaH\x06z\x04\x18\x80\x80\x04R\x05value\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\tR\trequestId\"H\n" +
+	"request_id\x18\x03 \x01(\tR\trequestId\x12\x1f\n" +
+	"\vallow_empty\x18\x04 \x01(\bR\n" +
+	"allowEmpty\"H\n" +
 	"\x13DeleteSecretRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -14064,7 +14111,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"request_id\x18\x02 \x01(\tR\trequestId\"C\n" +
 	"\x13RemoveMemberRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\aabandon\x18\x02 \x01(\bR\aabandon\"Q\n" +
+	"\aabandon\x18\x02 \x01(\bR\aabandon\"\x16\n" +
+	"\x14FinishUpgradeRequest\"Q\n" +
 	"\x14ResumeClusterRequest\x12\x17\n" +
 	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\"\xa0\x01\n" +
@@ -14309,7 +14357,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"/v1/events\x12i\n" +
 	"\vWatchEvents\x12 .provisionr.v1.ListEventsRequest\x1a\x14.provisionr.v1.Event\" \xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\x12\x12\x10/v1/events:watch0\x012o\n" +
 	"\fWatchService\x12_\n" +
-	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\x83\x13\n" +
+	"\x05Watch\x12\x1b.provisionr.v1.WatchRequest\x1a\x1c.provisionr.v1.WatchResponse\"\x19\xa8\xed\x18\x01\xe0\xf1\x18\x02\x82\xd3\xe4\x93\x02\v\x12\t/v1/watch0\x012\x82\x14\n" +
 	"\x0eClusterService\x12n\n" +
 	"\n" +
 	"GetCluster\x12 .provisionr.v1.GetClusterRequest\x1a!.provisionr.v1.GetClusterResponse\"\x1b\xa8\xed\x18\x01\xe0\xf1\x18\x01\x82\xd3\xe4\x93\x02\r\x12\v/v1/cluster\x12u\n" +
@@ -14324,7 +14372,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\x0fRotateAuthority\x12%.provisionr.v1.RotateAuthorityRequest\x1a&.provisionr.v1.RotateAuthorityResponse\"-\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02#:\x01*\"\x1e/v1/cluster/authorities:rotate\x12X\n" +
 	"\fSaveSnapshot\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12U\n" +
 	"\x0fRestoreSnapshot\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12}\n" +
-	"\rResumeCluster\x12#.provisionr.v1.ResumeClusterRequest\x1a$.provisionr.v1.ResumeClusterResponse\"!\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x17:\x01*\"\x12/v1/cluster:resume\x12Y\n" +
+	"\rResumeCluster\x12#.provisionr.v1.ResumeClusterRequest\x1a$.provisionr.v1.ResumeClusterResponse\"!\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x17:\x01*\"\x12/v1/cluster:resume\x12}\n" +
+	"\rFinishUpgrade\x12#.provisionr.v1.FinishUpgradeRequest\x1a\x1c.provisionr.v1.WriteResponse\")\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x1f:\x01*\"\x1a/v1/cluster:finish-upgrade\x12Y\n" +
 	"\rSaveLockFiles\x12\".provisionr.v1.SaveSnapshotRequest\x1a\x1c.provisionr.v1.SnapshotChunk\"\x04\xa8\xed\x18\x030\x01\x12V\n" +
 	"\x10RestoreLockFiles\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse\"\x04\xa8\xed\x18\x03(\x01\x12y\n" +
 	"\vSetLogLevel\x12!.provisionr.v1.SetLogLevelRequest\x1a\".provisionr.v1.SetLogLevelResponse\"#\xa8\xed\x18\x03\x82\xd3\xe4\x93\x02\x19:\x01*\"\x14/v1/server/log-level\x12\x84\x01\n" +
@@ -14369,7 +14418,7 @@ func file_provisionr_v1_services_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_services_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 199)
+var file_provisionr_v1_services_proto_msgTypes = make([]protoimpl.MessageInfo, 200)
 var file_provisionr_v1_services_proto_goTypes = []any{
 	(WaitResult)(0),                      // 0: provisionr.v1.WaitResult
 	(OutcomeState)(0),                    // 1: provisionr.v1.OutcomeState
@@ -14536,287 +14585,288 @@ var file_provisionr_v1_services_proto_goTypes = []any{
 	(*UnusedJoinToken)(nil),              // 162: provisionr.v1.UnusedJoinToken
 	(*DeleteJoinTokenRequest)(nil),       // 163: provisionr.v1.DeleteJoinTokenRequest
 	(*RemoveMemberRequest)(nil),          // 164: provisionr.v1.RemoveMemberRequest
-	(*ResumeClusterRequest)(nil),         // 165: provisionr.v1.ResumeClusterRequest
-	(*ResumeClusterResponse)(nil),        // 166: provisionr.v1.ResumeClusterResponse
-	(*SaveSnapshotRequest)(nil),          // 167: provisionr.v1.SaveSnapshotRequest
-	(*SnapshotChunk)(nil),                // 168: provisionr.v1.SnapshotChunk
-	(*GetSessionRequest)(nil),            // 169: provisionr.v1.GetSessionRequest
-	(*GetSessionResponse)(nil),           // 170: provisionr.v1.GetSessionResponse
-	(*EndSessionRequest)(nil),            // 171: provisionr.v1.EndSessionRequest
-	(*CreateSignInLinkRequest)(nil),      // 172: provisionr.v1.CreateSignInLinkRequest
-	(*CreateSignInLinkResponse)(nil),     // 173: provisionr.v1.CreateSignInLinkResponse
-	(*RevokeCertificateRequest)(nil),     // 174: provisionr.v1.RevokeCertificateRequest
-	(*SignSshKeyRequest)(nil),            // 175: provisionr.v1.SignSshKeyRequest
-	(*SignSshKeyResponse)(nil),           // 176: provisionr.v1.SignSshKeyResponse
-	(*RevokeSshCertificatesRequest)(nil), // 177: provisionr.v1.RevokeSshCertificatesRequest
-	(*GetSshStatusRequest)(nil),          // 178: provisionr.v1.GetSshStatusRequest
-	(*GetSshStatusResponse)(nil),         // 179: provisionr.v1.GetSshStatusResponse
-	(*UnconfirmedMachine)(nil),           // 180: provisionr.v1.UnconfirmedMachine
-	(*SshLogin)(nil),                     // 181: provisionr.v1.SshLogin
-	(*GetSshAuthoritiesRequest)(nil),     // 182: provisionr.v1.GetSshAuthoritiesRequest
-	(*GetSshAuthoritiesResponse)(nil),    // 183: provisionr.v1.GetSshAuthoritiesResponse
-	(*ListUsersRequest)(nil),             // 184: provisionr.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),            // 185: provisionr.v1.ListUsersResponse
-	(*DeleteUserRequest)(nil),            // 186: provisionr.v1.DeleteUserRequest
-	(*ListLeftoversRequest)(nil),         // 187: provisionr.v1.ListLeftoversRequest
-	(*ListLeftoversResponse)(nil),        // 188: provisionr.v1.ListLeftoversResponse
-	(*Leftover)(nil),                     // 189: provisionr.v1.Leftover
-	(*IssueCertificateRequest)(nil),      // 190: provisionr.v1.IssueCertificateRequest
-	(*IssueCertificateResponse)(nil),     // 191: provisionr.v1.IssueCertificateResponse
-	(*ListTokensRequest)(nil),            // 192: provisionr.v1.ListTokensRequest
-	(*ListTokensResponse)(nil),           // 193: provisionr.v1.ListTokensResponse
-	(*CreateTokenRequest)(nil),           // 194: provisionr.v1.CreateTokenRequest
-	(*DeleteTokenRequest)(nil),           // 195: provisionr.v1.DeleteTokenRequest
-	(*CreateTokenResponse)(nil),          // 196: provisionr.v1.CreateTokenResponse
-	nil,                                  // 197: provisionr.v1.ApplyRequest.OriginsEntry
-	nil,                                  // 198: provisionr.v1.RunWorkflowRequest.ParametersEntry
-	nil,                                  // 199: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	nil,                                  // 200: provisionr.v1.RevealRepositoryResponse.EnvironmentEntry
-	(*Object)(nil),                       // 201: provisionr.v1.Object
-	(*durationpb.Duration)(nil),          // 202: google.protobuf.Duration
-	(*Version)(nil),                      // 203: provisionr.v1.Version
-	(*Change)(nil),                       // 204: provisionr.v1.Change
-	(*Machine)(nil),                      // 205: provisionr.v1.Machine
-	(Consistency)(0),                     // 206: provisionr.v1.Consistency
-	(*Pool)(nil),                         // 207: provisionr.v1.Pool
-	(ConditionType)(0),                   // 208: provisionr.v1.ConditionType
-	(*timestamppb.Timestamp)(nil),        // 209: google.protobuf.Timestamp
-	(*Condition)(nil),                    // 210: provisionr.v1.Condition
-	(*SlotFailure)(nil),                  // 211: provisionr.v1.SlotFailure
-	(*Proof)(nil),                        // 212: provisionr.v1.Proof
-	(*VersionDifference)(nil),            // 213: provisionr.v1.VersionDifference
-	(*Caller)(nil),                       // 214: provisionr.v1.Caller
-	(*Undo)(nil),                         // 215: provisionr.v1.Undo
-	(*Failure)(nil),                      // 216: provisionr.v1.Failure
-	(*FieldChange)(nil),                  // 217: provisionr.v1.FieldChange
-	(*Snapshot)(nil),                     // 218: provisionr.v1.Snapshot
-	(*DiskUsage)(nil),                    // 219: provisionr.v1.DiskUsage
-	(*ProviderFinding)(nil),              // 220: provisionr.v1.ProviderFinding
-	(*Wish)(nil),                         // 221: provisionr.v1.Wish
-	(*Choice)(nil),                       // 222: provisionr.v1.Choice
-	(Phase)(0),                           // 223: provisionr.v1.Phase
-	(*BakedImage)(nil),                   // 224: provisionr.v1.BakedImage
-	(*Zone)(nil),                         // 225: provisionr.v1.Zone
-	(*Network)(nil),                      // 226: provisionr.v1.Network
-	(*Provider)(nil),                     // 227: provisionr.v1.Provider
-	(*StaticRecord)(nil),                 // 228: provisionr.v1.StaticRecord
-	(*Vpn)(nil),                          // 229: provisionr.v1.Vpn
-	(*VpnPeer)(nil),                      // 230: provisionr.v1.VpnPeer
-	(*Metadata)(nil),                     // 231: provisionr.v1.Metadata
-	(*Workflow)(nil),                     // 232: provisionr.v1.Workflow
-	(*WorkflowRun)(nil),                  // 233: provisionr.v1.WorkflowRun
-	(*StepPlan)(nil),                     // 234: provisionr.v1.StepPlan
-	(*CollectedFile)(nil),                // 235: provisionr.v1.CollectedFile
-	(*Event)(nil),                        // 236: provisionr.v1.Event
-	(*AuditRecord)(nil),                  // 237: provisionr.v1.AuditRecord
-	(*Cluster)(nil),                      // 238: provisionr.v1.Cluster
-	(*MemberStatus)(nil),                 // 239: provisionr.v1.MemberStatus
-	(*DefaultRepository)(nil),            // 240: provisionr.v1.DefaultRepository
-	(*Recovery)(nil),                     // 241: provisionr.v1.Recovery
-	(*Grant)(nil),                        // 242: provisionr.v1.Grant
-	(*User)(nil),                         // 243: provisionr.v1.User
-	(*Token)(nil),                        // 244: provisionr.v1.Token
-	(Role)(0),                            // 245: provisionr.v1.Role
-	(*Origin)(nil),                       // 246: provisionr.v1.Origin
-	(*GetUpdatesRequest)(nil),            // 247: provisionr.v1.GetUpdatesRequest
-	(*PackageLock)(nil),                  // 248: provisionr.v1.PackageLock
-	(*GetUpdatesResponse)(nil),           // 249: provisionr.v1.GetUpdatesResponse
+	(*FinishUpgradeRequest)(nil),         // 165: provisionr.v1.FinishUpgradeRequest
+	(*ResumeClusterRequest)(nil),         // 166: provisionr.v1.ResumeClusterRequest
+	(*ResumeClusterResponse)(nil),        // 167: provisionr.v1.ResumeClusterResponse
+	(*SaveSnapshotRequest)(nil),          // 168: provisionr.v1.SaveSnapshotRequest
+	(*SnapshotChunk)(nil),                // 169: provisionr.v1.SnapshotChunk
+	(*GetSessionRequest)(nil),            // 170: provisionr.v1.GetSessionRequest
+	(*GetSessionResponse)(nil),           // 171: provisionr.v1.GetSessionResponse
+	(*EndSessionRequest)(nil),            // 172: provisionr.v1.EndSessionRequest
+	(*CreateSignInLinkRequest)(nil),      // 173: provisionr.v1.CreateSignInLinkRequest
+	(*CreateSignInLinkResponse)(nil),     // 174: provisionr.v1.CreateSignInLinkResponse
+	(*RevokeCertificateRequest)(nil),     // 175: provisionr.v1.RevokeCertificateRequest
+	(*SignSshKeyRequest)(nil),            // 176: provisionr.v1.SignSshKeyRequest
+	(*SignSshKeyResponse)(nil),           // 177: provisionr.v1.SignSshKeyResponse
+	(*RevokeSshCertificatesRequest)(nil), // 178: provisionr.v1.RevokeSshCertificatesRequest
+	(*GetSshStatusRequest)(nil),          // 179: provisionr.v1.GetSshStatusRequest
+	(*GetSshStatusResponse)(nil),         // 180: provisionr.v1.GetSshStatusResponse
+	(*UnconfirmedMachine)(nil),           // 181: provisionr.v1.UnconfirmedMachine
+	(*SshLogin)(nil),                     // 182: provisionr.v1.SshLogin
+	(*GetSshAuthoritiesRequest)(nil),     // 183: provisionr.v1.GetSshAuthoritiesRequest
+	(*GetSshAuthoritiesResponse)(nil),    // 184: provisionr.v1.GetSshAuthoritiesResponse
+	(*ListUsersRequest)(nil),             // 185: provisionr.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),            // 186: provisionr.v1.ListUsersResponse
+	(*DeleteUserRequest)(nil),            // 187: provisionr.v1.DeleteUserRequest
+	(*ListLeftoversRequest)(nil),         // 188: provisionr.v1.ListLeftoversRequest
+	(*ListLeftoversResponse)(nil),        // 189: provisionr.v1.ListLeftoversResponse
+	(*Leftover)(nil),                     // 190: provisionr.v1.Leftover
+	(*IssueCertificateRequest)(nil),      // 191: provisionr.v1.IssueCertificateRequest
+	(*IssueCertificateResponse)(nil),     // 192: provisionr.v1.IssueCertificateResponse
+	(*ListTokensRequest)(nil),            // 193: provisionr.v1.ListTokensRequest
+	(*ListTokensResponse)(nil),           // 194: provisionr.v1.ListTokensResponse
+	(*CreateTokenRequest)(nil),           // 195: provisionr.v1.CreateTokenRequest
+	(*DeleteTokenRequest)(nil),           // 196: provisionr.v1.DeleteTokenRequest
+	(*CreateTokenResponse)(nil),          // 197: provisionr.v1.CreateTokenResponse
+	nil,                                  // 198: provisionr.v1.ApplyRequest.OriginsEntry
+	nil,                                  // 199: provisionr.v1.RunWorkflowRequest.ParametersEntry
+	nil,                                  // 200: provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	nil,                                  // 201: provisionr.v1.RevealRepositoryResponse.EnvironmentEntry
+	(*Object)(nil),                       // 202: provisionr.v1.Object
+	(*durationpb.Duration)(nil),          // 203: google.protobuf.Duration
+	(*Version)(nil),                      // 204: provisionr.v1.Version
+	(*Change)(nil),                       // 205: provisionr.v1.Change
+	(*Machine)(nil),                      // 206: provisionr.v1.Machine
+	(Consistency)(0),                     // 207: provisionr.v1.Consistency
+	(*Pool)(nil),                         // 208: provisionr.v1.Pool
+	(ConditionType)(0),                   // 209: provisionr.v1.ConditionType
+	(*timestamppb.Timestamp)(nil),        // 210: google.protobuf.Timestamp
+	(*Condition)(nil),                    // 211: provisionr.v1.Condition
+	(*SlotFailure)(nil),                  // 212: provisionr.v1.SlotFailure
+	(*Proof)(nil),                        // 213: provisionr.v1.Proof
+	(*VersionDifference)(nil),            // 214: provisionr.v1.VersionDifference
+	(*Caller)(nil),                       // 215: provisionr.v1.Caller
+	(*Undo)(nil),                         // 216: provisionr.v1.Undo
+	(*Failure)(nil),                      // 217: provisionr.v1.Failure
+	(*FieldChange)(nil),                  // 218: provisionr.v1.FieldChange
+	(*Snapshot)(nil),                     // 219: provisionr.v1.Snapshot
+	(*DiskUsage)(nil),                    // 220: provisionr.v1.DiskUsage
+	(*ProviderFinding)(nil),              // 221: provisionr.v1.ProviderFinding
+	(*Wish)(nil),                         // 222: provisionr.v1.Wish
+	(*Choice)(nil),                       // 223: provisionr.v1.Choice
+	(Phase)(0),                           // 224: provisionr.v1.Phase
+	(*BakedImage)(nil),                   // 225: provisionr.v1.BakedImage
+	(*Zone)(nil),                         // 226: provisionr.v1.Zone
+	(*Network)(nil),                      // 227: provisionr.v1.Network
+	(*Provider)(nil),                     // 228: provisionr.v1.Provider
+	(*StaticRecord)(nil),                 // 229: provisionr.v1.StaticRecord
+	(*Vpn)(nil),                          // 230: provisionr.v1.Vpn
+	(*VpnPeer)(nil),                      // 231: provisionr.v1.VpnPeer
+	(*Metadata)(nil),                     // 232: provisionr.v1.Metadata
+	(*Workflow)(nil),                     // 233: provisionr.v1.Workflow
+	(*WorkflowRun)(nil),                  // 234: provisionr.v1.WorkflowRun
+	(*StepPlan)(nil),                     // 235: provisionr.v1.StepPlan
+	(*CollectedFile)(nil),                // 236: provisionr.v1.CollectedFile
+	(*Event)(nil),                        // 237: provisionr.v1.Event
+	(*AuditRecord)(nil),                  // 238: provisionr.v1.AuditRecord
+	(*Cluster)(nil),                      // 239: provisionr.v1.Cluster
+	(*MemberStatus)(nil),                 // 240: provisionr.v1.MemberStatus
+	(*DefaultRepository)(nil),            // 241: provisionr.v1.DefaultRepository
+	(*Recovery)(nil),                     // 242: provisionr.v1.Recovery
+	(*Grant)(nil),                        // 243: provisionr.v1.Grant
+	(*User)(nil),                         // 244: provisionr.v1.User
+	(*Token)(nil),                        // 245: provisionr.v1.Token
+	(Role)(0),                            // 246: provisionr.v1.Role
+	(*Origin)(nil),                       // 247: provisionr.v1.Origin
+	(*GetUpdatesRequest)(nil),            // 248: provisionr.v1.GetUpdatesRequest
+	(*PackageLock)(nil),                  // 249: provisionr.v1.PackageLock
+	(*GetUpdatesResponse)(nil),           // 250: provisionr.v1.GetUpdatesResponse
 }
 var file_provisionr_v1_services_proto_depIdxs = []int32{
-	201, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
-	202, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
+	202, // 0: provisionr.v1.PlanMachinesRequest.objects:type_name -> provisionr.v1.Object
+	203, // 1: provisionr.v1.PlanMachinesRequest.timeout:type_name -> google.protobuf.Duration
 	4,   // 2: provisionr.v1.PlanMachinesResponse.machines:type_name -> provisionr.v1.MachinePlan
-	203, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
+	204, // 3: provisionr.v1.PlanMachinesResponse.version:type_name -> provisionr.v1.Version
 	5,   // 4: provisionr.v1.MachinePlan.resources:type_name -> provisionr.v1.ResourcePlan
-	201, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
+	202, // 5: provisionr.v1.PlanRequest.objects:type_name -> provisionr.v1.Object
 	7,   // 6: provisionr.v1.PlanRequest.deletions:type_name -> provisionr.v1.Deletion
-	204, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
-	203, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
-	201, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
-	202, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
-	197, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
-	204, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
-	203, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
-	205, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
+	205, // 7: provisionr.v1.PlanResponse.changes:type_name -> provisionr.v1.Change
+	204, // 8: provisionr.v1.PlanResponse.version:type_name -> provisionr.v1.Version
+	202, // 9: provisionr.v1.ApplyRequest.objects:type_name -> provisionr.v1.Object
+	203, // 10: provisionr.v1.ApplyRequest.wait:type_name -> google.protobuf.Duration
+	198, // 11: provisionr.v1.ApplyRequest.origins:type_name -> provisionr.v1.ApplyRequest.OriginsEntry
+	205, // 12: provisionr.v1.ApplyResponse.changes:type_name -> provisionr.v1.Change
+	204, // 13: provisionr.v1.ApplyResponse.version:type_name -> provisionr.v1.Version
+	206, // 14: provisionr.v1.ApplyResponse.machines:type_name -> provisionr.v1.Machine
 	13,  // 15: provisionr.v1.MeasureClocksResponse.clocks:type_name -> provisionr.v1.ClockOffset
-	202, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
-	202, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
-	206, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
+	203, // 16: provisionr.v1.ClockOffset.offset:type_name -> google.protobuf.Duration
+	203, // 17: provisionr.v1.ClockOffset.uncertainty:type_name -> google.protobuf.Duration
+	207, // 18: provisionr.v1.ListReachRequest.consistency:type_name -> provisionr.v1.Consistency
 	16,  // 19: provisionr.v1.ListReachResponse.reaches:type_name -> provisionr.v1.Reach
-	203, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
-	206, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
-	202, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
-	207, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
-	203, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
-	206, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
-	202, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
-	208, // 27: provisionr.v1.WaitRequest.condition:type_name -> provisionr.v1.ConditionType
-	202, // 28: provisionr.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
-	209, // 29: provisionr.v1.WaitRequest.started:type_name -> google.protobuf.Timestamp
+	204, // 20: provisionr.v1.ListReachResponse.version:type_name -> provisionr.v1.Version
+	207, // 21: provisionr.v1.ListPoolsRequest.consistency:type_name -> provisionr.v1.Consistency
+	203, // 22: provisionr.v1.ListPoolsRequest.wait:type_name -> google.protobuf.Duration
+	208, // 23: provisionr.v1.ListPoolsResponse.pools:type_name -> provisionr.v1.Pool
+	204, // 24: provisionr.v1.ListPoolsResponse.version:type_name -> provisionr.v1.Version
+	207, // 25: provisionr.v1.GetPoolRequest.consistency:type_name -> provisionr.v1.Consistency
+	203, // 26: provisionr.v1.GetPoolRequest.wait:type_name -> google.protobuf.Duration
+	209, // 27: provisionr.v1.WaitRequest.condition:type_name -> provisionr.v1.ConditionType
+	203, // 28: provisionr.v1.WaitRequest.timeout:type_name -> google.protobuf.Duration
+	210, // 29: provisionr.v1.WaitRequest.started:type_name -> google.protobuf.Timestamp
 	0,   // 30: provisionr.v1.WaitResponse.result:type_name -> provisionr.v1.WaitResult
-	209, // 31: provisionr.v1.WaitResponse.started:type_name -> google.protobuf.Timestamp
-	210, // 32: provisionr.v1.WaitResponse.conditions:type_name -> provisionr.v1.Condition
-	211, // 33: provisionr.v1.WaitResponse.failure:type_name -> provisionr.v1.SlotFailure
+	210, // 31: provisionr.v1.WaitResponse.started:type_name -> google.protobuf.Timestamp
+	211, // 32: provisionr.v1.WaitResponse.conditions:type_name -> provisionr.v1.Condition
+	212, // 33: provisionr.v1.WaitResponse.failure:type_name -> provisionr.v1.SlotFailure
 	33,  // 34: provisionr.v1.WaitResponse.remedies:type_name -> provisionr.v1.Remedy
-	203, // 35: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
+	204, // 35: provisionr.v1.WriteResponse.version:type_name -> provisionr.v1.Version
 	31,  // 36: provisionr.v1.WriteResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	206, // 37: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
-	202, // 38: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
-	212, // 39: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
-	205, // 40: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
-	203, // 41: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
-	213, // 42: provisionr.v1.ListProofsResponse.differences:type_name -> provisionr.v1.VersionDifference
-	206, // 43: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
+	207, // 37: provisionr.v1.ListProofsRequest.consistency:type_name -> provisionr.v1.Consistency
+	203, // 38: provisionr.v1.VerifyPoolRequest.timeout:type_name -> google.protobuf.Duration
+	213, // 39: provisionr.v1.ListProofsResponse.proofs:type_name -> provisionr.v1.Proof
+	206, // 40: provisionr.v1.ListProofsResponse.machines:type_name -> provisionr.v1.Machine
+	204, // 41: provisionr.v1.ListProofsResponse.version:type_name -> provisionr.v1.Version
+	214, // 42: provisionr.v1.ListProofsResponse.differences:type_name -> provisionr.v1.VersionDifference
+	207, // 43: provisionr.v1.ListRolloutsRequest.consistency:type_name -> provisionr.v1.Consistency
 	31,  // 44: provisionr.v1.ListRolloutsResponse.rollouts:type_name -> provisionr.v1.RolloutStatus
-	203, // 45: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
-	206, // 46: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
-	209, // 47: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
-	214, // 48: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
+	204, // 45: provisionr.v1.ListRolloutsResponse.version:type_name -> provisionr.v1.Version
+	207, // 46: provisionr.v1.GetRolloutRequest.consistency:type_name -> provisionr.v1.Consistency
+	210, // 47: provisionr.v1.RolloutStatus.since:type_name -> google.protobuf.Timestamp
+	215, // 48: provisionr.v1.RolloutStatus.caller:type_name -> provisionr.v1.Caller
 	33,  // 49: provisionr.v1.RolloutStatus.remedies:type_name -> provisionr.v1.Remedy
 	34,  // 50: provisionr.v1.RolloutStatus.machines:type_name -> provisionr.v1.RolloutMachine
-	203, // 51: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
-	209, // 52: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
+	204, // 51: provisionr.v1.RolloutStatus.version:type_name -> provisionr.v1.Version
+	210, // 52: provisionr.v1.RolloutStatus.state_since:type_name -> google.protobuf.Timestamp
 	32,  // 53: provisionr.v1.RolloutStatus.outcome:type_name -> provisionr.v1.GenerationOutcome
-	215, // 54: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
-	211, // 55: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
+	216, // 54: provisionr.v1.RolloutStatus.undo:type_name -> provisionr.v1.Undo
+	212, // 55: provisionr.v1.RolloutStatus.failure:type_name -> provisionr.v1.SlotFailure
 	1,   // 56: provisionr.v1.GenerationOutcome.state:type_name -> provisionr.v1.OutcomeState
-	211, // 57: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
-	209, // 58: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
-	209, // 59: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
-	216, // 60: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
-	203, // 61: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
-	204, // 62: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
-	203, // 63: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
-	206, // 64: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	212, // 57: provisionr.v1.GenerationOutcome.failure:type_name -> provisionr.v1.SlotFailure
+	210, // 58: provisionr.v1.RolloutMachine.since:type_name -> google.protobuf.Timestamp
+	210, // 59: provisionr.v1.RolloutMachine.deadline:type_name -> google.protobuf.Timestamp
+	217, // 60: provisionr.v1.RolloutMachine.failure:type_name -> provisionr.v1.Failure
+	204, // 61: provisionr.v1.SteerRolloutResponse.version:type_name -> provisionr.v1.Version
+	205, // 62: provisionr.v1.UndoRolloutResponse.change:type_name -> provisionr.v1.Change
+	204, // 63: provisionr.v1.UndoRolloutResponse.version:type_name -> provisionr.v1.Version
+	207, // 64: provisionr.v1.ListRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
 	44,  // 65: provisionr.v1.ListRevisionsResponse.revisions:type_name -> provisionr.v1.RevisionInfo
-	203, // 66: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
-	209, // 67: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
-	214, // 68: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
-	215, // 69: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
-	206, // 70: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
-	217, // 71: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
-	203, // 72: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
-	206, // 73: provisionr.v1.GetLockRequest.consistency:type_name -> provisionr.v1.Consistency
-	204, // 74: provisionr.v1.UpdateLockResponse.change:type_name -> provisionr.v1.Change
-	203, // 75: provisionr.v1.UpdateLockResponse.version:type_name -> provisionr.v1.Version
-	202, // 76: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
-	218, // 77: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
-	202, // 78: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
-	203, // 79: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
-	205, // 80: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
-	203, // 81: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
-	206, // 82: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
-	202, // 83: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
-	205, // 84: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
-	203, // 85: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
-	206, // 86: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
-	219, // 87: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
-	202, // 88: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
+	204, // 66: provisionr.v1.ListRevisionsResponse.version:type_name -> provisionr.v1.Version
+	210, // 67: provisionr.v1.RevisionInfo.at:type_name -> google.protobuf.Timestamp
+	215, // 68: provisionr.v1.RevisionInfo.caller:type_name -> provisionr.v1.Caller
+	216, // 69: provisionr.v1.RevisionInfo.undo:type_name -> provisionr.v1.Undo
+	207, // 70: provisionr.v1.DiffRevisionsRequest.consistency:type_name -> provisionr.v1.Consistency
+	218, // 71: provisionr.v1.DiffRevisionsResponse.fields:type_name -> provisionr.v1.FieldChange
+	204, // 72: provisionr.v1.DiffRevisionsResponse.version:type_name -> provisionr.v1.Version
+	207, // 73: provisionr.v1.GetLockRequest.consistency:type_name -> provisionr.v1.Consistency
+	205, // 74: provisionr.v1.UpdateLockResponse.change:type_name -> provisionr.v1.Change
+	204, // 75: provisionr.v1.UpdateLockResponse.version:type_name -> provisionr.v1.Version
+	203, // 76: provisionr.v1.UpgradeAgentsRequest.timeout:type_name -> google.protobuf.Duration
+	219, // 77: provisionr.v1.ListSnapshotsResponse.snapshots:type_name -> provisionr.v1.Snapshot
+	203, // 78: provisionr.v1.HoldMachineRequest.duration:type_name -> google.protobuf.Duration
+	204, // 79: provisionr.v1.RemoveMachineResponse.version:type_name -> provisionr.v1.Version
+	206, // 80: provisionr.v1.AdoptMachineResponse.machine:type_name -> provisionr.v1.Machine
+	204, // 81: provisionr.v1.LeaveMachineResponse.version:type_name -> provisionr.v1.Version
+	207, // 82: provisionr.v1.ListMachinesRequest.consistency:type_name -> provisionr.v1.Consistency
+	203, // 83: provisionr.v1.ListMachinesRequest.wait:type_name -> google.protobuf.Duration
+	206, // 84: provisionr.v1.ListMachinesResponse.machines:type_name -> provisionr.v1.Machine
+	204, // 85: provisionr.v1.ListMachinesResponse.version:type_name -> provisionr.v1.Version
+	207, // 86: provisionr.v1.GetMachineRequest.consistency:type_name -> provisionr.v1.Consistency
+	220, // 87: provisionr.v1.MachineUsage.filesystems:type_name -> provisionr.v1.DiskUsage
+	203, // 88: provisionr.v1.MachineUsage.uptime:type_name -> google.protobuf.Duration
 	69,  // 89: provisionr.v1.MachineUsage.services:type_name -> provisionr.v1.ServiceState
-	209, // 90: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
+	210, // 90: provisionr.v1.ServiceState.since:type_name -> google.protobuf.Timestamp
 	71,  // 91: provisionr.v1.ListResourcesResponse.resources:type_name -> provisionr.v1.ResourceStatus
-	209, // 92: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
-	202, // 93: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
+	210, // 92: provisionr.v1.ResourceStatus.at:type_name -> google.protobuf.Timestamp
+	203, // 93: provisionr.v1.ExecRequest.timeout:type_name -> google.protobuf.Duration
 	76,  // 94: provisionr.v1.MachineExplanation.steps:type_name -> provisionr.v1.ExplanationStep
 	33,  // 95: provisionr.v1.MachineExplanation.remedies:type_name -> provisionr.v1.Remedy
-	203, // 96: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
-	209, // 97: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
-	206, // 98: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
+	204, // 96: provisionr.v1.MachineExplanation.version:type_name -> provisionr.v1.Version
+	210, // 97: provisionr.v1.ExplanationStep.time:type_name -> google.protobuf.Timestamp
+	207, // 98: provisionr.v1.ListZoneKeysRequest.consistency:type_name -> provisionr.v1.Consistency
 	82,  // 99: provisionr.v1.ListZoneKeysResponse.keys:type_name -> provisionr.v1.ZoneKeyInfo
-	203, // 100: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
-	209, // 101: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
+	204, // 100: provisionr.v1.ListZoneKeysResponse.version:type_name -> provisionr.v1.Version
+	210, // 101: provisionr.v1.ZoneKeyInfo.since:type_name -> google.protobuf.Timestamp
 	91,  // 102: provisionr.v1.AuditProviderResponse.entries:type_name -> provisionr.v1.AuditEntry
-	203, // 103: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
-	220, // 104: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	221, // 105: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
-	222, // 106: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
-	203, // 107: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
-	223, // 108: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
-	224, // 109: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
-	206, // 110: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
-	225, // 111: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
-	203, // 112: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
-	226, // 113: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
-	203, // 114: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
-	227, // 115: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
-	203, // 116: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
-	206, // 117: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
-	228, // 118: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
-	206, // 119: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
+	204, // 103: provisionr.v1.AuditProviderResponse.version:type_name -> provisionr.v1.Version
+	221, // 104: provisionr.v1.CheckProviderResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	222, // 105: provisionr.v1.CheckProviderResponse.wish:type_name -> provisionr.v1.Wish
+	223, // 106: provisionr.v1.CheckProviderResponse.choice:type_name -> provisionr.v1.Choice
+	204, // 107: provisionr.v1.LoseProviderResponse.version:type_name -> provisionr.v1.Version
+	224, // 108: provisionr.v1.AuditEntry.phase:type_name -> provisionr.v1.Phase
+	225, // 109: provisionr.v1.AuditEntry.image:type_name -> provisionr.v1.BakedImage
+	207, // 110: provisionr.v1.ListInfraRequest.consistency:type_name -> provisionr.v1.Consistency
+	226, // 111: provisionr.v1.ListZonesResponse.zones:type_name -> provisionr.v1.Zone
+	204, // 112: provisionr.v1.ListZonesResponse.version:type_name -> provisionr.v1.Version
+	227, // 113: provisionr.v1.ListNetworksResponse.networks:type_name -> provisionr.v1.Network
+	204, // 114: provisionr.v1.ListNetworksResponse.version:type_name -> provisionr.v1.Version
+	228, // 115: provisionr.v1.ListProvidersResponse.providers:type_name -> provisionr.v1.Provider
+	204, // 116: provisionr.v1.ListProvidersResponse.version:type_name -> provisionr.v1.Version
+	207, // 117: provisionr.v1.GetObjectRequest.consistency:type_name -> provisionr.v1.Consistency
+	229, // 118: provisionr.v1.PutRecordRequest.record:type_name -> provisionr.v1.StaticRecord
+	207, // 119: provisionr.v1.ListRecordsRequest.consistency:type_name -> provisionr.v1.Consistency
 	102, // 120: provisionr.v1.ListRecordsResponse.records:type_name -> provisionr.v1.Record
-	203, // 121: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
-	229, // 122: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
-	203, // 123: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
-	206, // 124: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
-	230, // 125: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
-	203, // 126: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
-	206, // 127: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
+	204, // 121: provisionr.v1.ListRecordsResponse.version:type_name -> provisionr.v1.Version
+	230, // 122: provisionr.v1.ListVpnsResponse.vpns:type_name -> provisionr.v1.Vpn
+	204, // 123: provisionr.v1.ListVpnsResponse.version:type_name -> provisionr.v1.Version
+	207, // 124: provisionr.v1.ListVpnPeersRequest.consistency:type_name -> provisionr.v1.Consistency
+	231, // 125: provisionr.v1.ListVpnPeersResponse.peers:type_name -> provisionr.v1.VpnPeer
+	204, // 126: provisionr.v1.ListVpnPeersResponse.version:type_name -> provisionr.v1.Version
+	207, // 127: provisionr.v1.ListSecretsRequest.consistency:type_name -> provisionr.v1.Consistency
 	110, // 128: provisionr.v1.ListSecretsResponse.secrets:type_name -> provisionr.v1.SecretInfo
-	203, // 129: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
-	231, // 130: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
-	209, // 131: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
+	204, // 129: provisionr.v1.ListSecretsResponse.version:type_name -> provisionr.v1.Version
+	232, // 130: provisionr.v1.SecretInfo.metadata:type_name -> provisionr.v1.Metadata
+	210, // 131: provisionr.v1.SecretInfo.changed:type_name -> google.protobuf.Timestamp
 	111, // 132: provisionr.v1.SecretInfo.earlier:type_name -> provisionr.v1.EarlierSecretUse
-	206, // 133: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
+	207, // 133: provisionr.v1.ListWorkflowsRequest.consistency:type_name -> provisionr.v1.Consistency
 	116, // 134: provisionr.v1.ListWorkflowsResponse.workflows:type_name -> provisionr.v1.WorkflowInfo
-	203, // 135: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
-	232, // 136: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
-	209, // 137: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
-	202, // 138: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
-	198, // 139: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
-	233, // 140: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
-	234, // 141: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
-	206, // 142: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
-	233, // 143: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
-	203, // 144: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
-	202, // 145: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
-	206, // 146: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
-	199, // 147: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
-	235, // 148: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
-	236, // 149: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
-	203, // 150: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
-	201, // 151: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
+	204, // 135: provisionr.v1.ListWorkflowsResponse.version:type_name -> provisionr.v1.Version
+	233, // 136: provisionr.v1.WorkflowInfo.workflow:type_name -> provisionr.v1.Workflow
+	210, // 137: provisionr.v1.WorkflowInfo.next:type_name -> google.protobuf.Timestamp
+	203, // 138: provisionr.v1.SteerWorkflowRequest.duration:type_name -> google.protobuf.Duration
+	199, // 139: provisionr.v1.RunWorkflowRequest.parameters:type_name -> provisionr.v1.RunWorkflowRequest.ParametersEntry
+	234, // 140: provisionr.v1.RunWorkflowResponse.run:type_name -> provisionr.v1.WorkflowRun
+	235, // 141: provisionr.v1.RunWorkflowResponse.plan:type_name -> provisionr.v1.StepPlan
+	207, // 142: provisionr.v1.ListWorkflowRunsRequest.consistency:type_name -> provisionr.v1.Consistency
+	234, // 143: provisionr.v1.ListWorkflowRunsResponse.runs:type_name -> provisionr.v1.WorkflowRun
+	204, // 144: provisionr.v1.ListWorkflowRunsResponse.version:type_name -> provisionr.v1.Version
+	203, // 145: provisionr.v1.GetWorkflowRunRequest.wait:type_name -> google.protobuf.Duration
+	207, // 146: provisionr.v1.GetWorkflowRunRequest.consistency:type_name -> provisionr.v1.Consistency
+	200, // 147: provisionr.v1.GetWorkflowOutputRequest.offsets:type_name -> provisionr.v1.GetWorkflowOutputRequest.OffsetsEntry
+	236, // 148: provisionr.v1.WorkflowFile.file:type_name -> provisionr.v1.CollectedFile
+	237, // 149: provisionr.v1.ListEventsResponse.events:type_name -> provisionr.v1.Event
+	204, // 150: provisionr.v1.ListEventsResponse.version:type_name -> provisionr.v1.Version
+	202, // 151: provisionr.v1.WatchResponse.put:type_name -> provisionr.v1.Object
 	134, // 152: provisionr.v1.WatchResponse.removed:type_name -> provisionr.v1.Removed
-	203, // 153: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
-	202, // 154: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
-	209, // 155: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	204, // 153: provisionr.v1.WatchResponse.bookmark:type_name -> provisionr.v1.Version
+	203, // 154: provisionr.v1.CaptureProfileRequest.duration:type_name -> google.protobuf.Duration
+	210, // 155: provisionr.v1.ExportAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
 	141, // 156: provisionr.v1.SendTestNoticeResponse.deliveries:type_name -> provisionr.v1.NoticeDelivery
-	209, // 157: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
-	209, // 158: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
-	237, // 159: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
-	206, // 160: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
-	238, // 161: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
-	203, // 162: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
-	214, // 163: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
+	210, // 157: provisionr.v1.ListAuditRecordsRequest.since:type_name -> google.protobuf.Timestamp
+	210, // 158: provisionr.v1.ListAuditRecordsRequest.until:type_name -> google.protobuf.Timestamp
+	238, // 159: provisionr.v1.ListAuditRecordsResponse.records:type_name -> provisionr.v1.AuditRecord
+	207, // 160: provisionr.v1.GetClusterRequest.consistency:type_name -> provisionr.v1.Consistency
+	239, // 161: provisionr.v1.GetClusterResponse.cluster:type_name -> provisionr.v1.Cluster
+	204, // 162: provisionr.v1.GetClusterResponse.version:type_name -> provisionr.v1.Version
+	215, // 163: provisionr.v1.GetClusterResponse.caller:type_name -> provisionr.v1.Caller
 	148, // 164: provisionr.v1.GetClusterResponse.authorities:type_name -> provisionr.v1.AuthorityStatus
-	209, // 165: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
-	209, // 166: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
-	202, // 167: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
-	209, // 168: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
-	239, // 169: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
-	240, // 170: provisionr.v1.SetDefaultRepositoryRequest.repository:type_name -> provisionr.v1.DefaultRepository
-	200, // 171: provisionr.v1.RevealRepositoryResponse.environment:type_name -> provisionr.v1.RevealRepositoryResponse.EnvironmentEntry
-	209, // 172: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
+	210, // 165: provisionr.v1.AuthorityStatus.until:type_name -> google.protobuf.Timestamp
+	210, // 166: provisionr.v1.AuthorityStatus.expires:type_name -> google.protobuf.Timestamp
+	203, // 167: provisionr.v1.RotateAuthorityRequest.keep:type_name -> google.protobuf.Duration
+	210, // 168: provisionr.v1.RotateAuthorityResponse.until:type_name -> google.protobuf.Timestamp
+	240, // 169: provisionr.v1.ListMembersResponse.members:type_name -> provisionr.v1.MemberStatus
+	241, // 170: provisionr.v1.SetDefaultRepositoryRequest.repository:type_name -> provisionr.v1.DefaultRepository
+	201, // 171: provisionr.v1.RevealRepositoryResponse.environment:type_name -> provisionr.v1.RevealRepositoryResponse.EnvironmentEntry
+	210, // 172: provisionr.v1.CreateJoinTokenResponse.expires:type_name -> google.protobuf.Timestamp
 	162, // 173: provisionr.v1.ListJoinTokensResponse.tokens:type_name -> provisionr.v1.UnusedJoinToken
-	209, // 174: provisionr.v1.UnusedJoinToken.expires:type_name -> google.protobuf.Timestamp
-	241, // 175: provisionr.v1.ResumeClusterResponse.recovery:type_name -> provisionr.v1.Recovery
-	203, // 176: provisionr.v1.ResumeClusterResponse.version:type_name -> provisionr.v1.Version
-	214, // 177: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
-	242, // 178: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
-	209, // 179: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
-	209, // 180: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
-	202, // 181: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
-	209, // 182: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
-	180, // 183: provisionr.v1.GetSshStatusResponse.unconfirmed:type_name -> provisionr.v1.UnconfirmedMachine
-	181, // 184: provisionr.v1.GetSshStatusResponse.logins:type_name -> provisionr.v1.SshLogin
-	243, // 185: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
-	189, // 186: provisionr.v1.ListLeftoversResponse.leftovers:type_name -> provisionr.v1.Leftover
-	209, // 187: provisionr.v1.Leftover.time:type_name -> google.protobuf.Timestamp
-	202, // 188: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
-	244, // 189: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
-	245, // 190: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
-	202, // 191: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
-	244, // 192: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
-	246, // 193: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	210, // 174: provisionr.v1.UnusedJoinToken.expires:type_name -> google.protobuf.Timestamp
+	242, // 175: provisionr.v1.ResumeClusterResponse.recovery:type_name -> provisionr.v1.Recovery
+	204, // 176: provisionr.v1.ResumeClusterResponse.version:type_name -> provisionr.v1.Version
+	215, // 177: provisionr.v1.GetSessionResponse.caller:type_name -> provisionr.v1.Caller
+	243, // 178: provisionr.v1.GetSessionResponse.grants:type_name -> provisionr.v1.Grant
+	210, // 179: provisionr.v1.GetSessionResponse.expires:type_name -> google.protobuf.Timestamp
+	210, // 180: provisionr.v1.CreateSignInLinkResponse.expires:type_name -> google.protobuf.Timestamp
+	203, // 181: provisionr.v1.SignSshKeyRequest.ttl:type_name -> google.protobuf.Duration
+	210, // 182: provisionr.v1.SignSshKeyResponse.expires:type_name -> google.protobuf.Timestamp
+	181, // 183: provisionr.v1.GetSshStatusResponse.unconfirmed:type_name -> provisionr.v1.UnconfirmedMachine
+	182, // 184: provisionr.v1.GetSshStatusResponse.logins:type_name -> provisionr.v1.SshLogin
+	244, // 185: provisionr.v1.ListUsersResponse.users:type_name -> provisionr.v1.User
+	190, // 186: provisionr.v1.ListLeftoversResponse.leftovers:type_name -> provisionr.v1.Leftover
+	210, // 187: provisionr.v1.Leftover.time:type_name -> google.protobuf.Timestamp
+	203, // 188: provisionr.v1.IssueCertificateRequest.ttl:type_name -> google.protobuf.Duration
+	245, // 189: provisionr.v1.ListTokensResponse.tokens:type_name -> provisionr.v1.Token
+	246, // 190: provisionr.v1.CreateTokenRequest.role:type_name -> provisionr.v1.Role
+	203, // 191: provisionr.v1.CreateTokenRequest.ttl:type_name -> google.protobuf.Duration
+	245, // 192: provisionr.v1.CreateTokenResponse.token:type_name -> provisionr.v1.Token
+	247, // 193: provisionr.v1.ApplyRequest.OriginsEntry.value:type_name -> provisionr.v1.Origin
 	6,   // 194: provisionr.v1.ManifestService.Plan:input_type -> provisionr.v1.PlanRequest
 	9,   // 195: provisionr.v1.ManifestService.Apply:input_type -> provisionr.v1.ApplyRequest
 	2,   // 196: provisionr.v1.ManifestService.PlanMachines:input_type -> provisionr.v1.PlanMachinesRequest
@@ -14846,7 +14896,7 @@ var file_provisionr_v1_services_proto_depIdxs = []int32{
 	67,  // 220: provisionr.v1.MachineService.GetMachine:input_type -> provisionr.v1.GetMachineRequest
 	67,  // 221: provisionr.v1.MachineService.ListResources:input_type -> provisionr.v1.GetMachineRequest
 	67,  // 222: provisionr.v1.MachineService.GetMachineUsage:input_type -> provisionr.v1.GetMachineRequest
-	247, // 223: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
+	248, // 223: provisionr.v1.MachineService.GetUpdates:input_type -> provisionr.v1.GetUpdatesRequest
 	72,  // 224: provisionr.v1.MachineService.DeleteMachine:input_type -> provisionr.v1.DeleteMachineRequest
 	73,  // 225: provisionr.v1.MachineService.Exec:input_type -> provisionr.v1.ExecRequest
 	59,  // 226: provisionr.v1.MachineService.AdoptMachine:input_type -> provisionr.v1.AdoptMachineRequest
@@ -14908,149 +14958,151 @@ var file_provisionr_v1_services_proto_depIdxs = []int32{
 	164, // 282: provisionr.v1.ClusterService.RemoveMember:input_type -> provisionr.v1.RemoveMemberRequest
 	149, // 283: provisionr.v1.ClusterService.TransferLeadership:input_type -> provisionr.v1.TransferLeadershipRequest
 	151, // 284: provisionr.v1.ClusterService.RotateAuthority:input_type -> provisionr.v1.RotateAuthorityRequest
-	167, // 285: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
-	168, // 286: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
-	165, // 287: provisionr.v1.ClusterService.ResumeCluster:input_type -> provisionr.v1.ResumeClusterRequest
-	167, // 288: provisionr.v1.ClusterService.SaveLockFiles:input_type -> provisionr.v1.SaveSnapshotRequest
-	168, // 289: provisionr.v1.ClusterService.RestoreLockFiles:input_type -> provisionr.v1.SnapshotChunk
-	142, // 290: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
-	139, // 291: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
-	144, // 292: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
-	137, // 293: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
-	135, // 294: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
-	184, // 295: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
-	186, // 296: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
-	187, // 297: provisionr.v1.AccessService.ListLeftovers:input_type -> provisionr.v1.ListLeftoversRequest
-	190, // 298: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
-	174, // 299: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
-	175, // 300: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
-	177, // 301: provisionr.v1.AccessService.RevokeSshCertificates:input_type -> provisionr.v1.RevokeSshCertificatesRequest
-	178, // 302: provisionr.v1.AccessService.GetSshStatus:input_type -> provisionr.v1.GetSshStatusRequest
-	182, // 303: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
-	192, // 304: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
-	194, // 305: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
-	195, // 306: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
-	169, // 307: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
-	171, // 308: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
-	172, // 309: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
-	8,   // 310: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
-	10,  // 311: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
-	3,   // 312: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
-	18,  // 313: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
-	207, // 314: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
-	24,  // 315: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
-	24,  // 316: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
-	23,  // 317: provisionr.v1.PoolService.Wait:output_type -> provisionr.v1.WaitResponse
-	27,  // 318: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
-	27,  // 319: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
-	12,  // 320: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
-	15,  // 321: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
-	29,  // 322: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
-	31,  // 323: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
-	39,  // 324: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	39,  // 325: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	39,  // 326: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
-	41,  // 327: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
-	39,  // 328: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
-	43,  // 329: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
-	46,  // 330: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
-	248, // 331: provisionr.v1.LockService.GetLock:output_type -> provisionr.v1.PackageLock
-	49,  // 332: provisionr.v1.LockService.UpdateLock:output_type -> provisionr.v1.UpdateLockResponse
-	50,  // 333: provisionr.v1.LockService.ExportLock:output_type -> provisionr.v1.LockChunk
-	248, // 334: provisionr.v1.LockService.ImportLock:output_type -> provisionr.v1.PackageLock
-	66,  // 335: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
-	205, // 336: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
-	70,  // 337: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
-	68,  // 338: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
-	249, // 339: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
-	24,  // 340: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
-	74,  // 341: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
-	60,  // 342: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
-	62,  // 343: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
-	64,  // 344: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
-	52,  // 345: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
-	24,  // 346: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
-	39,  // 347: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
-	205, // 348: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
-	55,  // 349: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
-	58,  // 350: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
-	75,  // 351: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
-	77,  // 352: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
-	79,  // 353: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
-	93,  // 354: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
-	94,  // 355: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
-	95,  // 356: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
-	225, // 357: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
-	226, // 358: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
-	227, // 359: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
-	24,  // 360: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
-	86,  // 361: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
-	88,  // 362: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
-	90,  // 363: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
-	101, // 364: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
-	24,  // 365: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
-	24,  // 366: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
-	81,  // 367: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
-	24,  // 368: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
-	24,  // 369: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
-	103, // 370: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
-	105, // 371: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
-	107, // 372: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
-	24,  // 373: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
-	109, // 374: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
-	24,  // 375: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
-	24,  // 376: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
-	115, // 377: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
-	232, // 378: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
-	24,  // 379: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
-	120, // 380: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
-	232, // 381: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
-	122, // 382: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
-	233, // 383: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	125, // 384: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
-	127, // 385: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
-	233, // 386: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
-	233, // 387: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
-	131, // 388: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
-	236, // 389: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
-	133, // 390: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
-	147, // 391: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
-	154, // 392: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
-	24,  // 393: provisionr.v1.ClusterService.SetDefaultRepository:output_type -> provisionr.v1.WriteResponse
-	157, // 394: provisionr.v1.ClusterService.RevealRepository:output_type -> provisionr.v1.RevealRepositoryResponse
-	159, // 395: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
-	161, // 396: provisionr.v1.ClusterService.ListJoinTokens:output_type -> provisionr.v1.ListJoinTokensResponse
-	24,  // 397: provisionr.v1.ClusterService.DeleteJoinToken:output_type -> provisionr.v1.WriteResponse
-	24,  // 398: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
-	150, // 399: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
-	152, // 400: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
-	168, // 401: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
-	24,  // 402: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
-	166, // 403: provisionr.v1.ClusterService.ResumeCluster:output_type -> provisionr.v1.ResumeClusterResponse
-	168, // 404: provisionr.v1.ClusterService.SaveLockFiles:output_type -> provisionr.v1.SnapshotChunk
-	24,  // 405: provisionr.v1.ClusterService.RestoreLockFiles:output_type -> provisionr.v1.WriteResponse
-	143, // 406: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
-	140, // 407: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
-	145, // 408: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
-	138, // 409: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
-	136, // 410: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
-	185, // 411: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
-	24,  // 412: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
-	188, // 413: provisionr.v1.AccessService.ListLeftovers:output_type -> provisionr.v1.ListLeftoversResponse
-	191, // 414: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
-	24,  // 415: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
-	176, // 416: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
-	24,  // 417: provisionr.v1.AccessService.RevokeSshCertificates:output_type -> provisionr.v1.WriteResponse
-	179, // 418: provisionr.v1.AccessService.GetSshStatus:output_type -> provisionr.v1.GetSshStatusResponse
-	183, // 419: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
-	193, // 420: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
-	196, // 421: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
-	24,  // 422: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
-	170, // 423: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
-	24,  // 424: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
-	173, // 425: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
-	310, // [310:426] is the sub-list for method output_type
-	194, // [194:310] is the sub-list for method input_type
+	168, // 285: provisionr.v1.ClusterService.SaveSnapshot:input_type -> provisionr.v1.SaveSnapshotRequest
+	169, // 286: provisionr.v1.ClusterService.RestoreSnapshot:input_type -> provisionr.v1.SnapshotChunk
+	166, // 287: provisionr.v1.ClusterService.ResumeCluster:input_type -> provisionr.v1.ResumeClusterRequest
+	165, // 288: provisionr.v1.ClusterService.FinishUpgrade:input_type -> provisionr.v1.FinishUpgradeRequest
+	168, // 289: provisionr.v1.ClusterService.SaveLockFiles:input_type -> provisionr.v1.SaveSnapshotRequest
+	169, // 290: provisionr.v1.ClusterService.RestoreLockFiles:input_type -> provisionr.v1.SnapshotChunk
+	142, // 291: provisionr.v1.ClusterService.SetLogLevel:input_type -> provisionr.v1.SetLogLevelRequest
+	139, // 292: provisionr.v1.ClusterService.SendTestNotice:input_type -> provisionr.v1.SendTestNoticeRequest
+	144, // 293: provisionr.v1.ClusterService.ListAuditRecords:input_type -> provisionr.v1.ListAuditRecordsRequest
+	137, // 294: provisionr.v1.ClusterService.ExportAuditTrail:input_type -> provisionr.v1.ExportAuditTrailRequest
+	135, // 295: provisionr.v1.ClusterService.CaptureProfile:input_type -> provisionr.v1.CaptureProfileRequest
+	185, // 296: provisionr.v1.AccessService.ListUsers:input_type -> provisionr.v1.ListUsersRequest
+	187, // 297: provisionr.v1.AccessService.DeleteUser:input_type -> provisionr.v1.DeleteUserRequest
+	188, // 298: provisionr.v1.AccessService.ListLeftovers:input_type -> provisionr.v1.ListLeftoversRequest
+	191, // 299: provisionr.v1.AccessService.IssueCertificate:input_type -> provisionr.v1.IssueCertificateRequest
+	175, // 300: provisionr.v1.AccessService.RevokeCertificate:input_type -> provisionr.v1.RevokeCertificateRequest
+	176, // 301: provisionr.v1.AccessService.SignSshKey:input_type -> provisionr.v1.SignSshKeyRequest
+	178, // 302: provisionr.v1.AccessService.RevokeSshCertificates:input_type -> provisionr.v1.RevokeSshCertificatesRequest
+	179, // 303: provisionr.v1.AccessService.GetSshStatus:input_type -> provisionr.v1.GetSshStatusRequest
+	183, // 304: provisionr.v1.AccessService.GetSshAuthorities:input_type -> provisionr.v1.GetSshAuthoritiesRequest
+	193, // 305: provisionr.v1.AccessService.ListTokens:input_type -> provisionr.v1.ListTokensRequest
+	195, // 306: provisionr.v1.AccessService.CreateToken:input_type -> provisionr.v1.CreateTokenRequest
+	196, // 307: provisionr.v1.AccessService.DeleteToken:input_type -> provisionr.v1.DeleteTokenRequest
+	170, // 308: provisionr.v1.AccessService.GetSession:input_type -> provisionr.v1.GetSessionRequest
+	172, // 309: provisionr.v1.AccessService.EndSession:input_type -> provisionr.v1.EndSessionRequest
+	173, // 310: provisionr.v1.AccessService.CreateSignInLink:input_type -> provisionr.v1.CreateSignInLinkRequest
+	8,   // 311: provisionr.v1.ManifestService.Plan:output_type -> provisionr.v1.PlanResponse
+	10,  // 312: provisionr.v1.ManifestService.Apply:output_type -> provisionr.v1.ApplyResponse
+	3,   // 313: provisionr.v1.ManifestService.PlanMachines:output_type -> provisionr.v1.PlanMachinesResponse
+	18,  // 314: provisionr.v1.PoolService.ListPools:output_type -> provisionr.v1.ListPoolsResponse
+	208, // 315: provisionr.v1.PoolService.GetPool:output_type -> provisionr.v1.Pool
+	24,  // 316: provisionr.v1.PoolService.DeletePool:output_type -> provisionr.v1.WriteResponse
+	24,  // 317: provisionr.v1.PoolService.ScalePool:output_type -> provisionr.v1.WriteResponse
+	23,  // 318: provisionr.v1.PoolService.Wait:output_type -> provisionr.v1.WaitResponse
+	27,  // 319: provisionr.v1.PoolService.ListProofs:output_type -> provisionr.v1.ListProofsResponse
+	27,  // 320: provisionr.v1.PoolService.VerifyPool:output_type -> provisionr.v1.ListProofsResponse
+	12,  // 321: provisionr.v1.PoolService.MeasureClocks:output_type -> provisionr.v1.MeasureClocksResponse
+	15,  // 322: provisionr.v1.PoolService.ListReach:output_type -> provisionr.v1.ListReachResponse
+	29,  // 323: provisionr.v1.RolloutService.ListRollouts:output_type -> provisionr.v1.ListRolloutsResponse
+	31,  // 324: provisionr.v1.RolloutService.GetRollout:output_type -> provisionr.v1.RolloutStatus
+	39,  // 325: provisionr.v1.RolloutService.PauseRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 326: provisionr.v1.RolloutService.ResumeRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	39,  // 327: provisionr.v1.RolloutService.AbortRollout:output_type -> provisionr.v1.SteerRolloutResponse
+	41,  // 328: provisionr.v1.RolloutService.UndoRollout:output_type -> provisionr.v1.UndoRolloutResponse
+	39,  // 329: provisionr.v1.RolloutService.AdoptImage:output_type -> provisionr.v1.SteerRolloutResponse
+	43,  // 330: provisionr.v1.RolloutService.ListRevisions:output_type -> provisionr.v1.ListRevisionsResponse
+	46,  // 331: provisionr.v1.RolloutService.DiffRevisions:output_type -> provisionr.v1.DiffRevisionsResponse
+	249, // 332: provisionr.v1.LockService.GetLock:output_type -> provisionr.v1.PackageLock
+	49,  // 333: provisionr.v1.LockService.UpdateLock:output_type -> provisionr.v1.UpdateLockResponse
+	50,  // 334: provisionr.v1.LockService.ExportLock:output_type -> provisionr.v1.LockChunk
+	249, // 335: provisionr.v1.LockService.ImportLock:output_type -> provisionr.v1.PackageLock
+	66,  // 336: provisionr.v1.MachineService.ListMachines:output_type -> provisionr.v1.ListMachinesResponse
+	206, // 337: provisionr.v1.MachineService.GetMachine:output_type -> provisionr.v1.Machine
+	70,  // 338: provisionr.v1.MachineService.ListResources:output_type -> provisionr.v1.ListResourcesResponse
+	68,  // 339: provisionr.v1.MachineService.GetMachineUsage:output_type -> provisionr.v1.MachineUsage
+	250, // 340: provisionr.v1.MachineService.GetUpdates:output_type -> provisionr.v1.GetUpdatesResponse
+	24,  // 341: provisionr.v1.MachineService.DeleteMachine:output_type -> provisionr.v1.WriteResponse
+	74,  // 342: provisionr.v1.MachineService.Exec:output_type -> provisionr.v1.ExecResponse
+	60,  // 343: provisionr.v1.MachineService.AdoptMachine:output_type -> provisionr.v1.AdoptMachineResponse
+	62,  // 344: provisionr.v1.MachineService.EnforceMachine:output_type -> provisionr.v1.EnforceMachineResponse
+	64,  // 345: provisionr.v1.MachineService.LeaveMachine:output_type -> provisionr.v1.LeaveMachineResponse
+	52,  // 346: provisionr.v1.MachineService.UpgradeAgents:output_type -> provisionr.v1.UpgradeAgentsResponse
+	24,  // 347: provisionr.v1.MachineService.RebootMachine:output_type -> provisionr.v1.WriteResponse
+	39,  // 348: provisionr.v1.MachineService.ReplaceMachine:output_type -> provisionr.v1.SteerRolloutResponse
+	206, // 349: provisionr.v1.MachineService.HoldMachine:output_type -> provisionr.v1.Machine
+	55,  // 350: provisionr.v1.MachineService.ListSnapshots:output_type -> provisionr.v1.ListSnapshotsResponse
+	58,  // 351: provisionr.v1.MachineService.RemoveMachine:output_type -> provisionr.v1.RemoveMachineResponse
+	75,  // 352: provisionr.v1.MachineService.ExplainMachine:output_type -> provisionr.v1.MachineExplanation
+	77,  // 353: provisionr.v1.MachineService.GetUserData:output_type -> provisionr.v1.GetUserDataResponse
+	79,  // 354: provisionr.v1.MachineService.GetConsole:output_type -> provisionr.v1.GetConsoleResponse
+	93,  // 355: provisionr.v1.InfraService.ListZones:output_type -> provisionr.v1.ListZonesResponse
+	94,  // 356: provisionr.v1.InfraService.ListNetworks:output_type -> provisionr.v1.ListNetworksResponse
+	95,  // 357: provisionr.v1.InfraService.ListProviders:output_type -> provisionr.v1.ListProvidersResponse
+	226, // 358: provisionr.v1.InfraService.GetZone:output_type -> provisionr.v1.Zone
+	227, // 359: provisionr.v1.InfraService.GetNetwork:output_type -> provisionr.v1.Network
+	228, // 360: provisionr.v1.InfraService.GetProvider:output_type -> provisionr.v1.Provider
+	24,  // 361: provisionr.v1.InfraService.DeleteInfra:output_type -> provisionr.v1.WriteResponse
+	86,  // 362: provisionr.v1.InfraService.AuditProvider:output_type -> provisionr.v1.AuditProviderResponse
+	88,  // 363: provisionr.v1.InfraService.CheckProvider:output_type -> provisionr.v1.CheckProviderResponse
+	90,  // 364: provisionr.v1.InfraService.LoseProvider:output_type -> provisionr.v1.LoseProviderResponse
+	101, // 365: provisionr.v1.InfraService.ListRecords:output_type -> provisionr.v1.ListRecordsResponse
+	24,  // 366: provisionr.v1.InfraService.PutRecord:output_type -> provisionr.v1.WriteResponse
+	24,  // 367: provisionr.v1.InfraService.DeleteRecord:output_type -> provisionr.v1.WriteResponse
+	81,  // 368: provisionr.v1.InfraService.ListZoneKeys:output_type -> provisionr.v1.ListZoneKeysResponse
+	24,  // 369: provisionr.v1.InfraService.RollZoneKey:output_type -> provisionr.v1.WriteResponse
+	24,  // 370: provisionr.v1.InfraService.ActivateZoneKey:output_type -> provisionr.v1.WriteResponse
+	103, // 371: provisionr.v1.VpnService.ListVpns:output_type -> provisionr.v1.ListVpnsResponse
+	105, // 372: provisionr.v1.VpnService.ListVpnPeers:output_type -> provisionr.v1.ListVpnPeersResponse
+	107, // 373: provisionr.v1.VpnService.GetVpnPeerConfig:output_type -> provisionr.v1.GetVpnPeerConfigResponse
+	24,  // 374: provisionr.v1.VpnService.DeleteVpn:output_type -> provisionr.v1.WriteResponse
+	109, // 375: provisionr.v1.SecretService.ListSecrets:output_type -> provisionr.v1.ListSecretsResponse
+	24,  // 376: provisionr.v1.SecretService.PutSecret:output_type -> provisionr.v1.WriteResponse
+	24,  // 377: provisionr.v1.SecretService.DeleteSecret:output_type -> provisionr.v1.WriteResponse
+	115, // 378: provisionr.v1.WorkflowService.ListWorkflows:output_type -> provisionr.v1.ListWorkflowsResponse
+	233, // 379: provisionr.v1.WorkflowService.GetWorkflow:output_type -> provisionr.v1.Workflow
+	24,  // 380: provisionr.v1.WorkflowService.DeleteWorkflow:output_type -> provisionr.v1.WriteResponse
+	120, // 381: provisionr.v1.WorkflowService.RunWorkflow:output_type -> provisionr.v1.RunWorkflowResponse
+	233, // 382: provisionr.v1.WorkflowService.SteerWorkflow:output_type -> provisionr.v1.Workflow
+	122, // 383: provisionr.v1.WorkflowService.ListWorkflowRuns:output_type -> provisionr.v1.ListWorkflowRunsResponse
+	234, // 384: provisionr.v1.WorkflowService.GetWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	125, // 385: provisionr.v1.WorkflowService.GetWorkflowOutput:output_type -> provisionr.v1.WorkflowOutput
+	127, // 386: provisionr.v1.WorkflowService.GetWorkflowFiles:output_type -> provisionr.v1.WorkflowFile
+	234, // 387: provisionr.v1.WorkflowService.AnswerApproval:output_type -> provisionr.v1.WorkflowRun
+	234, // 388: provisionr.v1.WorkflowService.SteerWorkflowRun:output_type -> provisionr.v1.WorkflowRun
+	131, // 389: provisionr.v1.EventService.ListEvents:output_type -> provisionr.v1.ListEventsResponse
+	237, // 390: provisionr.v1.EventService.WatchEvents:output_type -> provisionr.v1.Event
+	133, // 391: provisionr.v1.WatchService.Watch:output_type -> provisionr.v1.WatchResponse
+	147, // 392: provisionr.v1.ClusterService.GetCluster:output_type -> provisionr.v1.GetClusterResponse
+	154, // 393: provisionr.v1.ClusterService.ListMembers:output_type -> provisionr.v1.ListMembersResponse
+	24,  // 394: provisionr.v1.ClusterService.SetDefaultRepository:output_type -> provisionr.v1.WriteResponse
+	157, // 395: provisionr.v1.ClusterService.RevealRepository:output_type -> provisionr.v1.RevealRepositoryResponse
+	159, // 396: provisionr.v1.ClusterService.CreateJoinToken:output_type -> provisionr.v1.CreateJoinTokenResponse
+	161, // 397: provisionr.v1.ClusterService.ListJoinTokens:output_type -> provisionr.v1.ListJoinTokensResponse
+	24,  // 398: provisionr.v1.ClusterService.DeleteJoinToken:output_type -> provisionr.v1.WriteResponse
+	24,  // 399: provisionr.v1.ClusterService.RemoveMember:output_type -> provisionr.v1.WriteResponse
+	150, // 400: provisionr.v1.ClusterService.TransferLeadership:output_type -> provisionr.v1.TransferLeadershipResponse
+	152, // 401: provisionr.v1.ClusterService.RotateAuthority:output_type -> provisionr.v1.RotateAuthorityResponse
+	169, // 402: provisionr.v1.ClusterService.SaveSnapshot:output_type -> provisionr.v1.SnapshotChunk
+	24,  // 403: provisionr.v1.ClusterService.RestoreSnapshot:output_type -> provisionr.v1.WriteResponse
+	167, // 404: provisionr.v1.ClusterService.ResumeCluster:output_type -> provisionr.v1.ResumeClusterResponse
+	24,  // 405: provisionr.v1.ClusterService.FinishUpgrade:output_type -> provisionr.v1.WriteResponse
+	169, // 406: provisionr.v1.ClusterService.SaveLockFiles:output_type -> provisionr.v1.SnapshotChunk
+	24,  // 407: provisionr.v1.ClusterService.RestoreLockFiles:output_type -> provisionr.v1.WriteResponse
+	143, // 408: provisionr.v1.ClusterService.SetLogLevel:output_type -> provisionr.v1.SetLogLevelResponse
+	140, // 409: provisionr.v1.ClusterService.SendTestNotice:output_type -> provisionr.v1.SendTestNoticeResponse
+	145, // 410: provisionr.v1.ClusterService.ListAuditRecords:output_type -> provisionr.v1.ListAuditRecordsResponse
+	138, // 411: provisionr.v1.ClusterService.ExportAuditTrail:output_type -> provisionr.v1.AuditChunk
+	136, // 412: provisionr.v1.ClusterService.CaptureProfile:output_type -> provisionr.v1.ProfileChunk
+	186, // 413: provisionr.v1.AccessService.ListUsers:output_type -> provisionr.v1.ListUsersResponse
+	24,  // 414: provisionr.v1.AccessService.DeleteUser:output_type -> provisionr.v1.WriteResponse
+	189, // 415: provisionr.v1.AccessService.ListLeftovers:output_type -> provisionr.v1.ListLeftoversResponse
+	192, // 416: provisionr.v1.AccessService.IssueCertificate:output_type -> provisionr.v1.IssueCertificateResponse
+	24,  // 417: provisionr.v1.AccessService.RevokeCertificate:output_type -> provisionr.v1.WriteResponse
+	177, // 418: provisionr.v1.AccessService.SignSshKey:output_type -> provisionr.v1.SignSshKeyResponse
+	24,  // 419: provisionr.v1.AccessService.RevokeSshCertificates:output_type -> provisionr.v1.WriteResponse
+	180, // 420: provisionr.v1.AccessService.GetSshStatus:output_type -> provisionr.v1.GetSshStatusResponse
+	184, // 421: provisionr.v1.AccessService.GetSshAuthorities:output_type -> provisionr.v1.GetSshAuthoritiesResponse
+	194, // 422: provisionr.v1.AccessService.ListTokens:output_type -> provisionr.v1.ListTokensResponse
+	197, // 423: provisionr.v1.AccessService.CreateToken:output_type -> provisionr.v1.CreateTokenResponse
+	24,  // 424: provisionr.v1.AccessService.DeleteToken:output_type -> provisionr.v1.WriteResponse
+	171, // 425: provisionr.v1.AccessService.GetSession:output_type -> provisionr.v1.GetSessionResponse
+	24,  // 426: provisionr.v1.AccessService.EndSession:output_type -> provisionr.v1.WriteResponse
+	174, // 427: provisionr.v1.AccessService.CreateSignInLink:output_type -> provisionr.v1.CreateSignInLinkResponse
+	311, // [311:428] is the sub-list for method output_type
+	194, // [194:311] is the sub-list for method input_type
 	194, // [194:194] is the sub-list for extension type_name
 	194, // [194:194] is the sub-list for extension extendee
 	0,   // [0:194] is the sub-list for field type_name
@@ -15103,15 +15155,15 @@ func file_provisionr_v1_services_proto_init() {
 		(*WatchResponse_Bookmark)(nil),
 		(*WatchResponse_Relist)(nil),
 	}
-	file_provisionr_v1_services_proto_msgTypes[183].OneofWrappers = []any{}
-	file_provisionr_v1_services_proto_msgTypes[191].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[184].OneofWrappers = []any{}
+	file_provisionr_v1_services_proto_msgTypes[192].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_services_proto_rawDesc), len(file_provisionr_v1_services_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   199,
+			NumMessages:   200,
 			NumExtensions: 0,
 			NumServices:   13,
 		},

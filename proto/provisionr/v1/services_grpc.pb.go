@@ -4034,6 +4034,7 @@ const (
 	ClusterService_SaveSnapshot_FullMethodName         = "/provisionr.v1.ClusterService/SaveSnapshot"
 	ClusterService_RestoreSnapshot_FullMethodName      = "/provisionr.v1.ClusterService/RestoreSnapshot"
 	ClusterService_ResumeCluster_FullMethodName        = "/provisionr.v1.ClusterService/ResumeCluster"
+	ClusterService_FinishUpgrade_FullMethodName        = "/provisionr.v1.ClusterService/FinishUpgrade"
 	ClusterService_SaveLockFiles_FullMethodName        = "/provisionr.v1.ClusterService/SaveLockFiles"
 	ClusterService_RestoreLockFiles_FullMethodName     = "/provisionr.v1.ClusterService/RestoreLockFiles"
 	ClusterService_SetLogLevel_FullMethodName          = "/provisionr.v1.ClusterService/SetLogLevel"
@@ -4076,6 +4077,8 @@ type ClusterServiceClient interface {
 	RestoreSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[SnapshotChunk, WriteResponse], error)
 	// ResumeCluster lets the cluster act again after the restore of a snapshot. Restored workflow runs stay paused.
 	ResumeCluster(ctx context.Context, in *ResumeClusterRequest, opts ...grpc.CallOption) (*ResumeClusterResponse, error)
+	// FinishUpgrade switches on the features of the version that all servers run. The previous version can then no longer run.
+	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
 	SaveLockFiles(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error)
 	// RestoreLockFiles adds the files of an archive from SaveLockFiles to the servers' stored files. It does not change the state.
@@ -4242,6 +4245,16 @@ func (c *clusterServiceClient) ResumeCluster(ctx context.Context, in *ResumeClus
 	return out, nil
 }
 
+func (c *clusterServiceClient) FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*WriteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(WriteResponse)
+	err := c.cc.Invoke(ctx, ClusterService_FinishUpgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterServiceClient) SaveLockFiles(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotChunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &ClusterService_ServiceDesc.Streams[2], ClusterService_SaveLockFiles_FullMethodName, cOpts...)
@@ -4375,6 +4388,8 @@ type ClusterServiceServer interface {
 	RestoreSnapshot(grpc.ClientStreamingServer[SnapshotChunk, WriteResponse]) error
 	// ResumeCluster lets the cluster act again after the restore of a snapshot. Restored workflow runs stay paused.
 	ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error)
+	// FinishUpgrade switches on the features of the version that all servers run. The previous version can then no longer run.
+	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*WriteResponse, error)
 	// SaveLockFiles streams the files of all package locks, which a snapshot only names, as a tar archive. It sends nothing if there are none.
 	SaveLockFiles(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error
 	// RestoreLockFiles adds the files of an archive from SaveLockFiles to the servers' stored files. It does not change the state.
@@ -4437,6 +4452,9 @@ func (UnimplementedClusterServiceServer) RestoreSnapshot(grpc.ClientStreamingSer
 }
 func (UnimplementedClusterServiceServer) ResumeCluster(context.Context, *ResumeClusterRequest) (*ResumeClusterResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ResumeCluster not implemented")
+}
+func (UnimplementedClusterServiceServer) FinishUpgrade(context.Context, *FinishUpgradeRequest) (*WriteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
 }
 func (UnimplementedClusterServiceServer) SaveLockFiles(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotChunk]) error {
 	return status.Error(codes.Unimplemented, "method SaveLockFiles not implemented")
@@ -4696,6 +4714,24 @@ func _ClusterService_ResumeCluster_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _ClusterService_FinishUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinishUpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServiceServer).FinishUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: ClusterService_FinishUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServiceServer).FinishUpgrade(ctx, req.(*FinishUpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _ClusterService_SaveLockFiles_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(SaveSnapshotRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -4840,6 +4876,10 @@ var ClusterService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ResumeCluster",
 			Handler:    _ClusterService_ResumeCluster_Handler,
+		},
+		{
+			MethodName: "FinishUpgrade",
+			Handler:    _ClusterService_FinishUpgrade_Handler,
 		},
 		{
 			MethodName: "SetLogLevel",

@@ -446,7 +446,7 @@ var File_provisionr_v1_updates_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_updates_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/updates.proto\x12\rprovisionr.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x18provisionr/v1/meta.proto\"\x86\x01\n" +
+	"\x1bprovisionr/v1/updates.proto\x12\rprovisionr.v1\x1a\x1egoogle/protobuf/duration.proto\"\x86\x01\n" +
 	"\x11GetUpdatesRequest\x12\x1c\n" +
 	"\tselectors\x18\x01 \x03(\tR\tselectors\x12\x18\n" +
 	"\apackage\x18\x02 \x01(\tR\apackage\x12\x1d\n" +
@@ -456,7 +456,7 @@ const file_provisionr_v1_updates_proto_rawDesc = "" +
 	"\x12GetUpdatesResponse\x129\n" +
 	"\bmachines\x18\x01 \x03(\v2\x1d.provisionr.v1.MachineUpdatesR\bmachines\x128\n" +
 	"\bpackages\x18\x02 \x03(\v2\x1c.provisionr.v1.PackageUpdateR\bpackages\x12\x1c\n" +
-	"\ttruncated\x18\x03 \x01(\bR\ttruncated\"\xe9\x02\n" +
+	"\ttruncated\x18\x03 \x01(\bR\ttruncated\"\xe3\x02\n" +
 	"\x0eMachineUpdates\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
@@ -466,8 +466,8 @@ const file_provisionr_v1_updates_proto_rawDesc = "" +
 	"\bsecurity\x18\x06 \x01(\rR\bsecurity\x126\n" +
 	"\tlists_age\x18\a \x01(\v2\x19.google.protobuf.DurationR\blistsAge\x129\n" +
 	"\brestarts\x18\b \x03(\v2\x1d.provisionr.v1.PendingRestartR\brestarts\x12'\n" +
-	"\x0freboot_required\x18\t \x01(\bR\x0erebootRequired\x12'\n" +
-	"\fpackage_lock\x18\x0f \x01(\tB\x04\xb0\xed\x18\bR\vpackageLock\"8\n" +
+	"\x0freboot_required\x18\t \x01(\bR\x0erebootRequired\x12!\n" +
+	"\fpackage_lock\x18\x0f \x01(\tR\vpackageLock\"8\n" +
 	"\x0ePendingRestart\x12\x12\n" +
 	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\"\xd9\x01\n" +
@@ -519,7 +519,6 @@ func file_provisionr_v1_updates_proto_init() {
 	if File_provisionr_v1_updates_proto != nil {
 		return
 	}
-	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -2877,7 +2877,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x127\n" +
 	"\x04spec\x18\x04 \x01(\v2\x1b.provisionr.v1.WorkflowSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x125\n" +
-	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.WorkflowStatusR\x06status\"\xb9\x03\n" +
+	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.WorkflowStatusR\x06status\"\xaf\x03\n" +
 	"\fWorkflowSpec\x12*\n" +
 	"\vdescription\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\vdescription\x12J\n" +
 	"\n" +
@@ -2886,10 +2886,10 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05steps\x18\x03 \x03(\v2\x1b.provisionr.v1.WorkflowStepB\n" +
 	"\xbaH\a\x92\x01\x04\b\x01\x10dR\x05steps\x12D\n" +
 	"\btriggers\x18\x04 \x03(\v2\x1e.provisionr.v1.WorkflowTriggerB\b\xbaH\x05\x92\x01\x02\x10\x10R\btriggers\x125\n" +
-	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\x12:\n" +
-	"\vwritten_for\x18\x06 \x01(\tB\x19\xbaH\x12r\x10R\x00R\x050.2.0R\x050.3.0\xb0\xed\x18\aR\n" +
-	"writtenFor\x129\n" +
-	"\x05scope\x18\xb6\x02 \x01(\v2\x1c.provisionr.v1.WorkflowScopeB\x04\xb0\xed\x18\bR\x05scope\"\xa3\x02\n" +
+	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\x126\n" +
+	"\vwritten_for\x18\x06 \x01(\tB\x15\xbaH\x12r\x10R\x00R\x050.2.0R\x050.3.0R\n" +
+	"writtenFor\x123\n" +
+	"\x05scope\x18\xb6\x02 \x01(\v2\x1c.provisionr.v1.WorkflowScopeR\x05scope\"\xa3\x02\n" +
 	"\x11WorkflowParameter\x127\n" +
 	"\x04name\x18\x05 \x01(\tB#\xbaH \xc8\x01\x01r\x1b\x18(2\x17^[A-Za-z][A-Za-z0-9_]*$R\x04name\x12*\n" +
 	"\vdescription\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\vdescription\x12I\n" +
@@ -2897,7 +2897,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\adefault\x18\x03 \x01(\tB\b\xbaH\x05r\x03(\x80 H\x00R\adefault\x88\x01\x01\x12)\n" +
 	"\achoices\x18\x04 \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\achoicesB\n" +
 	"\n" +
-	"\b_default\"\xab\x05\n" +
+	"\b_default\"\xa7\x05\n" +
 	"\fWorkflowStep\x12?\n" +
 	"\x04name\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04name\x126\n" +
 	"\bmachines\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineWorkR\bmachines\x12'\n" +
@@ -2909,8 +2909,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05apply\x18\b \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x05apply\x122\n" +
 	"\bworkflow\x18\t \x01(\v2\x16.provisionr.v1.SubflowR\bworkflow\x123\n" +
 	"\arundeck\x18\n" +
-	" \x01(\v2\x19.provisionr.v1.RundeckJobR\arundeck\x12\"\n" +
-	"\x05drill\x18\v \x01(\tB\f\xbaH\x05r\x03(\xff\x01\xb0\xed\x18\aR\x05drill\x12\x18\n" +
+	" \x01(\v2\x19.provisionr.v1.RundeckJobR\arundeck\x12\x1e\n" +
+	"\x05drill\x18\v \x01(\tB\b\xbaH\x05r\x03(\xff\x01R\x05drill\x12\x18\n" +
 	"\x02if\x18\x14 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\x02if\x12F\n" +
 	"\atimeout\x18\x15 \x01(\v2\x19.google.protobuf.DurationB\x11\xbaH\x0e\xaa\x01\v\"\x05\b\x80\x9a\x9e\x012\x02\b\x01R\atimeout\x12=\n" +
 	"\n" +
@@ -3004,18 +3004,18 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"parameters\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xdb\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x02\n" +
 	"\x0eWorkflowStatus\x12\x12\n" +
 	"\x04runs\x18\x01 \x01(\x04R\x04runs\x12\x1d\n" +
 	"\n" +
 	"seen_event\x18\x02 \x01(\x04R\tseenEvent\x127\n" +
 	"\tseen_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bseenTime\x126\n" +
-	"\afirings\x18\x04 \x03(\v2\x1c.provisionr.v1.TriggerFiringR\afirings\x12?\n" +
+	"\afirings\x18\x04 \x03(\v2\x1c.provisionr.v1.TriggerFiringR\afirings\x129\n" +
 	"\n" +
-	"suspension\x18\x05 \x01(\v2\x19.provisionr.v1.SuspensionB\x04\xb0\xed\x18\x06R\n" +
-	"suspension\x12=\n" +
-	"\afailure\x18\x06 \x01(\v2\x1d.provisionr.v1.TriggerFailureB\x04\xb0\xed\x18\x06R\afailure\x12%\n" +
-	"\vwritten_for\x18\a \x01(\tB\x04\xb0\xed\x18\aR\n" +
+	"suspension\x18\x05 \x01(\v2\x19.provisionr.v1.SuspensionR\n" +
+	"suspension\x127\n" +
+	"\afailure\x18\x06 \x01(\v2\x1d.provisionr.v1.TriggerFailureR\afailure\x12\x1f\n" +
+	"\vwritten_for\x18\a \x01(\tR\n" +
 	"writtenFor\"\x98\x01\n" +
 	"\n" +
 	"Suspension\x12\x16\n" +
@@ -3033,7 +3033,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\rTriggerFiring\x12\x18\n" +
 	"\atrigger\x18\x01 \x01(\rR\atrigger\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\tR\x03run\"\xd6\a\n" +
+	"\x03run\x18\x03 \x01(\tR\x03run\"\xbe\a\n" +
 	"\vWorkflowRun\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\bworkflow\x18\x02 \x01(\tR\bworkflow\x12/\n" +
@@ -3055,19 +3055,19 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05since\x18\x0f \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x12\n" +
 	"\x04kept\x18\x10 \x01(\x04R\x04kept\x127\n" +
 	"\bselected\x18\x11 \x03(\v2\x1b.provisionr.v1.StepMachinesR\bselected\x12\x16\n" +
-	"\x06parent\x18\x12 \x01(\tR\x06parent\x12%\n" +
-	"\vwritten_for\x18\x13 \x01(\tB\x04\xb0\xed\x18\aR\n" +
-	"writtenFor\x12,\n" +
-	"\x0erestored_state\x18\xc8\x01 \x01(\tB\x04\xb0\xed\x18\bR\rrestoredState\x129\n" +
-	"\x05scope\x18\xb6\x02 \x01(\v2\x1c.provisionr.v1.WorkflowScopeB\x04\xb0\xed\x18\bR\x05scope\x12@\n" +
+	"\x06parent\x18\x12 \x01(\tR\x06parent\x12\x1f\n" +
+	"\vwritten_for\x18\x13 \x01(\tR\n" +
+	"writtenFor\x12&\n" +
+	"\x0erestored_state\x18\xc8\x01 \x01(\tR\rrestoredState\x123\n" +
+	"\x05scope\x18\xb6\x02 \x01(\v2\x1c.provisionr.v1.WorkflowScopeR\x05scope\x12:\n" +
 	"\n" +
-	"taken_over\x18\xb7\x02 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\bR\ttakenOver\x1a=\n" +
+	"taken_over\x18\xb7\x02 \x01(\v2\x1a.google.protobuf.TimestampR\ttakenOver\x1a=\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"8\n" +
 	"\fStepMachines\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x14\n" +
-	"\x05names\x18\x02 \x03(\tR\x05names\"\xcf\x04\n" +
+	"\x05names\x18\x02 \x03(\tR\x05names\"\xbd\x04\n" +
 	"\aStepRun\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\rR\x04step\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -3083,10 +3083,10 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\bmachines\x18\v \x03(\v2\x19.provisionr.v1.MachineRunR\bmachines\x12\x12\n" +
 	"\x04wave\x18\f \x01(\rR\x04wave\x12'\n" +
 	"\x04gate\x18\x0e \x01(\v2\x13.provisionr.v1.GateR\x04gate\x12\x16\n" +
-	"\x06handle\x18\x0f \x01(\tR\x06handle\x12 \n" +
-	"\bwarnings\x18\x10 \x03(\tB\x04\xb0\xed\x18\x06R\bwarnings\x12+\n" +
-	"\x0eoutput_problem\x18\x11 \x01(\tB\x04\xb0\xed\x18\x06R\routputProblem\x12)\n" +
-	"\rsealed_output\x18\x12 \x01(\fB\x04\xb0\xed\x18\aR\fsealedOutput\"\xfd\x02\n" +
+	"\x06handle\x18\x0f \x01(\tR\x06handle\x12\x1a\n" +
+	"\bwarnings\x18\x10 \x03(\tR\bwarnings\x12%\n" +
+	"\x0eoutput_problem\x18\x11 \x01(\tR\routputProblem\x12#\n" +
+	"\rsealed_output\x18\x12 \x01(\fR\fsealedOutput\"\xfd\x02\n" +
 	"\n" +
 	"MachineRun\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
@@ -3100,7 +3100,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\bdeadline\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x126\n" +
 	"\aresults\x18\n" +
 	" \x03(\v2\x1c.provisionr.v1.CommandResultR\aresults\x12\x17\n" +
-	"\aboot_id\x18\v \x01(\tR\x06bootId\"\xad\x03\n" +
+	"\aboot_id\x18\v \x01(\tR\x06bootId\"\x8f\x03\n" +
 	"\rCommandResult\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12\x12\n" +
 	"\x04exit\x18\x02 \x01(\x05R\x04exit\x12\x16\n" +
@@ -3108,28 +3108,28 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x122\n" +
 	"\x05files\x18\x05 \x03(\v2\x1c.provisionr.v1.CollectedFileR\x05files\x124\n" +
 	"\astarted\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\astarted\x120\n" +
-	"\x05ended\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x16\n" +
-	"\x03log\x18\b \x01(\tB\x04\xb0\xed\x18\x06R\x03log\x12\x1e\n" +
-	"\aprinted\x18\t \x01(\x04B\x04\xb0\xed\x18\x06R\aprinted\x12\x1c\n" +
+	"\x05ended\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\x05ended\x12\x10\n" +
+	"\x03log\x18\b \x01(\tR\x03log\x12\x18\n" +
+	"\aprinted\x18\t \x01(\x04R\aprinted\x12\x16\n" +
 	"\x06stdout\x18\n" +
-	" \x01(\fB\x04\xb0\xed\x18\x06R\x06stdout\x12#\n" +
+	" \x01(\fR\x06stdout\x12\x1d\n" +
 	"\n" +
-	"stdout_cut\x18\v \x01(\x04B\x04\xb0\xed\x18\x06R\tstdoutCut\x12)\n" +
-	"\rsealed_output\x18\f \x01(\fB\x04\xb0\xed\x18\aR\fsealedOutput\"a\n" +
+	"stdout_cut\x18\v \x01(\x04R\tstdoutCut\x12#\n" +
+	"\rsealed_output\x18\f \x01(\fR\fsealedOutput\"a\n" +
 	"\rCollectedFile\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\x82\x03\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\xf0\x02\n" +
 	"\x04Gate\x123\n" +
 	"\bapproval\x18\x01 \x01(\v2\x17.provisionr.v1.ApprovalR\bapproval\x12\x14\n" +
 	"\x05shown\x18\x02 \x03(\tR\x05shown\x120\n" +
 	"\x05asked\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05asked\x124\n" +
 	"\aexpires\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x127\n" +
-	"\aanswers\x18\x05 \x03(\v2\x1d.provisionr.v1.ApprovalAnswerR\aanswers\x121\n" +
-	"\x04plan\x18\x06 \x03(\v2\x17.provisionr.v1.StepPlanB\x04\xb0\xed\x18\x06R\x04plan\x12\x1f\n" +
-	"\arenewal\x18\xb6\x02 \x01(\bB\x04\xb0\xed\x18\bR\arenewal\x12:\n" +
-	"\aearlier\x18\xb7\x02 \x03(\v2\x19.provisionr.v1.PassedGateB\x04\xb0\xed\x18\bR\aearlier\"\x94\x01\n" +
+	"\aanswers\x18\x05 \x03(\v2\x1d.provisionr.v1.ApprovalAnswerR\aanswers\x12+\n" +
+	"\x04plan\x18\x06 \x03(\v2\x17.provisionr.v1.StepPlanR\x04plan\x12\x19\n" +
+	"\arenewal\x18\xb6\x02 \x01(\bR\arenewal\x124\n" +
+	"\aearlier\x18\xb7\x02 \x03(\v2\x19.provisionr.v1.PassedGateR\aearlier\"\x94\x01\n" +
 	"\n" +
 	"PassedGate\x123\n" +
 	"\bapproval\x18\x01 \x01(\v2\x17.provisionr.v1.ApprovalR\bapproval\x127\n" +

@@ -8051,7 +8051,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\x81/\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd1,\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -8075,15 +8075,15 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\rput_authority\x18\x0f \x01(\v2\x18.raftlog.v1.PutAuthorityH\x00R\fputAuthority\x12@\n" +
 	"\x0eput_sealed_key\x18\x10 \x01(\v2\x18.raftlog.v1.PutSealedKeyH\x00R\fputSealedKey\x12@\n" +
 	"\x0eput_join_token\x18\x11 \x01(\v2\x18.raftlog.v1.PutJoinTokenH\x00R\fputJoinToken\x12@\n" +
-	"\x0euse_join_token\x18\x12 \x01(\v2\x18.raftlog.v1.UseJoinTokenH\x00R\fuseJoinToken\x12P\n" +
-	"\x11delete_join_token\x18\xca\x02 \x01(\v2\x1b.raftlog.v1.DeleteJoinTokenB\x04\xb0\xed\x18\bH\x00R\x0fdeleteJoinToken\x12Y\n" +
-	"\x14issue_adoption_token\x18\xcb\x02 \x01(\v2\x1e.raftlog.v1.IssueAdoptionTokenB\x04\xb0\xed\x18\bH\x00R\x12issueAdoptionToken\x12J\n" +
-	"\x0frotate_join_key\x18\xcc\x02 \x01(\v2\x19.raftlog.v1.RotateJoinKeyB\x04\xb0\xed\x18\bH\x00R\rrotateJoinKey\x12I\n" +
+	"\x0euse_join_token\x18\x12 \x01(\v2\x18.raftlog.v1.UseJoinTokenH\x00R\fuseJoinToken\x12J\n" +
+	"\x11delete_join_token\x18\xca\x02 \x01(\v2\x1b.raftlog.v1.DeleteJoinTokenH\x00R\x0fdeleteJoinToken\x12S\n" +
+	"\x14issue_adoption_token\x18\xcb\x02 \x01(\v2\x1e.raftlog.v1.IssueAdoptionTokenH\x00R\x12issueAdoptionToken\x12D\n" +
+	"\x0frotate_join_key\x18\xcc\x02 \x01(\v2\x19.raftlog.v1.RotateJoinKeyH\x00R\rrotateJoinKey\x12I\n" +
 	"\x11set_feature_level\x18\x13 \x01(\v2\x1b.raftlog.v1.SetFeatureLevelH\x00R\x0fsetFeatureLevel\x12K\n" +
-	"\x11begin_incarnation\x18\x14 \x01(\v2\x1c.raftlog.v1.BeginIncarnationH\x00R\x10beginIncarnation\x12I\n" +
-	"\x0ebegin_recovery\x18\xcd\x01 \x01(\v2\x19.raftlog.v1.BeginRecoveryB\x04\xb0\xed\x18\bH\x00R\rbeginRecovery\x12L\n" +
-	"\x0frecord_recovery\x18\xce\x01 \x01(\v2\x1a.raftlog.v1.RecordRecoveryB\x04\xb0\xed\x18\bH\x00R\x0erecordRecovery\x12C\n" +
-	"\fend_recovery\x18\xcf\x01 \x01(\v2\x17.raftlog.v1.EndRecoveryB\x04\xb0\xed\x18\bH\x00R\vendRecovery\x12B\n" +
+	"\x11begin_incarnation\x18\x14 \x01(\v2\x1c.raftlog.v1.BeginIncarnationH\x00R\x10beginIncarnation\x12C\n" +
+	"\x0ebegin_recovery\x18\xcd\x01 \x01(\v2\x19.raftlog.v1.BeginRecoveryH\x00R\rbeginRecovery\x12F\n" +
+	"\x0frecord_recovery\x18\xce\x01 \x01(\v2\x1a.raftlog.v1.RecordRecoveryH\x00R\x0erecordRecovery\x12=\n" +
+	"\fend_recovery\x18\xcf\x01 \x01(\v2\x17.raftlog.v1.EndRecoveryH\x00R\vendRecovery\x12B\n" +
 	"\x0eforget_machine\x18\x15 \x01(\v2\x19.raftlog.v1.ForgetMachineH\x00R\rforgetMachine\x126\n" +
 	"\n" +
 	"boot_stage\x18\x16 \x01(\v2\x15.raftlog.v1.BootStageH\x00R\tbootStage\x123\n" +
@@ -8095,66 +8095,66 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\fbegin_reboot\x18\x1b \x01(\v2\x17.raftlog.v1.BeginRebootB\x11\xea\xf1\x18\rmachines/{id}H\x00R\vbeginReboot\x12:\n" +
 	"\fput_zone_key\x18\x1c \x01(\v2\x16.raftlog.v1.PutZoneKeyH\x00R\n" +
 	"putZoneKey\x12C\n" +
-	"\x0fremove_zone_key\x18\x1d \x01(\v2\x19.raftlog.v1.RemoveZoneKeyH\x00R\rremoveZoneKey\x12]\n" +
-	"\rlose_machines\x18\x1e \x01(\v2\x18.raftlog.v1.LoseMachinesB\x1c\xb0\xed\x18\x05\xea\xf1\x18\x14providers/{provider}H\x00R\floseMachines\x12T\n" +
-	"\x12release_generation\x18\x1f \x01(\v2\x1d.raftlog.v1.ReleaseGenerationB\x04\xb0\xed\x18\x05H\x00R\x11releaseGeneration\x12<\n" +
+	"\x0fremove_zone_key\x18\x1d \x01(\v2\x19.raftlog.v1.RemoveZoneKeyH\x00R\rremoveZoneKey\x12Y\n" +
+	"\rlose_machines\x18\x1e \x01(\v2\x18.raftlog.v1.LoseMachinesB\x18\xea\xf1\x18\x14providers/{provider}H\x00R\floseMachines\x12N\n" +
+	"\x12release_generation\x18\x1f \x01(\v2\x1d.raftlog.v1.ReleaseGenerationH\x00R\x11releaseGeneration\x126\n" +
 	"\n" +
-	"begin_turn\x18  \x01(\v2\x15.raftlog.v1.BeginTurnB\x04\xb0\xed\x18\x05H\x00R\tbeginTurn\x126\n" +
-	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnB\x04\xb0\xed\x18\x05H\x00R\aendTurn\x12U\n" +
-	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x14\xb0\xed\x18\x05\xea\xf1\x18\fpools/{pool}H\x00R\fsteerRollout\x12H\n" +
-	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartB\x04\xb0\xed\x18\x06H\x00R\rrecordRestart\x12S\n" +
-	"\x12record_last_backup\x18\x84\x02 \x01(\v2\x1c.raftlog.v1.RecordLastBackupB\x04\xb0\xed\x18\bH\x00R\x10recordLastBackup\x12C\n" +
-	"\frecord_start\x18\xbe\x01 \x01(\v2\x17.raftlog.v1.RecordStartB\x04\xb0\xed\x18\bH\x00R\vrecordStart\x12:\n" +
-	"\ttake_back\x18\xd2\x01 \x01(\v2\x14.raftlog.v1.TakeBackB\x04\xb0\xed\x18\bH\x00R\btakeBack\x12R\n" +
-	"\x11record_comparison\x18\xd3\x01 \x01(\v2\x1c.raftlog.v1.RecordComparisonB\x04\xb0\xed\x18\bH\x00R\x10recordComparison\x12I\n" +
-	"\x0erecord_listing\x18\xd4\x01 \x01(\v2\x19.raftlog.v1.RecordListingB\x04\xb0\xed\x18\bH\x00R\rrecordListing\x12\\\n" +
-	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\x0ereplaceMachine\x12Y\n" +
-	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x15\xb0\xed\x18\x05\xea\xf1\x18\rmachines/{id}H\x00R\rremoveMachine\x12T\n" +
-	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceB\x04\xb0\xed\x18\x05H\x00R\x11initializeService\x122\n" +
-	"\x06revoke\x18% \x01(\v2\x12.raftlog.v1.RevokeB\x04\xb0\xed\x18\x05H\x00R\x06revoke\x12>\n" +
-	"\tattribute\x18\xac\x02 \x01(\v2\x17.raftlog.v1.AttributionB\x04\xb0\xed\x18\bH\x00R\tattribute\x12U\n" +
+	"begin_turn\x18  \x01(\v2\x15.raftlog.v1.BeginTurnH\x00R\tbeginTurn\x120\n" +
+	"\bend_turn\x18! \x01(\v2\x13.raftlog.v1.EndTurnH\x00R\aendTurn\x12Q\n" +
+	"\rsteer_rollout\x18\" \x01(\v2\x18.raftlog.v1.SteerRolloutB\x10\xea\xf1\x18\fpools/{pool}H\x00R\fsteerRollout\x12B\n" +
+	"\x0erecord_restart\x18n \x01(\v2\x19.raftlog.v1.RecordRestartH\x00R\rrecordRestart\x12M\n" +
+	"\x12record_last_backup\x18\x84\x02 \x01(\v2\x1c.raftlog.v1.RecordLastBackupH\x00R\x10recordLastBackup\x12=\n" +
+	"\frecord_start\x18\xbe\x01 \x01(\v2\x17.raftlog.v1.RecordStartH\x00R\vrecordStart\x124\n" +
+	"\ttake_back\x18\xd2\x01 \x01(\v2\x14.raftlog.v1.TakeBackH\x00R\btakeBack\x12L\n" +
+	"\x11record_comparison\x18\xd3\x01 \x01(\v2\x1c.raftlog.v1.RecordComparisonH\x00R\x10recordComparison\x12C\n" +
+	"\x0erecord_listing\x18\xd4\x01 \x01(\v2\x19.raftlog.v1.RecordListingH\x00R\rrecordListing\x12X\n" +
+	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x11\xea\xf1\x18\rmachines/{id}H\x00R\x0ereplaceMachine\x12U\n" +
+	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x11\xea\xf1\x18\rmachines/{id}H\x00R\rremoveMachine\x12N\n" +
+	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceH\x00R\x11initializeService\x12,\n" +
+	"\x06revoke\x18% \x01(\v2\x12.raftlog.v1.RevokeH\x00R\x06revoke\x128\n" +
+	"\tattribute\x18\xac\x02 \x01(\v2\x17.raftlog.v1.AttributionH\x00R\tattribute\x12Q\n" +
 	"\n" +
-	"set_record\x18/ \x01(\v2\x15.raftlog.v1.SetRecordB\x1d\xb0\xed\x18\x05\xea\xf1\x18\x15records/{zone}/{name}H\x00R\tsetRecord\x129\n" +
-	"\tstart_run\x182 \x01(\v2\x14.raftlog.v1.StartRunB\x04\xb0\xed\x18\x05H\x00R\bstartRun\x12?\n" +
-	"\vadvance_run\x183 \x01(\v2\x16.raftlog.v1.AdvanceRunB\x04\xb0\xed\x18\x05H\x00R\n" +
-	"advanceRun\x12V\n" +
-	"\vanswer_gate\x184 \x01(\v2\x16.raftlog.v1.AnswerGateB\x1b\xb0\xed\x18\x05\xea\xf1\x18\x13workflow-runs/{run}H\x00R\n" +
-	"answerGate\x12P\n" +
-	"\tsteer_run\x185 \x01(\v2\x14.raftlog.v1.SteerRunB\x1b\xb0\xed\x18\x05\xea\xf1\x18\x13workflow-runs/{run}H\x00R\bsteerRun\x12B\n" +
-	"\fsee_triggers\x186 \x01(\v2\x17.raftlog.v1.SeeTriggersB\x04\xb0\xed\x18\x05H\x00R\vseeTriggers\x12?\n" +
-	"\vrecord_jobs\x18F \x01(\v2\x16.raftlog.v1.RecordJobsB\x04\xb0\xed\x18\x05H\x00R\n" +
-	"recordJobs\x12;\n" +
-	"\tautoscale\x18G \x01(\v2\x15.raftlog.v1.AutoscaleB\x04\xb0\xed\x18\x05H\x00R\tautoscale\x12?\n" +
-	"\vexpire_pool\x18H \x01(\v2\x16.raftlog.v1.ExpirePoolB\x04\xb0\xed\x18\x05H\x00R\n" +
-	"expirePool\x12H\n" +
-	"\x0erecord_account\x18P \x01(\v2\x19.raftlog.v1.RecordAccountB\x04\xb0\xed\x18\x06H\x00R\rrecordAccount\x12I\n" +
-	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x14\xb0\xed\x18\x06\xea\xf1\x18\fpools/{pool}H\x00R\bpinImage\x12S\n" +
-	"\fhold_machine\x18R \x01(\v2\x17.raftlog.v1.HoldMachineB\x15\xb0\xed\x18\x06\xea\xf1\x18\rmachines/{id}H\x00R\vholdMachine\x12`\n" +
-	"\x0esteer_workflow\x18S \x01(\v2\x19.raftlog.v1.SteerWorkflowB\x1c\xb0\xed\x18\x06\xea\xf1\x18\x14workflows/{workflow}H\x00R\rsteerWorkflow\x12E\n" +
-	"\rrecord_proven\x18T \x01(\v2\x18.raftlog.v1.RecordProvenB\x04\xb0\xed\x18\x06H\x00R\frecordProven\x12E\n" +
-	"\rrecord_outage\x18U \x01(\v2\x18.raftlog.v1.RecordOutageB\x04\xb0\xed\x18\x06H\x00R\frecordOutage\x12F\n" +
-	"\rrecord_growth\x18\x96\x01 \x01(\v2\x18.raftlog.v1.RecordGrowthB\x04\xb0\xed\x18\x06H\x00R\frecordGrowth\x12=\n" +
+	"set_record\x18/ \x01(\v2\x15.raftlog.v1.SetRecordB\x19\xea\xf1\x18\x15records/{zone}/{name}H\x00R\tsetRecord\x123\n" +
+	"\tstart_run\x182 \x01(\v2\x14.raftlog.v1.StartRunH\x00R\bstartRun\x129\n" +
+	"\vadvance_run\x183 \x01(\v2\x16.raftlog.v1.AdvanceRunH\x00R\n" +
+	"advanceRun\x12R\n" +
+	"\vanswer_gate\x184 \x01(\v2\x16.raftlog.v1.AnswerGateB\x17\xea\xf1\x18\x13workflow-runs/{run}H\x00R\n" +
+	"answerGate\x12L\n" +
+	"\tsteer_run\x185 \x01(\v2\x14.raftlog.v1.SteerRunB\x17\xea\xf1\x18\x13workflow-runs/{run}H\x00R\bsteerRun\x12<\n" +
+	"\fsee_triggers\x186 \x01(\v2\x17.raftlog.v1.SeeTriggersH\x00R\vseeTriggers\x129\n" +
+	"\vrecord_jobs\x18F \x01(\v2\x16.raftlog.v1.RecordJobsH\x00R\n" +
+	"recordJobs\x125\n" +
+	"\tautoscale\x18G \x01(\v2\x15.raftlog.v1.AutoscaleH\x00R\tautoscale\x129\n" +
+	"\vexpire_pool\x18H \x01(\v2\x16.raftlog.v1.ExpirePoolH\x00R\n" +
+	"expirePool\x12B\n" +
+	"\x0erecord_account\x18P \x01(\v2\x19.raftlog.v1.RecordAccountH\x00R\rrecordAccount\x12E\n" +
+	"\tpin_image\x18Q \x01(\v2\x14.raftlog.v1.PinImageB\x10\xea\xf1\x18\fpools/{pool}H\x00R\bpinImage\x12O\n" +
+	"\fhold_machine\x18R \x01(\v2\x17.raftlog.v1.HoldMachineB\x11\xea\xf1\x18\rmachines/{id}H\x00R\vholdMachine\x12\\\n" +
+	"\x0esteer_workflow\x18S \x01(\v2\x19.raftlog.v1.SteerWorkflowB\x18\xea\xf1\x18\x14workflows/{workflow}H\x00R\rsteerWorkflow\x12?\n" +
+	"\rrecord_proven\x18T \x01(\v2\x18.raftlog.v1.RecordProvenH\x00R\frecordProven\x12?\n" +
+	"\rrecord_outage\x18U \x01(\v2\x18.raftlog.v1.RecordOutageH\x00R\frecordOutage\x12@\n" +
+	"\rrecord_growth\x18\x96\x01 \x01(\v2\x18.raftlog.v1.RecordGrowthH\x00R\frecordGrowth\x127\n" +
 	"\n" +
-	"abort_copy\x18\x8c\x01 \x01(\v2\x15.raftlog.v1.AbortCopyB\x04\xb0\xed\x18\x06H\x00R\tabortCopy\x12F\n" +
-	"\rrelease_disks\x18\x8d\x01 \x01(\v2\x18.raftlog.v1.ReleaseDisksB\x04\xb0\xed\x18\x06H\x00R\freleaseDisks\x12@\n" +
-	"\vdelete_disk\x18\x8e\x01 \x01(\v2\x16.raftlog.v1.DeleteDiskB\x04\xb0\xed\x18\bH\x00R\n" +
-	"deleteDisk\x12_\n" +
-	"\x16set_default_repository\x18\xfa\x01 \x01(\v2 .raftlog.v1.SetDefaultRepositoryB\x04\xb0\xed\x18\bH\x00R\x14setDefaultRepository\x12@\n" +
-	"\vrecord_bake\x18\x82\x01 \x01(\v2\x16.raftlog.v1.RecordBakeB\x04\xb0\xed\x18\x06H\x00R\n" +
-	"recordBake\x12U\n" +
-	"\x12record_memberships\x18\xa0\x01 \x01(\v2\x1d.raftlog.v1.RecordMembershipsB\x04\xb0\xed\x18\aH\x00R\x11recordMemberships\x12=\n" +
+	"abort_copy\x18\x8c\x01 \x01(\v2\x15.raftlog.v1.AbortCopyH\x00R\tabortCopy\x12@\n" +
+	"\rrelease_disks\x18\x8d\x01 \x01(\v2\x18.raftlog.v1.ReleaseDisksH\x00R\freleaseDisks\x12:\n" +
+	"\vdelete_disk\x18\x8e\x01 \x01(\v2\x16.raftlog.v1.DeleteDiskH\x00R\n" +
+	"deleteDisk\x12Y\n" +
+	"\x16set_default_repository\x18\xfa\x01 \x01(\v2 .raftlog.v1.SetDefaultRepositoryH\x00R\x14setDefaultRepository\x12:\n" +
+	"\vrecord_bake\x18\x82\x01 \x01(\v2\x16.raftlog.v1.RecordBakeH\x00R\n" +
+	"recordBake\x12O\n" +
+	"\x12record_memberships\x18\xa0\x01 \x01(\v2\x1d.raftlog.v1.RecordMembershipsH\x00R\x11recordMemberships\x127\n" +
 	"\n" +
-	"stage_turn\x18\xa1\x01 \x01(\v2\x15.raftlog.v1.StageTurnB\x04\xb0\xed\x18\aH\x00R\tstageTurn\x12L\n" +
-	"\x0fdelete_instance\x18\xbf\x01 \x01(\v2\x1a.raftlog.v1.DeleteInstanceB\x04\xb0\xed\x18\bH\x00R\x0edeleteInstance\x12=\n" +
+	"stage_turn\x18\xa1\x01 \x01(\v2\x15.raftlog.v1.StageTurnH\x00R\tstageTurn\x12F\n" +
+	"\x0fdelete_instance\x18\xbf\x01 \x01(\v2\x1a.raftlog.v1.DeleteInstanceH\x00R\x0edeleteInstance\x127\n" +
 	"\n" +
-	"store_lock\x18\xaa\x01 \x01(\v2\x15.raftlog.v1.StoreLockB\x04\xb0\xed\x18\bH\x00R\tstoreLock\x127\n" +
-	"\bset_lock\x18\xab\x01 \x01(\v2\x13.raftlog.v1.SetLockB\x04\xb0\xed\x18\bH\x00R\asetLock\x12V\n" +
-	"\x13record_lock_failure\x18\xac\x01 \x01(\v2\x1d.raftlog.v1.RecordLockFailureB\x04\xb0\xed\x18\bH\x00R\x11recordLockFailure\x12C\n" +
-	"\fforget_locks\x18\xad\x01 \x01(\v2\x17.raftlog.v1.ForgetLocksB\x04\xb0\xed\x18\bH\x00R\vforgetLocks\x12C\n" +
-	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionB\x04\xb0\xed\x18\x05R\fprecondition\x12'\n" +
-	"\vfingerprint\x18\xc9\x01 \x01(\fB\x04\xb0\xed\x18\x05R\vfingerprint\x126\n" +
-	"\bpremises\x18\xca\x01 \x03(\v2\x13.raftlog.v1.PremiseB\x04\xb0\xed\x18\aR\bpremises\x12D\n" +
-	"\bconsents\x18\xcb\x01 \x03(\v2!.raftlog.v1.Command.ConsentsEntryB\x04\xb0\xed\x18\bR\bconsents\x1aT\n" +
+	"store_lock\x18\xaa\x01 \x01(\v2\x15.raftlog.v1.StoreLockH\x00R\tstoreLock\x121\n" +
+	"\bset_lock\x18\xab\x01 \x01(\v2\x13.raftlog.v1.SetLockH\x00R\asetLock\x12P\n" +
+	"\x13record_lock_failure\x18\xac\x01 \x01(\v2\x1d.raftlog.v1.RecordLockFailureH\x00R\x11recordLockFailure\x12=\n" +
+	"\fforget_locks\x18\xad\x01 \x01(\v2\x17.raftlog.v1.ForgetLocksH\x00R\vforgetLocks\x12=\n" +
+	"\fprecondition\x18\xc8\x01 \x01(\v2\x18.raftlog.v1.PreconditionR\fprecondition\x12!\n" +
+	"\vfingerprint\x18\xc9\x01 \x01(\fR\vfingerprint\x120\n" +
+	"\bpremises\x18\xca\x01 \x03(\v2\x13.raftlog.v1.PremiseR\bpremises\x12>\n" +
+	"\bconsents\x18\xcb\x01 \x03(\v2!.raftlog.v1.Command.ConsentsEntryR\bconsents\x1aT\n" +
 	"\rConsentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12-\n" +
 	"\x05value\x18\x02 \x01(\v2\x17.provisionr.v1.ConsentsR\x05value:\x028\x01B\x06\n" +
@@ -8175,12 +8175,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06record\x18\x03 \x01(\v2\x1b.provisionr.v1.StaticRecordR\x06record\"p\n" +
 	"\vInitCluster\x120\n" +
 	"\acluster\x18\x01 \x01(\v2\x16.provisionr.v1.ClusterR\acluster\x12/\n" +
-	"\aobjects\x18\x02 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\"\x83\x01\n" +
+	"\aobjects\x18\x02 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\"w\n" +
 	"\tPutMember\x12-\n" +
-	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\x12#\n" +
+	"\x06member\x18\x01 \x01(\v2\x15.provisionr.v1.MemberR\x06member\x12\x1d\n" +
 	"\n" +
-	"join_token\x18\x02 \x01(\tB\x04\xb0\xed\x18\x05R\tjoinToken\x12\"\n" +
-	"\treinstate\x18\x03 \x01(\bB\x04\xb0\xed\x18\x05R\treinstate\"\"\n" +
+	"join_token\x18\x02 \x01(\tR\tjoinToken\x12\x1c\n" +
+	"\treinstate\x18\x03 \x01(\bR\treinstate\"\"\n" +
 	"\fRemoveMember\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"{\n" +
 	"\x11InitializeService\x12\x18\n" +
@@ -8201,16 +8201,16 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x120\n" +
 	"\x05image\x18\x02 \x01(\v2\x1a.provisionr.v1.PinnedImageR\x05image\x12\x1a\n" +
 	"\breplaces\x18\x03 \x01(\tR\breplaces\x12\x12\n" +
-	"\x04gone\x18\x04 \x01(\tR\x04gone\"\xd9\x03\n" +
+	"\x04gone\x18\x04 \x01(\tR\x04gone\"\xc1\x03\n" +
 	"\fApplyObjects\x12/\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectR\aobjects\x12\x12\n" +
-	"\x04uids\x18\x02 \x03(\tR\x04uids\x12-\n" +
-	"\x04undo\x18\x03 \x01(\v2\x13.provisionr.v1.UndoB\x04\xb0\xed\x18\x06R\x04undo\x12#\n" +
+	"\x04uids\x18\x02 \x03(\tR\x04uids\x12'\n" +
+	"\x04undo\x18\x03 \x01(\v2\x13.provisionr.v1.UndoR\x04undo\x12\x1d\n" +
 	"\n" +
-	"spent_link\x18\t \x01(\tB\x04\xb0\xed\x18\x06R\tspentLink\x12E\n" +
-	"\aorigins\x18\x04 \x03(\v2%.raftlog.v1.ApplyObjects.OriginsEntryB\x04\xb0\xed\x18\x06R\aorigins\x12U\n" +
+	"spent_link\x18\t \x01(\tR\tspentLink\x12?\n" +
+	"\aorigins\x18\x04 \x03(\v2%.raftlog.v1.ApplyObjects.OriginsEntryR\aorigins\x12O\n" +
 	"\rpackage_locks\x18\n" +
-	" \x03(\v2*.raftlog.v1.ApplyObjects.PackageLocksEntryB\x04\xb0\xed\x18\bR\fpackageLocks\x1aQ\n" +
+	" \x03(\v2*.raftlog.v1.ApplyObjects.PackageLocksEntryR\fpackageLocks\x1aQ\n" +
 	"\fOriginsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
 	"\x05value\x18\x02 \x01(\v2\x15.provisionr.v1.OriginR\x05value:\x028\x01\x1a?\n" +
@@ -8228,15 +8228,15 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
 	"\x05index\x18\x03 \x01(\rR\x05index\x12'\n" +
 	"\x0fpool_generation\x18\x04 \x01(\x04R\x0epoolGeneration\x12\x12\n" +
-	"\x04heir\x18\x05 \x01(\bR\x04heir\"\xb0\x01\n" +
+	"\x04heir\x18\x05 \x01(\bR\x04heir\"\xa4\x01\n" +
 	"\bHandOver\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\tR\x06holder\x12\x12\n" +
 	"\x04heir\x18\x03 \x01(\tR\x04heir\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x1d\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\x17\n" +
 	"\ain_turn\x18\n" +
-	" \x01(\bB\x04\xb0\xed\x18\x06R\x06inTurn\x12-\n" +
-	"\x0fpool_generation\x18\v \x01(\x04B\x04\xb0\xed\x18\bR\x0epoolGeneration\"3\n" +
+	" \x01(\bR\x06inTurn\x12'\n" +
+	"\x0fpool_generation\x18\v \x01(\x04R\x0epoolGeneration\"3\n" +
 	"\tAbortCopy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\">\n" +
@@ -8247,31 +8247,31 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"DeleteDisk\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12+\n" +
 	"\x04disk\x18\x02 \x01(\v2\x17.provisionr.v1.KeptDiskR\x04disk\x12\x19\n" +
-	"\bhas_twin\x18\x03 \x01(\bR\ahasTwin\"\x9f\x03\n" +
+	"\bhas_twin\x18\x03 \x01(\bR\ahasTwin\"\xfb\x02\n" +
 	"\bDiskHome\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x1a\n" +
 	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x10\n" +
 	"\x03set\x18\x03 \x01(\rR\x03set\x12\x1a\n" +
-	"\breleased\x18\x04 \x01(\bR\breleased\x12-\n" +
-	"\x05disks\x18\x05 \x03(\v2\x11.raftlog.v1.MountB\x04\xb0\xed\x18\aR\x05disks\x12:\n" +
-	"\amachine\x18\x06 \x01(\v2\x1a.provisionr.v1.MachineSpecB\x04\xb0\xed\x18\aR\amachine\x12\x1f\n" +
-	"\bpool_uid\x18\a \x01(\tB\x04\xb0\xed\x18\aR\apoolUid\x120\n" +
-	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetB\x04\xb0\xed\x18\aR\x05begun\x124\n" +
-	"\x06copied\x18\x14 \x03(\v2\x16.raftlog.v1.CopiedDiskB\x04\xb0\xed\x18\bR\x06copied\x12A\n" +
-	"\vlast_backup\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\bR\n" +
+	"\breleased\x18\x04 \x01(\bR\breleased\x12'\n" +
+	"\x05disks\x18\x05 \x03(\v2\x11.raftlog.v1.MountR\x05disks\x124\n" +
+	"\amachine\x18\x06 \x01(\v2\x1a.provisionr.v1.MachineSpecR\amachine\x12\x19\n" +
+	"\bpool_uid\x18\a \x01(\tR\apoolUid\x12*\n" +
+	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetR\x05begun\x12.\n" +
+	"\x06copied\x18\x14 \x03(\v2\x16.raftlog.v1.CopiedDiskR\x06copied\x12;\n" +
+	"\vlast_backup\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"lastBackup\"f\n" +
 	"\n" +
 	"CopiedDisk\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x10\n" +
 	"\x03set\x18\x02 \x01(\rR\x03set\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\rR\x06number\x12\x12\n" +
-	"\x04onto\x18\x04 \x01(\rR\x04onto\"~\n" +
+	"\x04onto\x18\x04 \x01(\rR\x04onto\"x\n" +
 	"\x05Mount\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12\x12\n" +
 	"\x04left\x18\x03 \x01(\bR\x04left\x12\x14\n" +
-	"\x05label\x18\x04 \x01(\tR\x05label\x12\x1f\n" +
-	"\bsize_gib\x18\x05 \x01(\rB\x04\xb0\xed\x18\bR\asizeGib\"]\n" +
+	"\x05label\x18\x04 \x01(\tR\x05label\x12\x19\n" +
+	"\bsize_gib\x18\x05 \x01(\rR\asizeGib\"]\n" +
 	"\bBegunSet\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\rR\x03set\x12\x16\n" +
 	"\x06copied\x18\x02 \x03(\tR\x06copied\x12'\n" +
@@ -8331,7 +8331,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"K\n" +
 	"\aEndTurn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\xa8\x03\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x96\x03\n" +
 	"\fSteerRollout\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
@@ -8343,11 +8343,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x01(\rH\x02R\amembers\x88\x01\x01\x12\x12\n" +
 	"\x04done\x18\a \x01(\bR\x04done\x12\x17\n" +
 	"\aat_once\x18\b \x01(\bR\x06atOnce\x12\x16\n" +
-	"\x06failed\x18\t \x01(\tR\x06failed\x126\n" +
+	"\x06failed\x18\t \x01(\tR\x06failed\x120\n" +
 	"\afailure\x18\n" +
-	" \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x124\n" +
-	"\x04wait\x18\v \x01(\v2\x1a.provisionr.v1.RolloutWaitB\x04\xb0\xed\x18\x06R\x04wait\x12\x1a\n" +
-	"\x05retry\x18\f \x01(\bB\x04\xb0\xed\x18\aR\x05retryB\t\n" +
+	" \x01(\v2\x16.provisionr.v1.FailureR\afailure\x12.\n" +
+	"\x04wait\x18\v \x01(\v2\x1a.provisionr.v1.RolloutWaitR\x04wait\x12\x14\n" +
+	"\x05retry\x18\f \x01(\bR\x05retryB\t\n" +
 	"\a_haltedB\t\n" +
 	"\a_pausedB\n" +
 	"\n" +
@@ -8379,14 +8379,14 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\v2\x1c.provisionr.v1.ScalingStatusR\x06status\" \n" +
 	"\n" +
 	"ExpirePool\x12\x12\n" +
-	"\x04pool\x18\x01 \x01(\tR\x04pool\"\xba\x01\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\"\xb4\x01\n" +
 	"\bStartRun\x12,\n" +
 	"\x03run\x18\x01 \x01(\v2\x1a.provisionr.v1.WorkflowRunR\x03run\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x1d\n" +
-	"\atrigger\x18\x03 \x01(\rH\x00R\atrigger\x88\x01\x01\x125\n" +
-	"\asecrets\x18\x04 \x03(\v2\x15.provisionr.v1.SecretB\x04\xb0\xed\x18\x06R\asecretsB\n" +
+	"\atrigger\x18\x03 \x01(\rH\x00R\atrigger\x88\x01\x01\x12/\n" +
+	"\asecrets\x18\x04 \x03(\v2\x15.provisionr.v1.SecretR\asecretsB\n" +
 	"\n" +
 	"\b_trigger\"\x8d\x01\n" +
 	"\rSteerWorkflow\x12\x1a\n" +
@@ -8414,15 +8414,15 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"AnswerGate\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x125\n" +
 	"\x06answer\x18\x02 \x01(\v2\x1d.provisionr.v1.ApprovalAnswerR\x06answer\x12\x14\n" +
-	"\x05shown\x18\x03 \x03(\tR\x05shown\"p\n" +
+	"\x05shown\x18\x03 \x03(\tR\x05shown\"j\n" +
 	"\bSteerRun\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
 	"\x06action\x18\x02 \x01(\tR\x06action\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\"\n" +
-	"\ttake_over\x18\xb6\x02 \x01(\bB\x04\xb0\xed\x18\bR\btakeOver\"{\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x1c\n" +
+	"\ttake_over\x18\xb6\x02 \x01(\bR\btakeOver\"{\n" +
 	"\vBeginLaunch\x124\n" +
 	"\x06launch\x18\x01 \x01(\v2\x1c.provisionr.v1.LaunchRequestR\x06launch\x126\n" +
-	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xec\x05\n" +
+	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xbc\x05\n" +
 	"\bSetPhase\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
 	"\x04from\x18\x02 \x03(\x0e2\x14.provisionr.v1.PhaseR\x04from\x12$\n" +
@@ -8435,30 +8435,30 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\bevidence\x18\b \x01(\v2\x1b.provisionr.v1.BootEvidenceR\bevidence\x12=\n" +
 	"\fabsent_since\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\vabsentSince\x12\x1a\n" +
 	"\baddress6\x18\n" +
-	" \x01(\tR\baddress6\x121\n" +
-	"\x11proven_generation\x18\v \x01(\x04B\x04\xb0\xed\x18\x05R\x10provenGeneration\x12\x1d\n" +
-	"\ain_turn\x18\f \x01(\bB\x04\xb0\xed\x18\x05R\x06inTurn\x126\n" +
-	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\afailure\x128\n" +
-	"\bwarnings\x18\x0e \x03(\v2\x16.provisionr.v1.FailureB\x04\xb0\xed\x18\x06R\bwarnings\x12'\n" +
-	"\fstill_serves\x18\x0f \x01(\bB\x04\xb0\xed\x18\x06R\vstillServes\x12&\n" +
-	"\ffall_back_to\x18\x19 \x01(\tB\x04\xb0\xed\x18\x06R\n" +
-	"fallBackTo\x12\x1f\n" +
-	"\bstand_by\x18\x1e \x01(\bB\x04\xb0\xed\x18\x06R\astandBy\x12+\n" +
-	"\x0epublic_address\x18\x1f \x01(\tB\x04\xb0\xed\x18\x06R\rpublicAddress\"\xa4\x01\n" +
+	" \x01(\tR\baddress6\x12+\n" +
+	"\x11proven_generation\x18\v \x01(\x04R\x10provenGeneration\x12\x17\n" +
+	"\ain_turn\x18\f \x01(\bR\x06inTurn\x120\n" +
+	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureR\afailure\x122\n" +
+	"\bwarnings\x18\x0e \x03(\v2\x16.provisionr.v1.FailureR\bwarnings\x12!\n" +
+	"\fstill_serves\x18\x0f \x01(\bR\vstillServes\x12 \n" +
+	"\ffall_back_to\x18\x19 \x01(\tR\n" +
+	"fallBackTo\x12\x19\n" +
+	"\bstand_by\x18\x1e \x01(\bR\astandBy\x12%\n" +
+	"\x0epublic_address\x18\x1f \x01(\tR\rpublicAddress\"\xa4\x01\n" +
 	"\x10RecordLastBackup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x06latest\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\x126\n" +
 	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x14\n" +
-	"\x05error\x18\x04 \x01(\tR\x05error\"\xbf\x01\n" +
+	"\x05error\x18\x04 \x01(\tR\x05error\"\xb3\x01\n" +
 	"\fRecordProven\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
 	"\bmachines\x18\x03 \x03(\tR\bmachines\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\x12(\n" +
-	"\fresized_from\x18\xa4\x03 \x01(\x04B\x04\xb0\xed\x18\bR\vresizedFrom\x12\x1d\n" +
-	"\x06except\x18\xa5\x03 \x03(\tB\x04\xb0\xed\x18\bR\x06except\"\x8b\x01\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12\"\n" +
+	"\fresized_from\x18\xa4\x03 \x01(\x04R\vresizedFrom\x12\x17\n" +
+	"\x06except\x18\xa5\x03 \x03(\tR\x06except\"\x8b\x01\n" +
 	"\aBindKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12'\n" +
@@ -8470,33 +8470,33 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"F\n" +
 	"\vSessionSeen\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
-	"\x0fkey_fingerprint\x18\x02 \x01(\tR\x0ekeyFingerprint\"\x95\x02\n" +
+	"\x0fkey_fingerprint\x18\x02 \x01(\tR\x0ekeyFingerprint\"\x8f\x02\n" +
 	"\rReportMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x05agent\x18\x02 \x01(\v2\x1a.provisionr.v1.AgentStatusR\x05agent\x12,\n" +
 	"\x06proofs\x18\x03 \x03(\v2\x14.provisionr.v1.ProofR\x06proofs\x12,\n" +
 	"\x06events\x18\x04 \x03(\v2\x14.provisionr.v1.EventR\x06events\x12*\n" +
-	"\x05facts\x18\x05 \x01(\v2\x14.provisionr.v1.FactsR\x05facts\x12:\n" +
-	"\afollows\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x05R\afollows\"9\n" +
+	"\x05facts\x18\x05 \x01(\v2\x14.provisionr.v1.FactsR\x05facts\x124\n" +
+	"\afollows\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\afollows\"9\n" +
 	"\vRecordEvent\x12*\n" +
-	"\x05event\x18\x01 \x01(\v2\x14.provisionr.v1.EventR\x05event\"\xc4\x01\n" +
+	"\x05event\x18\x01 \x01(\v2\x14.provisionr.v1.EventR\x05event\"\xbe\x01\n" +
 	"\tAuthority\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12 \n" +
 	"\vcertificate\x18\x03 \x01(\fR\vcertificate\x12\x1d\n" +
 	"\n" +
 	"sealed_key\x18\x04 \x01(\fR\tsealedKey\x12\x18\n" +
-	"\apurpose\x18\x05 \x01(\tR\apurpose\x126\n" +
-	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\x05R\x05until\"C\n" +
+	"\apurpose\x18\x05 \x01(\tR\apurpose\x120\n" +
+	"\x05until\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"C\n" +
 	"\fPutAuthority\x123\n" +
-	"\tauthority\x18\x01 \x01(\v2\x15.raftlog.v1.AuthorityR\tauthority\"\x9d\x02\n" +
+	"\tauthority\x18\x01 \x01(\v2\x15.raftlog.v1.AuthorityR\tauthority\"\x97\x02\n" +
 	"\tSealedKey\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12<\n" +
 	"\awrapped\x18\x02 \x03(\v2\".raftlog.v1.SealedKey.WrappedEntryR\awrapped\x12(\n" +
 	"\x10sealed_token_key\x18\x03 \x01(\fR\x0esealedTokenKey\x12\x16\n" +
 	"\x06newest\x18\x04 \x01(\x04R\x06newest\x12\x16\n" +
-	"\x06oldest\x18\x05 \x01(\x04R\x06oldest\x12\"\n" +
-	"\tjoin_salt\x18\xca\x02 \x01(\fB\x04\xb0\xed\x18\bR\bjoinSalt\x1a:\n" +
+	"\x06oldest\x18\x05 \x01(\x04R\x06oldest\x12\x1c\n" +
+	"\tjoin_salt\x18\xca\x02 \x01(\fR\bjoinSalt\x1a:\n" +
 	"\fWrappedEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x9d\x01\n" +
@@ -8508,12 +8508,12 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"PutZoneKey\x12(\n" +
 	"\x03key\x18\x01 \x01(\v2\x16.provisionr.v1.ZoneKeyR\x03key\"#\n" +
 	"\rRemoveZoneKey\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"q\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"k\n" +
 	"\tPutSecret\x12-\n" +
 	"\x06secret\x18\x01 \x01(\v2\x15.provisionr.v1.SecretR\x06secret\x12\x10\n" +
-	"\x03uid\x18\x02 \x01(\tR\x03uid\x12#\n" +
+	"\x03uid\x18\x02 \x01(\tR\x03uid\x12\x1d\n" +
 	"\n" +
-	"same_value\x18\x03 \x01(\bB\x04\xb0\xed\x18\x06R\tsameValue\"l\n" +
+	"same_value\x18\x03 \x01(\bR\tsameValue\"l\n" +
 	"\x14SetDefaultRepository\x12@\n" +
 	"\n" +
 	"repository\x18\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryR\n" +
@@ -8523,16 +8523,16 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\x8d\x02\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xf5\x01\n" +
 	"\tJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\rsecret_sha256\x18\x02 \x01(\fR\fsecretSha256\x124\n" +
 	"\aexpires\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12\x17\n" +
-	"\aused_by\x18\x04 \x01(\tR\x06usedBy\x12\x1f\n" +
-	"\aholders\x18\xca\x02 \x03(\tB\x04\xb0\xed\x18\bR\aholders\x12\x1f\n" +
-	"\aattempt\x18\xcb\x02 \x01(\rB\x04\xb0\xed\x18\bR\aattempt\x12\x19\n" +
-	"\x04salt\x18\xcc\x02 \x01(\fB\x04\xb0\xed\x18\bR\x04salt\x12\x1f\n" +
-	"\arevoked\x18\xcd\x02 \x01(\bB\x04\xb0\xed\x18\bR\arevoked\"!\n" +
+	"\aused_by\x18\x04 \x01(\tR\x06usedBy\x12\x19\n" +
+	"\aholders\x18\xca\x02 \x03(\tR\aholders\x12\x19\n" +
+	"\aattempt\x18\xcb\x02 \x01(\rR\aattempt\x12\x13\n" +
+	"\x04salt\x18\xcc\x02 \x01(\fR\x04salt\x12\x19\n" +
+	"\arevoked\x18\xcd\x02 \x01(\bR\arevoked\"!\n" +
 	"\x0fDeleteJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"8\n" +
 	"\x12IssueAdoptionToken\x12\x0e\n" +

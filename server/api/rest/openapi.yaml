@@ -328,6 +328,30 @@ paths:
       tags:
         - Cluster
       x-role: admin
+  /v1/cluster:finish-upgrade:
+    post:
+      description: FinishUpgrade switches on the features of the version that all servers run. The previous version can then no longer run.
+      operationId: FinishUpgrade
+      requestBody:
+        content:
+          application/json:
+            schema:
+              $ref: '#/components/schemas/FinishUpgradeBody'
+        required: false
+      responses:
+        4XX:
+          $ref: '#/components/responses/Problem'
+        5XX:
+          $ref: '#/components/responses/Problem'
+        "200":
+          content:
+            application/json:
+              schema:
+                $ref: '#/components/schemas/WriteResponse'
+          description: Success.
+      tags:
+        - Cluster
+      x-role: admin
   /v1/cluster:resume:
     post:
       description: ResumeCluster lets the cluster act again after the restore of a snapshot. Restored workflow runs stay paused.
@@ -8554,6 +8578,10 @@ components:
       required:
         - path
       type: object
+    FinishUpgradeBody:
+      additionalProperties: false
+      properties: {}
+      type: object
     Firewall:
       description: Firewall is the host firewall of every machine. It admits loopback traffic, established connections, ICMP and whatever the rules allow, and drops other inbound traffic.
       properties:
@@ -15500,6 +15528,11 @@ components:
     PutSecretBody:
       additionalProperties: false
       properties:
+        allowEmpty:
+          description: Store the value even if it is empty. Otherwise an empty value is refused.
+          type:
+            - boolean
+            - "null"
         requestId:
           type:
             - string
@@ -16708,7 +16741,6 @@ components:
         - last
         - membersAtOnce
         - beforeLeaving
-        - mustDrain
         - moveData
       type: object
     RolloutPolicyInput:

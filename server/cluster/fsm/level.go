@@ -7,7 +7,7 @@ import (
 )
 
 // Level is the highest feature level that this build understands. See [state.BaseLevel] for how levels work.
-const Level = 8
+const Level = state.LevelSafeDefaults
 
 // Needs returns the lowest feature level that understands every field and value in a command. Proposers stamp requests with it, so a
 // cluster that still has older members refuses the command before it reaches the log.

@@ -109,7 +109,7 @@ func TestMustDrain(t *testing.T) {
 		"after its workflow":        {0, provisionrv1.Phase_PHASE_DRAINING, 1, "succeeded", "to terminating"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newTurnScene(tt.size, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: true} })
+			s := newTurnScene(tt.size, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: new(true)} })
 			s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}}})
 			s.tx.Put(&provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: tt.run, Key: state.LeavingKey("m-web-1", epoch), Ended: timestamppb.New(now)})
 			s.machine(1, tt.phase, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration, m.Status.Replace = tt.proven, "requested" })

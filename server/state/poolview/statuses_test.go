@@ -17,7 +17,7 @@ func readyFixture(size int) *fixture {
 	for range size {
 		machines = append(machines, &status{Phase: ready})
 	}
-	return newFixture(&provisionrv1.PoolSpec{Rollout: &provisionrv1.RolloutPolicy{MustDrain: true}}, machines...)
+	return newFixture(&provisionrv1.PoolSpec{Rollout: &provisionrv1.RolloutPolicy{MustDrain: new(true)}}, machines...)
 }
 
 // randomStatus returns a machine status in which each kind of problem occurs with a probability of at most 1/oneIn.
