@@ -5,10 +5,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
-	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -18,40 +16,6 @@ const valuesLevel = 6
 
 // maxOperations bounds the rendering of one workflow's manifests.
 const maxOperations = 100_000
-
-// usesNewAgentValues reports whether a pool has a new value in a field that is sent to agents. A certificate's directory in restartOn
-// needs no rule here, because the certificate field has its own level.
-func usesNewAgentValues(spec *provisionrv1.PoolSpec) bool {
-	return distro.Enterprise(spec.GetOs().GetDistribution()) ||
-		slices.ContainsFunc(spec.GetFiles(), numericOwner) ||
-		slices.ContainsFunc(spec.GetDownloads(), numericOwner) ||
-		slices.ContainsFunc(spec.GetFirewall().GetRules(), usesNewProtocol) ||
-		slices.ContainsFunc(spec.GetFirewall().GetEgress(), usesNewProtocol) ||
-		slices.ContainsFunc(sites.Templates(spec), func(s sites.Site) bool { return tmpl.Newer(s.Text) })
-}
-
-type owned interface {
-	GetOwner() string
-	GetGroup() string
-}
-
-func numericOwner[T owned](entry T) bool {
-	numeric := func(name string) bool { return name != "" && name[0] >= '0' && name[0] <= '9' }
-	return numeric(entry.GetOwner()) || numeric(entry.GetGroup())
-}
-
-func usesNewProtocol[T interface{ GetProtocol() string }](rule T) bool {
-	return !slices.Contains([]string{"", "tcp", "udp"}, rule.GetProtocol())
-}
-
-// endsAtMidnight reports whether a window of a pool ends at 24:00. Only servers read windows.
-func endsAtMidnight(spec *provisionrv1.PoolSpec) bool {
-	windows := slices.Clone(spec.GetRollout().GetWindows())
-	for _, s := range spec.GetScaling().GetSchedule() {
-		windows = append(windows, s.GetDuring())
-	}
-	return slices.ContainsFunc(windows, func(w *provisionrv1.Window) bool { return w.GetTo() == "24:00" })
-}
 
 // workflowUsesNewValues reports whether a parameter, schedule or template of a workflow has a value that 0.2.0 rejects.
 func workflowUsesNewValues(spec *provisionrv1.WorkflowSpec) bool {
