@@ -11,9 +11,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// LevelJoinTokens is the feature level from which join tokens record the users that they were given to.
-const LevelJoinTokens = 8
-
 // NewJoinSalt returns the random part of a new join key or adoption token.
 func NewJoinSalt() []byte {
 	salt := make([]byte, 32)

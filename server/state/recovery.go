@@ -4,10 +4,6 @@ import (
 	"context"
 )
 
-// LevelRecovery is the feature level from which a cluster enters recovery after it is restored from a snapshot. During recovery the
-// cluster does not change any machine, because the snapshot may be out of date.
-const LevelRecovery = 8
-
 // MaxDifferences limits how many differences between the restored state and the real machines a recovery lists.
 const MaxDifferences = 200
 

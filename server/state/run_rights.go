@@ -9,10 +9,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// LevelRunRights is the feature level from which a workflow run has a scope (the pools and secrets that it may use), can be taken over
-// by another user, and requests an approval again if the approver has lost the right to give it.
-const LevelRunRights = 8
-
 // Scope returns the pools that r owns through grants, with the secrets of all its grants. It returns nil if there is no such pool.
 func (r Rights) Scope() *provisionrv1.WorkflowScope {
 	scope := &provisionrv1.WorkflowScope{}
