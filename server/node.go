@@ -10,11 +10,13 @@ import (
 	"google.golang.org/grpc"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/cluster/filestore"
 	"github.com/provisionr/provisionr/server/cluster/hosting"
 	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/machine/session"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
 
@@ -24,7 +26,7 @@ import (
 func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listener net.Listener, options []grpc.ServerOption) (err error) {
 	s.node = s.member.Node
 	s.hub, err = session.New(session.Config{
-		Member: s.config.Name, Cluster: s.clusterID(), State: s.store, Consensus: s.node, Tokens: s.ca, Authority: s.ca, Keys: s.ca,
+		Member: s.config.Name, Cluster: s.clusterID(), State: s.store, Consensus: servingNode{s.node, s.store}, Tokens: s.ca, Authority: s.ca, Keys: s.ca,
 		Peers: func() session.Peers { return s.router }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca, Programs: s.agents,
 		Dial: s.config.Simulation.Dial, Differs: s.reportMissedChange, Logger: s.config.Logger.With("part", "session"),
 	})
@@ -55,6 +57,20 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	}
 	serveGRPC(ctx, group, rpc, listener)
 	return nil
+}
+
+// servingNode is the Raft node as the agents' sessions use it. A session gets nothing until Sync has succeeded.
+type servingNode struct {
+	*consensus.Node
+	store *state.Store
+}
+
+// Sync also fails while this version cannot serve the cluster.
+func (n servingNode) Sync(ctx context.Context, consistency provisionrv1.Consistency) error {
+	if err := n.Node.Sync(ctx, consistency); err != nil {
+		return err
+	}
+	return consensus.CheckServable(n.store.Read())
 }
 
 // runLogCopies returns the directory in which this server stores the output of workflow commands.

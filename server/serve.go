@@ -78,10 +78,7 @@ func (s *Server) serve(ctx context.Context, group *errgroup.Group, gateways ...n
 	group.Go(func() error { return newGateways.Run(ctx, gateways) })
 	return s.member.Maintain(ctx, group, cluster.Hooks{
 		Check: func(current *state.Snapshot) error { return s.config.checkNetwork(current.Network(localName)) },
-		Ready: func() error {
-			s.config.Ready()
-			return s.startLoops(ctx, group)
-		},
+		Ready: s.config.Ready, Start: func() error { return s.startLoops(ctx, group) },
 		Remove: s.actor.RemoveMember, Warn: s.warner.Raise,
 	})
 }

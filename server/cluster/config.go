@@ -58,8 +58,10 @@ type Bootstrap struct {
 type Hooks struct {
 	// Check is called with the state once the member has caught up with the leader. If it returns an error, the member stops.
 	Check func(*state.Snapshot) error
-	// Ready is called once the member has caught up, and its record and certificate are current. The loops start after it returns.
-	Ready func() error
+	// Ready is called once the member has caught up, and its record and certificate are current.
+	Ready func()
+	// Start starts the server's loops. It is called after Ready, once this version can serve the cluster.
+	Start func() error
 	// Remove removes another member under the rules of the API.
 	Remove func(ctx context.Context, caller *provisionrv1.Caller, name string) error
 	// Warn raises a warning for the operators.

@@ -12,8 +12,7 @@ import (
 )
 
 // featureLevelRaiser is the leader's loop that raises the cluster's feature level, the number that determines which commands may be
-// written to the Raft log. It raises the level as soon as every server supports a higher one, so a rolling upgrade enables new features
-// automatically once the last server is upgraded.
+// written to the Raft log. It raises the level as soon as every server offers a higher one: see [ownRecord.offeredLevel].
 type featureLevelRaiser struct {
 	store  *state.Store
 	raft   proposer
@@ -47,7 +46,7 @@ func (l *featureLevelRaiser) raise(ctx context.Context) (again time.Duration) {
 	return 0
 }
 
-// nextLevel returns the highest level that all members support, or 0 if the cluster has reached it.
+// nextLevel returns the highest level that all members offer, or 0 if the cluster has reached it.
 func nextLevel(s *state.Snapshot) uint32 {
 	if s.Cluster() == nil {
 		return 0

@@ -16,6 +16,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/ca"
@@ -125,8 +126,8 @@ func memberAt(name string, level uint32, sealingKey []byte) *provisionrv1.Member
 
 // The cluster's feature level, which determines the commands that may be used, rises only when the last member is upgraded.
 func TestRollingUpgrade(t *testing.T) {
-	l, _ := newFakeRaft(t, state.BaseLevel)
-	l.mustCommit(putMember(memberAt("b", state.BaseLevel, nil)), putMember(memberAt("c", state.BaseLevel, nil)))
+	l, _ := newFakeRaft(t, version.Previous.Level)
+	l.mustCommit(putMember(memberAt("b", version.Previous.Level, nil)), putMember(memberAt("c", version.Previous.Level, nil)))
 	ctx, cancel := context.WithCancel(t.Context())
 	var loops sync.WaitGroup
 	levels := &featureLevelRaiser{store: l.store, raft: l, caller: &provisionrv1.Caller{Name: "a", Kind: "server"}, log: slog.New(slog.DiscardHandler)}
@@ -134,7 +135,7 @@ func TestRollingUpgrade(t *testing.T) {
 	defer loops.Wait()
 	defer cancel()
 	for _, name := range []string{"a", "b", "c"} {
-		if level := l.store.Read().FeatureLevel(); level != state.BaseLevel {
+		if level := l.store.Read().FeatureLevel(); level != version.Previous.Level {
 			t.Fatalf("before %s is upgraded the cluster is at level %d", name, level)
 		}
 		m := proto.CloneOf(l.store.Read().Member(name))
@@ -171,9 +172,9 @@ func TestFuture(t *testing.T) {
 	if after.Pool("web").GetSpec().GetSize() != 2 || l.store.Read().Pool("web").GetMetadata().GetGeneration() != 1 {
 		t.Error("the real state and the preview are not independent")
 	}
-	old, _ := newFakeRaft(t, state.BaseLevel)
-	if _, err := Future(old.store.Read(), nil, pool(&provisionrv1.PoolSpec{KeepSize: true})); !errs.Is(err, errs.Unsupported) {
-		t.Errorf("a field of level 5 at the base level: %v, want Unsupported", err)
+	old, _ := newFakeRaft(t, version.Previous.Level)
+	if _, err := Future(old.store.Read(), nil, pool(&provisionrv1.PoolSpec{PackageLock: "none"})); !errs.Is(err, errs.Unsupported) {
+		t.Errorf("a value of this release at the previous one's level: %v, want Unsupported", err)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/ca"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -34,7 +35,10 @@ func (m *Member) Maintain(ctx context.Context, group *errgroup.Group, hooks Hook
 		}
 		// Renew first, so that clients get a valid certificate even after a long downtime.
 		renewer.Renew(ctx)
-		if err := hooks.Ready(); err != nil {
+		if m.becomeReady(ctx, group, hooks.Ready); ctx.Err() != nil {
+			return nil
+		}
+		if err := hooks.Start(); err != nil {
 			return err
 		}
 		m.startLoops(ctx, group, hooks)
@@ -51,16 +55,32 @@ func (m *Member) Maintain(ctx context.Context, group *errgroup.Group, hooks Hook
 	return nil
 }
 
+// becomeReady starts to raise the feature level, calls ready, and returns once this version can serve the cluster. If that takes the
+// upgrade of other servers, it calls ready without waiting for them, because whoever starts the servers may start one after the other.
+func (m *Member) becomeReady(ctx context.Context, group *errgroup.Group, ready func()) {
+	log := m.config.Logger.With("part", "member")
+	levels := &featureLevelRaiser{store: m.config.Store, raft: m.Node, caller: m.self.caller(), log: log}
+	group.Go(func() error { return m.Node.LeaderLoop(ctx, levels.run) })
+	servable := func(s *state.Snapshot) bool { return consensus.CheckServable(s) == nil }
+	if m.awaitState(ctx, func(s *state.Snapshot) bool { return servable(s) || len(consensus.OldServers(s)) > 0 }); ctx.Err() != nil {
+		return
+	}
+	ready()
+	if old := consensus.OldServers(m.config.Store.Read()); len(old) > 0 {
+		log.Warn("the cluster changes nothing until the other servers run this version too", "servers", old)
+	}
+	m.awaitState(ctx, servable)
+}
+
 // startLoops starts the loops that change the cluster, which need a state that has caught up.
 func (m *Member) startLoops(ctx context.Context, group *errgroup.Group, hooks Hooks) {
 	c, caller := &m.config, m.self.caller()
 	log := c.Logger.With("part", "member")
 	members := &admission{store: c.Store, raft: m.Node, log: log}
-	levels := &featureLevelRaiser{store: c.Store, raft: m.Node, caller: caller, log: log}
 	key := &dataKeyRepairer{self: c.Name, store: c.Store, raft: m.Node, ca: m.CA, caller: caller, log: log}
 	group.Go(func() error { return key.run(ctx) })
 	roots := &authorities{store: c.Store, ca: m.CA, members: m.Node.Members, commit: m.Commit, log: c.Logger}
-	leading := []func(context.Context) error{members.run, levels.run, roots.maintainSSH, roots.maintainServiceCA, roots.maintainRotation}
+	leading := []func(context.Context) error{members.run, roots.maintainSSH, roots.maintainServiceCA, roots.maintainRotation}
 	if c.RemoveDeadAfter > 0 {
 		dead := &deadMembers{after: c.RemoveDeadAfter, members: m.Node.Members, caller: caller, hooks: hooks}
 		leading = append(leading, dead.remove)
@@ -81,9 +101,7 @@ func (m *Member) catchUpAndRegister(ctx context.Context, check func(*state.Snaps
 			if err := check(m.config.Store.Read()); err != nil {
 				return err
 			}
-			if err = m.Register(ctx); m.config.NonVoting && errs.Is(err, errs.Unsupported) {
-				return errs.New(errs.Unsupported, "cannot become a non-voting member: %w", err).WithHint("omit --non-voting until the upgrade of all servers is complete")
-			}
+			err = m.Register(ctx)
 		}
 		if err == nil {
 			return nil
@@ -124,6 +142,18 @@ func (m *Member) maintainKnownServers(ctx context.Context) error {
 		m.listener.DisconnectRemoved()
 		return again
 	}, state.TableMembers, state.TableRevocations)
+}
+
+// awaitState returns once the state's members and cluster satisfy a condition, or ctx has ended.
+func (m *Member) awaitState(ctx context.Context, satisfied func(*state.Snapshot) bool) {
+	waiting, stop := context.WithCancel(ctx)
+	defer stop()
+	_ = runOnChange(waiting, m.config.Store, func(context.Context) time.Duration { // It returns no error.
+		if satisfied(m.config.Store.Read()) {
+			stop()
+		}
+		return 0
+	}, state.TableMembers, state.TableCluster)
 }
 
 // runOnChange calls step until ctx ends: at once, whenever one of the tables changes, and after the time that step returns unless that is 0.

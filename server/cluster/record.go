@@ -3,6 +3,7 @@ package cluster
 import (
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
@@ -24,10 +25,11 @@ func (r *ownRecord) wanted() *provisionrv1.Member {
 }
 
 // offeredLevel returns the highest feature level (version of the set of Raft commands) that this member declares that it supports. The
-// cluster's level never rises above any member's, so offering the current level prevents a rise.
+// cluster's level never rises above any member's, so offering the current level prevents a rise. A level at which this version
+// does not serve is never held.
 func (r *ownRecord) offeredLevel() uint32 {
 	if cluster := r.config.Store.Read().Cluster(); cluster != nil && r.config.HoldFeatureLevel {
-		return cluster.GetFeatureLevel()
+		return max(cluster.GetFeatureLevel(), version.Previous.Level)
 	}
 	return fsm.Level
 }

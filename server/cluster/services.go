@@ -49,7 +49,7 @@ func (a *authorities) updateServiceCA(ctx context.Context) (time.Duration, error
 	return authorityRetry, nil
 }
 
-// wantsCertificates reports whether a pool has certificates. Only a cluster at [state.LevelServices] accepts such a pool.
+// wantsCertificates reports whether a pool has certificates.
 func wantsCertificates(s *state.Snapshot) bool {
 	for p := range s.Pools() {
 		if len(p.GetSpec().GetCertificates()) > 0 {

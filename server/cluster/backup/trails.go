@@ -71,8 +71,7 @@ func parsePieces(names []string) map[trailFile][]piece {
 	return files
 }
 
-// listTrails asks every server for its audit files. It is not an error if a server is down or runs an earlier release, because a later
-// backup catches up.
+// listTrails asks every server for its audit files. It is not an error if a server is down, because a later backup catches up.
 func (s *Scheduler) listTrails(ctx context.Context, source Source) (catalog trailCatalog, failed error) {
 	if source.Trails == nil {
 		return nil, nil
@@ -86,7 +85,7 @@ func (s *Scheduler) listTrails(ctx context.Context, source Source) (catalog trai
 		switch {
 		case err == nil:
 			catalog[server] = append([]*memberv1.AuditFile{}, files...)
-		case slices.Contains([]errs.Kind{errs.Unavailable, errs.Timeout, errs.Unsupported}, errs.KindOf(errs.FromRPC(err))):
+		case slices.Contains([]errs.Kind{errs.Unavailable, errs.Timeout}, errs.KindOf(errs.FromRPC(err))):
 			s.log.Warn("the backup lacks a server's latest audit records", "server", server, "err", err)
 		default:
 			failed = errors.Join(failed, fmt.Errorf("server %s: %w", server, err))

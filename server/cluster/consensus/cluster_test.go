@@ -168,7 +168,7 @@ func (c *cluster) run(size int) {
 		t.Fatal(err)
 	}
 	first.do("init", &raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
-		Cluster: &provisionrv1.Cluster{Id: "c-1", Name: "test"},
+		Cluster: &provisionrv1.Cluster{FeatureLevel: fsm.Level, Id: "c-1", Name: "test"},
 		Objects: []*provisionrv1.Object{
 			{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
 				Metadata: &provisionrv1.Metadata{Name: "default"}, Spec: &provisionrv1.ZoneSpec{Domain: "provisionr.internal"}}}},

@@ -6,17 +6,11 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 )
 
-const (
-	// journalAfter is the log index at which a member takes its first snapshot. The log store enables its write-ahead journal only once
-	// there is a snapshot of feature level journalLevel or higher.
-	journalAfter = 1024
-	// snapshotChecks is how often per Config.SnapshotInterval a member checks whether it needs an early snapshot.
-	snapshotChecks = 60
-)
+// snapshotChecks is how often per Config.SnapshotInterval a member checks whether it needs an early snapshot.
+const snapshotChecks = 60
 
 // snapshotEarly takes snapshots that Raft would take too late, because Raft only counts entries. It takes one after every
-// Config.SnapshotBytes or Config.SnapshotRows, and an initial one that enables the log's write-ahead journal (see
-// logStore.snapshotLevel). It runs until the node closes.
+// Config.SnapshotBytes or Config.SnapshotRows. It runs until the node closes.
 func (n *Node) snapshotEarly() {
 	previous := n.config.Store.Read().Version().GetIndex()
 	for err := error(nil); ; {
@@ -35,8 +29,7 @@ func (n *Node) snapshotEarly() {
 			// the log.
 			err = n.snapshot(min(index-previous, n.config.SnapshotThreshold))
 			previous = index
-		case s.RowsWritten() >= n.rowsSaved.Load()+n.config.SnapshotRows,
-			!n.storage.logs.usesJournal() && s.FeatureLevel() >= journalLevel && index >= journalAfter:
+		case s.RowsWritten() >= n.rowsSaved.Load()+n.config.SnapshotRows:
 			err = n.snapshot(n.config.SnapshotThreshold)
 		}
 	}

@@ -89,10 +89,11 @@ func (d *Disk) Written() time.Time { return d.written }
 // mode, in which it changes no machines.
 func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *provisionrv1.Event) (*state.Snapshot, error) {
 	// d.store is the directory's own state, so any other store comes from a snapshot.
-	restores := saved != d.store
+	restores, level := saved != d.store, saved.Read().FeatureLevel()
 	if restores {
+		level = fsm.Level
 		member = proto.CloneOf(member)
-		member.FeatureLevel = max(member.GetFeatureLevel(), state.LevelRecovery)
+		member.FeatureLevel = level
 	}
 	alone := state.New()
 	tx := alone.Begin()
@@ -106,7 +107,7 @@ func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *pro
 	}
 	// On a copy of the saved state, replace its servers with this member and record the event.
 	scratch := saved.Fork()
-	commands := append(carryOver(alone.Read(), saved.Read()), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{
+	commands := append(carryOver(alone.Read(), saved.Read(), level), &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{
 		RecordEvent: &raftlogv1.RecordEvent{Event: event},
 	}})
 	caller := &provisionrv1.Caller{Name: member.GetMetadata().GetName(), Kind: "server"}
@@ -149,7 +150,7 @@ func (d *Disk) replace(s *state.Snapshot, member *provisionrv1.Member) error {
 	if err != nil {
 		return diskError("write the snapshot", err)
 	}
-	if err := (fsmSnapshot{snapshot: s, level: &d.storage.logs.snapshotLevel}).Persist(sink); err != nil {
+	if err := (fsmSnapshot{snapshot: s}).Persist(sink); err != nil {
 		return diskError("write the snapshot", err)
 	}
 	if last == 0 {

@@ -46,7 +46,6 @@ func TestRejectedFollowerDeposesNobody(t *testing.T) {
 func TestNonVoterCannotConfirmLeadership(t *testing.T) {
 	c := withoutTimeouts(t)
 	leader := c.servers[0]
-	leader.do("", &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: fsm.Level}}})
 	leader.do("", &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: &provisionrv1.Member{
 		Metadata: &provisionrv1.Metadata{Name: "s3"}, FeatureLevel: fsm.Level, NonVoting: true,
 	}}}})

@@ -95,7 +95,6 @@ func TestLogSurvivesACrashAfterEachStep(t *testing.T) {
 	l, err := openLogStore(dir)
 	must(t, err)
 	defer l.Close()
-	l.snapshotLevel.Store(journalLevel)
 	model := map[uint64]*raft.Log{}
 	for term, step := range []struct {
 		name        string
@@ -148,21 +147,6 @@ func checkLog(t *testing.T, after string, l *logStore, want map[uint64]*raft.Log
 		found := l.GetLog(i, &got) == nil && first <= i && i <= last
 		if found != (want[i] != nil) || found && (got.Term != want[i].Term || !bytes.Equal(got.Data, want[i].Data)) {
 			t.Fatalf("after %s entry %d is wrong: found %t, term %d", after, i, found, got.Term)
-		}
-	}
-}
-
-// Releases below journalLevel cannot read the journal. As long as the newest snapshot would let such a release start, entries must be
-// written directly to the bolt file.
-func TestJournalIsUnusedWhileAnOlderReleaseCouldStart(t *testing.T) {
-	l, err := openLogStore(t.TempDir())
-	must(t, err)
-	defer l.Close()
-	for i, level := range []uint32{0, journalLevel, journalLevel - 1} {
-		l.snapshotLevel.Store(level)
-		must(t, l.StoreLogs([]*raft.Log{{Index: uint64(i + 1)}}))
-		if last, _ := l.bolt.LastIndex(); (last == uint64(i+1)) != (level < journalLevel) {
-			t.Errorf("at level %d bolt ends at entry %d of %d; want the entry in bolt only below journalLevel", level, last, i+1)
 		}
 	}
 }

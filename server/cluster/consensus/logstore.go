@@ -15,9 +15,6 @@ import (
 	"github.com/provisionr/provisionr/internal/fsync"
 )
 
-// journalLevel is the feature level of the first release that reads the journal.
-const journalLevel = 5
-
 // logStore is the Raft log. It consists of a bolt file and a write-ahead journal, which makes appending the newest entries cheaper.
 // Entries move from the journal to bolt when the journal is full, before anything is deleted, and when the store is closed or opened.
 // See docs/adr/0001-raft-log-store.md.
@@ -25,10 +22,6 @@ type logStore struct {
 	bolt        *raftboltdb.BoltStore
 	journalPath string
 	encoding    codec.MsgpackHandle
-	// snapshotLevel is the feature level (format version) of the newest snapshot. The journal is used only once it reaches
-	// journalLevel. An older release would ignore the journal and lose its entries, but it refuses to start from a snapshot of that
-	// level.
-	snapshotLevel atomic.Uint32
 	// recent are the consecutive entries that only the journal has.
 	recent atomic.Pointer[[]*raft.Log]
 
@@ -87,8 +80,6 @@ func (l *logStore) removeJournal() error {
 	return errors.Join(os.Remove(l.journalPath), fsync.Dir(filepath.Dir(l.journalPath)))
 }
 
-func (l *logStore) usesJournal() bool { return l.snapshotLevel.Load() >= journalLevel }
-
 // StoreLogs appends consecutive entries and syncs them to disk. On a leader, the sync may still be running when it returns; see
 // [overlap].
 func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
@@ -98,7 +89,7 @@ func (l *logStore) StoreLogs(entries []*raft.Log) (err error) {
 		return err
 	}
 	recent := *l.recent.Load()
-	if gap := len(recent) > 0 && entries[0].Index != recent[len(recent)-1].Index+1; gap || !l.usesJournal() {
+	if gap := len(recent) > 0 && entries[0].Index != recent[len(recent)-1].Index+1; gap {
 		return l.storeInBolt(entries)
 	}
 	if l.journal == nil {

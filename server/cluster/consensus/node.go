@@ -77,7 +77,6 @@ func Open(c Config) (*Node, error) {
 	}
 	n.storage, storage.logs.closing = storage, n.ctx.Done()
 	if restored := c.Store.Read(); storage.base.index > 0 {
-		storage.logs.snapshotLevel.Store(restored.FeatureLevel())
 		n.rowsSaved.Store(restored.RowsWritten())
 	}
 	if err := n.start(); err != nil {

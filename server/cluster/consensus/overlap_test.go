@@ -92,7 +92,7 @@ func TestFailedWriteThatTookEffectStopsTheMember(t *testing.T) {
 	defer l.Close()
 	var fatal error
 	l.overlap.fatal = func(err error) { fatal = err }
-	must(t, l.StoreLogs([]*raft.Log{{Index: 1}, {Index: 2}}))
+	must(t, l.storeInBolt([]*raft.Log{{Index: 1}, {Index: 2}}))
 	if l.changeBolt(func() error { return syscall.ENOSPC }) == nil || fatal != nil {
 		t.Errorf("a failure that changed nothing stopped the member with %v", fatal)
 	}

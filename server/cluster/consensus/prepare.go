@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"fmt"
 	"io"
@@ -36,12 +37,12 @@ func (n *Node) prepareRestore(file *os.File) (*raft.SnapshotMeta, *provisionrv1.
 		return nil, nil, errs.New(errs.Invalid, "cannot restore: %w", err).WithHint("the file must be one that provisionr cluster snapshot save wrote")
 	}
 	before, saved := n.config.Store.Read(), scratch.Read()
-	if err := checkRestorable(before, saved); err != nil {
+	if err := cmp.Or(CheckServable(before), checkRestorable(before, saved)); err != nil {
 		return nil, nil, err
 	}
 	event := restoreEvent(n.config.Name, before, saved)
 	caller := &provisionrv1.Caller{Name: n.config.Name, Kind: "server"}
-	if err := amend(scratch, caller, carryOver(before, saved)); err != nil {
+	if err := amend(scratch, caller, carryOver(before, saved, before.FeatureLevel())); err != nil {
 		return nil, nil, err
 	}
 	if err := BeginRecovery(scratch, before, caller); err != nil {
@@ -82,8 +83,8 @@ func checkRestorable(before, saved *state.Snapshot) error {
 		return errs.New(errs.Unsupported, "the snapshot needs feature level %s, this server has %d",
 			version.Level(theirs.GetFeatureLevel()), fsm.Level).WithHint("upgrade all servers first")
 	}
-	if err := checkNameServerNames(before, saved); err != nil || saved.SealedKey() == nil {
-		return err
+	if saved.SealedKey() == nil {
+		return nil
 	}
 	for m := range before.Members() {
 		if name := m.GetMetadata().GetName(); saved.SealedKey().GetWrapped()[name] != nil && sameKey(saved.Member(name), m) {
@@ -92,18 +93,6 @@ func checkRestorable(before, saved *state.Snapshot) error {
 	}
 	return errs.New(errs.Conflict, "none of the servers can open the secrets of the snapshot: they all joined after it was taken").
 		WithHint("restore one that was taken after the first of today's servers had joined")
-}
-
-// checkNameServerNames rejects a snapshot that would force a server's DNS name to change, if the cluster's feature level does not
-// support that yet.
-func checkNameServerNames(before, saved *state.Snapshot) error {
-	for m := range before.Members() {
-		if renamed := withFreeName(m, saved); renamed != m && fsm.Needs(putMember(renamed, saved)) > before.FeatureLevel() {
-			return errs.New(errs.Conflict, "the snapshot uses the name %s, which belongs to server %s today", state.NameServer(m), m.GetMetadata().GetName()).
-				WithHint("finish the upgrade of all servers, then restore again")
-		}
-	}
-	return nil
 }
 
 // withFreeName returns m, or a copy with another DNS name if the snapshot gives m's name to a pool or record. That can happen
@@ -137,8 +126,8 @@ func sameKey(saved, now *provisionrv1.Member) bool {
 }
 
 // carryOver returns the commands that give the saved state the current members and revocations, and an incarnation (epoch number)
-// higher than that of both states.
-func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
+// higher than that of both states. They also raise it to a feature level, which migrates what an earlier release has stored.
+func carryOver(before, saved *state.Snapshot, level uint32) []*raftlogv1.Command {
 	current, restored := before.Cluster(), saved.Cluster()
 	// A DNS zone's serial is the base plus a positive log index. Choose the base so that new serials exceed all that were served.
 	base := restored.GetSerialBase() + uint32(restored.GetZoneIndex())
@@ -155,6 +144,9 @@ func carryOver(before, saved *state.Snapshot) []*raftlogv1.Command {
 	}
 	for m := range before.Members() {
 		commands = append(commands, putMember(withFreeName(m, saved), saved))
+	}
+	if level > saved.FeatureLevel() {
+		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}})
 	}
 	if key := correctedSealedKey(before, saved); key != nil {
 		commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_PutSealedKey{PutSealedKey: &raftlogv1.PutSealedKey{Key: key}}})
@@ -191,18 +183,10 @@ func correctedSealedKey(before, saved *state.Snapshot) *raftlogv1.SealedKey {
 
 // laterRevocations returns the commands that keep certificates revoked although the snapshot is older than their revocation.
 func laterRevocations(before, saved *state.Snapshot) (commands []*raftlogv1.Command) {
-	level := uint32(state.LevelRevocations)
 	for _, r := range slices.AppendSeq(orphanedSSHCertificates(before, saved), before.Revocations()) {
 		if saved.Revocation(r.GetId()) == nil {
 			commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: r}}})
 		}
-		if strings.HasPrefix(r.GetId(), "ssh/") {
-			level = state.LevelSSHRevocations
-		}
-	}
-	if len(commands) > 0 && saved.FeatureLevel() < level {
-		raise := &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}
-		commands = slices.Insert(commands, 0, &raftlogv1.Command{Kind: raise})
 	}
 	return commands
 }
@@ -210,9 +194,6 @@ func laterRevocations(before, saved *state.Snapshot) (commands []*raftlogv1.Comm
 // orphanedSSHCertificates returns revocations for the SSH certificates that lose their basis in a restore, because the snapshot lacks
 // the user, the permission or the API token with which they were obtained.
 func orphanedSSHCertificates(before, saved *state.Snapshot) (all []*raftlogv1.Revocation) {
-	if before.FeatureLevel() < state.LevelSSHRevocations {
-		return nil
-	}
 	for user := range before.Users() {
 		if state.LosesSSH(user, saved.User(user.GetMetadata().GetName())) {
 			next, _ := before.NextSSHRevocation(user)

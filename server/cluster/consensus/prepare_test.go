@@ -13,6 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
@@ -173,7 +174,7 @@ func TestRestoreRenamesClashingNameServer(t *testing.T) {
 
 // Safeguard: A restore keeps revocations, and names the deleted users that are back.
 func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
-	for _, level := range []uint32{state.BaseLevel, fsm.Level} {
+	for _, level := range []uint32{version.Earlier[0].Level, fsm.Level} {
 		now, saved := stateWithServers(t, map[string]string{"a": "key"}), stateWithServers(t, map[string]string{"a": "key"})
 		revoke := &raftlogv1.Revoke{Revocation: &raftlogv1.Revocation{Id: state.RevokedSerial("1f")}}
 		must(t, amend(now, nil, []*raftlogv1.Command{{Kind: &raftlogv1.Command_Revoke{Revoke: revoke}}}))
@@ -185,7 +186,7 @@ func TestRestoreKeepsRevocationsAndNamesRevivedUsers(t *testing.T) {
 
 		result, event, err := simulateRestore(t, now, saved)
 		must(t, err)
-		if !result.Revoked("1f", "") || result.FeatureLevel() < state.LevelRevocations {
+		if !result.Revoked("1f", "") || result.FeatureLevel() != fsm.Level {
 			t.Errorf("a snapshot of level %d undid the revocation, or has level %d", level, result.FeatureLevel())
 		}
 		if !event.GetWarning() || !strings.Contains(event.GetMessage(), "deleted users that are back, but disabled: ann") {

@@ -155,13 +155,17 @@ func (n *Node) checkRequests(requests []*raftlogv1.Request) error {
 	if len(requests) == 0 || len(requests) > fsm.MaxRequests {
 		return errs.New(errs.Invalid, "cannot propose %d requests: at least 1 and at most %d", len(requests), fsm.MaxRequests)
 	}
-	level := n.config.Store.Read().FeatureLevel()
+	current := n.config.Store.Read()
+	level := current.FeatureLevel()
 	for _, r := range requests {
 		if size := proto.Size(r); size > maxRequestBytes {
 			return errs.New(errs.Exhausted, "the request is too large: %d bytes, at most %d", size, maxRequestBytes).WithHint("apply fewer objects at once")
 		}
 		if r.GetCommand().GetKind() == nil {
 			return errs.New(errs.Unsupported, "this server does not know the command").WithHint("upgrade all servers to one version")
+		}
+		if err := CheckServable(current); err != nil && !concernsServers(r.GetCommand()) {
+			return err
 		}
 		// A command may raise the level up to the one that this server supports.
 		required, allowed := r.GetFeatureLevel(), level

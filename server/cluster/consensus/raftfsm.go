@@ -2,7 +2,6 @@ package consensus
 
 import (
 	"io"
-	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -40,7 +39,7 @@ func (f raftFSM) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, errs.New(errs.Unavailable, "another snapshot is being installed")
 	}
 	f.rowsSaved.Store(s.RowsWritten())
-	return fsmSnapshot{s, &f.storage.logs.snapshotLevel, func() { f.snapshotting.Release(1) }}, nil
+	return fsmSnapshot{s, func() { f.snapshotting.Release(1) }}, nil
 }
 
 func (f raftFSM) Restore(r io.ReadCloser) error {
@@ -51,7 +50,6 @@ func (f raftFSM) Restore(r io.ReadCloser) error {
 	}
 	s, err := f.config.FSM.Snapshot()
 	if err == nil {
-		f.storage.logs.snapshotLevel.Store(s.FeatureLevel())
 		f.rowsSaved.Store(s.RowsWritten())
 	}
 	return err
@@ -60,9 +58,7 @@ func (f raftFSM) Restore(r io.ReadCloser) error {
 // fsmSnapshot implements raft.FSMSnapshot.
 type fsmSnapshot struct {
 	snapshot *state.Snapshot
-	// level is set to the snapshot's feature level once it is on disk.
-	level   *atomic.Uint32
-	release func()
+	release  func()
 }
 
 func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
@@ -70,11 +66,7 @@ func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 		_ = sink.Cancel()
 		return err
 	}
-	if err := sink.Close(); err != nil {
-		return err
-	}
-	s.level.Store(s.snapshot.FeatureLevel())
-	return nil
+	return sink.Close()
 }
 
 func (s fsmSnapshot) Release() { s.release() }

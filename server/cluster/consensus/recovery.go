@@ -33,15 +33,11 @@ func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisi
 		}
 	} else {
 		begin.Revived = slices.Concat(forgottenRuns(before, saved), lostProtections(before, saved), truncateAccessList(revivedAccess(before, saved)))
-		// A cluster below LevelRecovery has no recovery mode, so it gets only the revocations.
-		if err := keepAccessRevoked(scratch, before); err != nil || before.FeatureLevel() < state.LevelRecovery {
+		if err := keepAccessRevoked(scratch, before); err != nil {
 			return err
 		}
 	}
-	return amend(scratch, caller, []*raftlogv1.Command{
-		{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: max(saved.FeatureLevel(), state.LevelRecovery)}}},
-		{Kind: &raftlogv1.Command_BeginRecovery{BeginRecovery: begin}},
-	})
+	return amend(scratch, caller, []*raftlogv1.Command{{Kind: &raftlogv1.Command_BeginRecovery{BeginRecovery: begin}}})
 }
 
 // keepAccessRevoked removes from a snapshot the permissions and tokens that were revoked after it was taken. A deleted user comes back

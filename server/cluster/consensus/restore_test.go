@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // Servers join while a snapshot is being restored. Each acknowledged join must still have its record afterwards.
@@ -34,7 +35,7 @@ func TestRestoreBesideWrites(t *testing.T) {
 		go func() {
 			defer close(joined)
 			for i := range joining {
-				m := &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name(i)}, FeatureLevel: 4}
+				m := &provisionrv1.Member{Metadata: &provisionrv1.Metadata{Name: name(i)}, FeatureLevel: fsm.Level}
 				put := &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
 				// A restore aborts the writes in flight with Conflict. They were not applied, so retry.
 				for {
