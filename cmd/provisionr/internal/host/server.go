@@ -146,7 +146,8 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.Uint16Var(&f.ports.DNS, "dns-port", 53, "port of the DNS server")
 	flags.IntVar(&f.dnsRate, "dns-rate-limit", 1000, "DNS answers of one kind per second to each /24 (IPv6 /56) outside the machines' networks")
 	flags.BoolVar(&f.nonVoting, "non-voting", false, "replicate the state and serve clients, but never vote or lead")
-	flags.BoolVar(&f.holdFeatureLevel, "hold-feature-level", false, "keep a new version's features off, so that you can return to the previous version")
+	flags.BoolVar(&f.holdFeatureLevel, "hold-feature-level", true,
+		"keep a new version's features off until \"provisionr cluster upgrade --finish\", so that you can go back")
 	flags.DurationVar(&f.removeDeadAfter, "remove-dead-after", 0, "remove servers that are unreachable for this long; give it to all servers (default: never)")
 	flags.StringVar(&f.backup.Destination, "backup-to", "", "write backups to this absolute path or s3://BUCKET[/PREFIX][?region=REGION&endpoint=URL]")
 	flags.StringArrayVar(&f.backup.Recipients, "backup-recipient", nil, "age public key to encrypt backups for; may be repeated")

@@ -125,9 +125,8 @@ func memberView() render.View {
 func newRemoveMember(o *session.Options) *cobra.Command {
 	var yes, abandon bool
 	cmd := &cobra.Command{
-		Use:     "remove NAME",
-		Aliases: []string{"remove-member"},
-		Short:   "Remove a server from the cluster permanently",
+		Use:   "remove NAME",
+		Short: "Remove a server from the cluster permanently",
 		Long: `Remove a server from the cluster permanently.
 
 Only the owner of a local, qemu or sim provider can reach its machines. If this server has such

@@ -19,10 +19,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// recoveryLevel is the first feature level (the version of the feature set that all servers support) at which a restored cluster pauses
-// while its machines differ from the snapshot.
-const recoveryLevel = 8
-
 func newSnapshot(o *session.Options) *cobra.Command {
 	save := &cobra.Command{
 		Use:   "save FILE",
@@ -72,14 +68,7 @@ If no server is left, use "provisionr server restore".`,
 				fmt.Fprintf(o.Streams.Out, "restored %s\n", files)
 				return nil
 			}
-			info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{})
-			if err != nil {
-				return err
-			}
-			afterwards := "the cluster waits if its machines differ from the snapshot, as `provisionr status` shows"
-			if info.GetCluster().GetFeatureLevel() < recoveryLevel {
-				afterwards = "machines created since then are deleted after an hour"
-			}
+			const afterwards = "the cluster waits if its machines differ from the snapshot, as `provisionr status` shows"
 			question := "changes after the snapshot will be lost, and " + afterwards + "; replace the whole state of the cluster?"
 			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
 				return err

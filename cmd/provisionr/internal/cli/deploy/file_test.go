@@ -49,14 +49,14 @@ func TestBadFiles(t *testing.T) {
 func FuzzFile(f *testing.F) {
 	f.Add([]byte(example))
 	f.Add([]byte(strings.Replace(example, "--non-voting", `"--a=\nUser=root"`, 1)))
-	lines := strings.Count(new(host).dropInFor(service{}), "\n")
+	lines := strings.Count(new(host).dropInFor(""), "\n")
 	f.Fuzz(func(t *testing.T, data []byte) {
 		parsed, err := parseFile("f", data)
 		if err != nil {
 			return
 		}
 		for _, s := range parsed.servers {
-			if got := (&host{server: s, address: s.advertise}).dropInFor(service{}); strings.Count(got, "\n") != lines {
+			if got := (&host{server: s, address: s.advertise}).dropInFor(""); strings.Count(got, "\n") != lines {
 				t.Errorf("want a drop-in with %d line breaks, got:\n%s", lines, got)
 			}
 		}

@@ -56,8 +56,6 @@ type facts struct {
 	previous previous
 	// targets is the content of targetsFile, which lists the server's notification targets.
 	targets string
-	// readsTargets is true if program supports --notify-file. It is only determined if the cluster file gives the server targets.
-	readsTargets bool
 }
 
 // previous records the program and feature level from before an unfinished upgrade. It is zero if no upgrade is in progress.
@@ -77,9 +75,6 @@ func (h *host) survey(ctx context.Context) error {
 	}
 	if h.facts, err = parseFacts(out, began, time.Now()); err != nil {
 		return err
-	}
-	if _, targets := h.splitTargets(); targets != "" && h.program != "" {
-		h.readsTargets, _ = h.checkFlags(ctx, h.program) // h.start repeats the check, and reports its error.
 	}
 	// Prefer the cluster file's address, then the one that the member already advertises, then the name that ssh connects to.
 	if h.address = h.advertise; h.address == "" && h.isMember() {
@@ -133,9 +128,6 @@ func parseFacts(out string, began, ended time.Time) (facts, error) {
 
 // isMember reports whether, according to its own data directory, the host is a server of a cluster.
 func (h *host) isMember() bool { return h.identity.Cluster != "" && !h.removed }
-
-// pinsFeatureLevel reports whether the server keeps the cluster's feature level from rising.
-func (h *host) pinsFeatureLevel() bool { return h.currentFlag("hold-feature-level") == "true" }
 
 // currentFlag returns the value of a flag of the installed service, or "".
 func (h *host) currentFlag(flag string) string { return flagValue(h.settings+" "+h.command, flag) }

@@ -135,9 +135,9 @@ func (hs hosts) leaderIfHealthy(members []member) (leader string, err error) {
 }
 
 // rollingRestart returns a step that restarts the targets one at a time, and waits for all servers to be healthy before each restart.
-// The leader restarts last, and transfers leadership as it stops. how completes the step's description, and wanted returns each host's
-// new service configuration.
-func (d *deployment) rollingRestart(targets hosts, how string, wanted func(*host) service) step {
+// The leader restarts last, and transfers leadership as it stops. how completes the step's description, and wanted returns the program
+// that each host is to run.
+func (d *deployment) rollingRestart(targets hosts, how string, wanted func(*host) string) step {
 	if outdated := targets.where((*host).outdated); len(outdated) > 0 {
 		d.say("the flags or addresses of %s differ from %s, and change with the restart", outdated, d.path)
 	}
@@ -161,7 +161,7 @@ func (d *deployment) rollingRestart(targets hosts, how string, wanted func(*host
 }
 
 // startStopped starts stopped members. It starts them concurrently, because no server becomes ready until a majority is running.
-func (d *deployment) startStopped(ctx context.Context, stopped hosts, wanted func(*host) service) error {
+func (d *deployment) startStopped(ctx context.Context, stopped hosts, wanted func(*host) string) error {
 	if len(stopped) == 0 {
 		return nil
 	}

@@ -35,7 +35,7 @@ func newPackagedHost(t *testing.T, scripts string) packagedHost {
 		}
 		return string(data)
 	}
-	upgraded := new(host).dropInFor(service{program: releasesDir + "/release-1/provisionr"})
+	upgraded := new(host).dropInFor(releasesDir + "/release-1/provisionr")
 	for path, content := range map[string]string{
 		"usr/sbin/systemctl":                                   "#!/bin/sh\necho \"$*\" >> /run/systemd/system/calls\n",
 		"usr/sbin/provisionr":                                  "#!/bin/sh\n",

@@ -10,32 +10,17 @@ import (
 	"github.com/provisionr/provisionr/packaging"
 )
 
-// service contains the settings of a Provisionr server's systemd service that `cluster up` and `cluster upgrade` choose themselves. The
-// other settings come from the cluster file (cluster.yaml), in which the user lists the hosts and their flags.
-type service struct {
-	// program is the path of the server binary on the host.
-	program string
-	// pinLevel sets --hold-feature-level, which keeps the cluster's feature level from rising so that an upgrade can be rolled back.
-	pinLevel bool
-	// readsTargets is true if the program can read its notification targets from a file (--notify-file). 0.4.0 and earlier cannot.
-	readsTargets bool
-}
-
-func (h *host) service() service { return service{h.program, h.pinsFeatureLevel(), h.readsTargets} }
+func currentProgram(h *host) string { return h.program }
 
 // unitQuoting escapes an argument of ExecStart so that systemd passes it literally. See "Command lines" in systemd.service(5).
 var unitQuoting = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "%", "%%", "$", "$$")
 
-// dropInFor returns the systemd drop-in that overrides the command line of the packaged unit. The last occurrence of a flag wins, so
-// the cluster file's flags override the flags that were set by hand in $PROVISIONR_FLAGS.
-func (h *host) dropInFor(s service) string {
+// dropInFor returns the systemd drop-in that overrides the command line of the packaged unit, to run program. The last occurrence of
+// a flag wins, so the cluster file's flags override the flags that were set by hand in $PROVISIONR_FLAGS.
+func (h *host) dropInFor(program string) string {
 	own := []string{"--name=" + h.name, "--advertise=" + h.address, "--bootstrap=false"}
-	// Omit the flag unless it is needed, because an explicit false would override an operator who later sets it by hand.
-	if s.pinLevel || h.desiredFlag("hold-feature-level") == "true" {
-		own = append(own, fmt.Sprint("--hold-feature-level=", s.pinLevel))
-	}
-	command := s.program + " server $PROVISIONR_FLAGS"
-	flags, _ := h.flagsFor(s)
+	command := program + " server $PROVISIONR_FLAGS"
+	flags, _ := h.serviceFlags()
 	for _, flag := range slices.Concat(own, flags) {
 		command += ` "` + unitQuoting.Replace(flag) + `"`
 	}
@@ -53,28 +38,30 @@ func (h *host) outdated() bool {
 	if h.dropIn == "" {
 		return len(h.flags) > 0 || h.address != h.currentFlag("advertise")
 	}
-	_, targets := h.flagsFor(h.service())
-	return h.dropIn != h.dropInFor(h.service()) || h.targets != targets
+	_, targets := h.serviceFlags()
+	return h.dropIn != h.dropInFor(h.program) || h.targets != targets
 }
 
 // startNew installs the service of a new server and starts it. flags and the join token apply only to this first start.
-func (h *host) startNew(ctx context.Context, s service, flags, token string) error {
+func (h *host) startNew(ctx context.Context, program string, flags, token string) error {
 	first := fmt.Sprintf("PROVISIONR_FIRST_START='%s'\nPROVISIONR_JOIN_TOKEN='%s'", flags, token)
-	return h.start(ctx, "enter", s, packaging.Unit, packaging.Users, first)
+	return h.start(ctx, "enter", program, packaging.Unit, packaging.Users, first)
 }
 
 // restart restarts a member, and waits until it serves.
-func (h *host) restart(ctx context.Context, s service) error { return h.start(ctx, "change", s) }
+func (h *host) restart(ctx context.Context, program string) error {
+	return h.start(ctx, "change", program)
+}
 
 // start configures and starts the service, and then rereads the host's state. step names the function that does the work in host.sh,
 // the script that this package runs over SSH, and more are extra arguments for that function.
-func (h *host) start(ctx context.Context, step string, s service, more ...string) (err error) {
+func (h *host) start(ctx context.Context, step string, program string, more ...string) error {
 	// Check the flags first, so that a misspelt flag does not take a running server down.
-	if s.readsTargets, err = h.checkFlags(ctx, s.program); err != nil {
+	if err := h.checkFlags(ctx, program); err != nil {
 		return err
 	}
-	_, targets := h.flagsFor(s)
-	_, err = h.shell.run(ctx, append([]string{"with_targets", targets, step, s.program, h.dropInFor(s)}, more...)...)
+	_, targets := h.serviceFlags()
+	_, err := h.shell.run(ctx, append([]string{"with_targets", targets, step, program, h.dropInFor(program)}, more...)...)
 	if err := errors.Join(err, h.survey(ctx)); err != nil {
 		return err
 	}

@@ -23,19 +23,18 @@ func (s server) splitTargets() (flags []string, targets string) {
 	return flags, strings.Join(lines, "\n")
 }
 
-// flagsFor returns the flags for the host's systemd service, and the content for targetsFile. It replaces each --notify=URL from the
-// user's cluster.yaml with a line in that file. If the server binary is too old for --notify-file, the flags stay unchanged.
-func (h *host) flagsFor(s service) (flags []string, targets string) {
-	if flags, targets = h.splitTargets(); targets == "" || !s.readsTargets {
-		return h.flags, ""
+// serviceFlags returns the flags for the host's systemd service, and the content for targetsFile. It replaces each --notify=URL from the
+// user's cluster.yaml with a line in that file.
+func (h *host) serviceFlags() (flags []string, targets string) {
+	if flags, targets = h.splitTargets(); targets != "" {
+		flags = append(flags, "--notify-file="+targetsFile)
 	}
-	return append(flags, "--notify-file="+targetsFile), targets
+	return flags, targets
 }
 
-// checkFlags runs `program server FLAGS --help` on the host, which fails if the binary does not accept the flags. It reports whether
-// the help text offers --notify-file.
-func (h *host) checkFlags(ctx context.Context, program string) (readsTargets bool, err error) {
-	flags, _ := h.splitTargets()
-	help, err := h.shell.run(ctx, slices.Concat([]string{program, "server"}, flags, []string{"--help"})...)
-	return strings.Contains(help, "--notify-file"), err
+// checkFlags runs `program server FLAGS --help` on the host, which fails if the binary does not accept the flags.
+func (h *host) checkFlags(ctx context.Context, program string) error {
+	flags, _ := h.serviceFlags()
+	_, err := h.shell.run(ctx, slices.Concat([]string{program, "server"}, flags, []string{"--help"})...)
+	return err
 }

@@ -5,22 +5,14 @@ import (
 	"testing"
 )
 
-// The URL of a notification target is a credential. It must go into targetsFile instead of the world-readable systemd drop-in, if the
-// server's release can read that file.
+// The URL of a notification target is a credential. It must go into targetsFile instead of the world-readable systemd drop-in.
 func TestTargetsStayOutOfTheUnit(t *testing.T) {
 	h := &host{server: server{flags: []string{"--notify=https://chat.test/KEY"}}}
 
-	// An older release cannot read the file, so it keeps the flag.
-	h.dropIn = h.dropInFor(h.service())
-	if !strings.Contains(h.dropIn, "KEY") || h.outdated() {
-		t.Errorf("older release: want the URL in the drop-in and no restart, got:\n%s", h.dropIn)
-	}
-
-	// A release that can read the file gets only the file's path. outdated reports whether the server needs a restart.
-	h.readsTargets, h.targets = true, "https://chat.test/KEY"
-	h.dropIn = h.dropInFor(h.service())
+	// outdated reports whether the server needs a restart.
+	h.dropIn, h.targets = h.dropInFor(h.program), "https://chat.test/KEY"
 	if strings.Contains(h.dropIn, "KEY") || !strings.Contains(h.dropIn, targetsFile) || h.outdated() {
-		t.Errorf("current release: want the file instead of the URL and no restart, got:\n%s", h.dropIn)
+		t.Errorf("want the file instead of the URL and no restart, got:\n%s", h.dropIn)
 	}
 
 	// A changed URL needs a restart, although the drop-in stays the same.

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/version"
 	"github.com/provisionr/provisionr/packaging"
 )
 
@@ -55,7 +56,7 @@ func (d *deployment) up(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := d.startStopped(ctx, d.hosts.where(func(h *host) bool { return h.isMember() && !h.serving }), (*host).service); err != nil {
+	if err := d.startStopped(ctx, d.hosts.where(func(h *host) bool { return h.isMember() && !h.serving }), currentProgram); err != nil {
 		return err
 	}
 	isNew := d.hosts.clusterID() == ""
@@ -73,9 +74,7 @@ func (d *deployment) up(ctx context.Context) error {
 		return err
 	}
 	d.say("cluster %s has %s and is your current context", d.name, text.Count(len(d.hosts), "healthy server"))
-	if len(d.hosts.where((*host).pinsFeatureLevel)) > 0 {
-		d.say(unfinishedNotice)
-	}
+	d.remindToFinish()
 	if err := d.offerRepository(ctx, isNew); err != nil {
 		return fmt.Errorf("the cluster runs, but `provisionr backup default` has yet to set its default repository: %w", err)
 	}
@@ -93,7 +92,7 @@ func (d *deployment) takeOver(ctx context.Context, h *host) error {
 		if err := h.install(ctx, r); err != nil {
 			return err
 		}
-		return h.start(ctx, "take_over", service{program: r.program()}, packaging.Unit, packaging.Users)
+		return h.start(ctx, "take_over", r.program(), packaging.Unit, packaging.Users)
 	}})
 }
 
@@ -115,21 +114,25 @@ func (d *deployment) checkList() error {
 func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 	var members []member
 	if d.hosts.clusterID() != "" {
-		// This checks that the cluster has a leader and the name in the file. The level itself is not needed.
-		if _, err := d.featureLevel(ctx); err != nil {
+		level, err := d.featureLevel(ctx)
+		if err != nil {
 			return nil, err
+		}
+		if level < version.Previous.Level {
+			return nil, errs.New(errs.Conflict, "cannot change servers at feature level %s", version.Level(level)).
+				WithHint("first run `provisionr cluster upgrade`")
 		}
 		if members, err = d.hosts.members(ctx); err != nil {
 			return nil, err
 		}
 	}
-	services := map[*host]service{}
+	programs := map[*host]string{}
 	if fresh := d.hosts.where(func(h *host) bool { return !h.isMember() }); len(fresh) > 0 {
 		check := func(ctx context.Context) error { return cmp.Or(fresh.each(checkSystem)(ctx), d.hosts.checkPorts(ctx)) }
 		if err := d.runStep(ctx, step{fmt.Sprintf("confirm the system, clock, disk and ports of %s", fresh), check}); err != nil {
 			return nil, err
 		}
-		install, err := d.planInstall(ctx, fresh, services)
+		install, err := d.planInstall(ctx, fresh, programs)
 		if err != nil {
 			return nil, err
 		}
@@ -138,7 +141,7 @@ func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 	if len(d.hosts) == 1 && len(members) > 1 {
 		d.say("with one server, the cluster no longer survives the loss of a host")
 	}
-	steps = append(steps, d.planMembers(members, services)...)
+	steps = append(steps, d.planMembers(members, programs)...)
 	for _, h := range d.hosts.serving().where(func(h *host) bool { return h.currentFlag("bootstrap") == "true" }) {
 		what := fmt.Sprintf("take --bootstrap from %s, which would create a cluster on an empty disk", h.name)
 		steps = append(steps, step{what, func(ctx context.Context) error {
@@ -155,16 +158,16 @@ func (d *deployment) planUp(ctx context.Context) (steps []step, err error) {
 		}
 	}
 	if outdated := d.hosts.serving().where((*host).outdated); len(outdated) > 0 {
-		steps = append(steps, d.rollingRestart(outdated, "with the file's flags and addresses", (*host).service))
+		steps = append(steps, d.rollingRestart(outdated, "with the file's flags and addresses", currentProgram))
 	}
 	return steps, nil
 }
 
-// planInstall returns the step that copies a release to the new hosts, and stores each host's service settings in services.
+// planInstall returns the step that copies a release to the new hosts, and stores the path of each host's program in programs.
 //
 // A new host gets the release of a running server with the same architecture, if there is one. During an unfinished upgrade it also
 // gets the previous release, for a rollback. A host can therefore be replaced at any time, with any version of this program.
-func (d *deployment) planInstall(ctx context.Context, fresh hosts, services map[*host]service) (_ step, err error) {
+func (d *deployment) planInstall(ctx context.Context, fresh hosts, programs map[*host]string) (_ step, err error) {
 	serving := d.hosts.serving()
 	current, earlier := map[*host]*release{}, map[*host]*release{}
 	var level uint32
@@ -179,7 +182,7 @@ func (d *deployment) planInstall(ctx context.Context, fresh hosts, services map[
 		if err != nil {
 			return step{}, err
 		}
-		services[h] = service{program: current[h].program(), pinLevel: slices.ContainsFunc(serving, (*host).pinsFeatureLevel)}
+		programs[h] = current[h].program()
 	}
 	return step{fmt.Sprintf("copy %s to %s", current[fresh[0]].origin, fresh), fresh.each(func(ctx context.Context, h *host) error {
 		if err := h.install(ctx, current[h]); err != nil {
@@ -201,7 +204,7 @@ func (d *deployment) planInstall(ctx context.Context, fresh hosts, services map[
 // servers are removed first. Healthy servers are removed last, or just before a new host joins under the same name.
 //
 // For example, to go from s1, s2 and a failed s3 to s1, s4 and s5, the order is: remove s3, join s4, join s5, remove s2.
-func (d *deployment) planMembers(members []member, services map[*host]service) []step {
+func (d *deployment) planMembers(members []member, programs map[*host]string) []step {
 	var first, joins, last []step
 	replaced := map[*host][]step{}
 	for _, m := range members {
@@ -225,24 +228,24 @@ func (d *deployment) planMembers(members []member, services map[*host]service) [
 		case !clusterExists && h.desiredFlag("non-voting") != "true":
 			clusterExists = true
 			first = append(first, step{fmt.Sprintf("create the cluster on %s at %s", h.name, h.address), func(ctx context.Context) error {
-				return h.startNew(ctx, services[h], "--bootstrap --join-address= --cluster="+d.name, "")
+				return h.startNew(ctx, programs[h], "--bootstrap --join-address= --cluster="+d.name, "")
 			}})
 		case replaced[h] != nil:
-			last = slices.Concat(replaced[h], []step{d.join(h, services[h])}, last)
+			last = slices.Concat(replaced[h], []step{d.join(h, programs[h])}, last)
 		default:
-			joins = append(joins, d.join(h, services[h]))
+			joins = append(joins, d.join(h, programs[h]))
 		}
 	}
 	return slices.Concat(first, joins, last)
 }
 
-func (d *deployment) join(h *host, s service) step {
+func (d *deployment) join(h *host, program string) step {
 	return step{fmt.Sprintf("join %s at %s", h.name, h.address), func(ctx context.Context) error {
 		token, err := d.hosts.runCLI(ctx, "cluster", "join-token")
 		if err != nil {
 			return err
 		}
-		if err := h.startNew(ctx, s, "--join-address="+d.hosts.serving()[0].api(), strings.TrimSpace(token)); err != nil {
+		if err := h.startNew(ctx, program, "--join-address="+d.hosts.serving()[0].api(), strings.TrimSpace(token)); err != nil {
 			return err
 		}
 		_, err = hosts{h}.awaitHealthy(ctx)

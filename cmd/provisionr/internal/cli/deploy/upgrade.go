@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,17 +14,13 @@ import (
 	"github.com/provisionr/provisionr/internal/version"
 )
 
-const (
-	upgradeSnapshot  = dataDir + "/before-upgrade.snapshot"
-	unfinishedNotice = "the new version's features are off: `provisionr cluster upgrade --finish` switches them on, " +
-		"and `--back` returns to the old version"
-)
+const upgradeSnapshot = dataDir + "/before-upgrade.snapshot"
 
 // NewUpgrade returns the command `cluster upgrade`, which upgrades the servers listed in a cluster file (cluster.yaml) over SSH.
 //
 // An upgrade has two stages, because old binaries cannot run once the cluster's feature level (the version of its enabled feature set)
-// has risen. First the servers restart with the new binary, but with the level pinned. Then --finish removes the pin, or --back
-// restores the old binary. Names passed to shell.run, such as "back_up", are functions in host.sh.
+// has risen. First the servers restart with the new binary, which holds the level. Then --finish raises it, or --back restores the old
+// binary. Names passed to shell.run, such as "back_up", are functions in host.sh.
 func NewUpgrade(o *session.Options) *cobra.Command {
 	d := &deployment{}
 	var finish, back bool
@@ -44,8 +41,22 @@ func NewUpgrade(o *session.Options) *cobra.Command {
 The command checks the stored objects, asks, takes a backup, and restarts one server at a time, the leader last. It stops at the
 first that is not healthy. You can interrupt and repeat it.
 
-The new version's features stay off, so that --back can return to the old version. --finish switches them on, for good.`,
+The new version's features stay off, so that --back can return to the old version. --finish switches them on, for good.
+It restarts nothing, and also finishes an upgrade that you made by hand: without a file, it uses the current context.
+
+Servers that are older than the previous version restart all at once, and cannot go back.`,
 	})
+	overSSH := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		_, err := os.Stat(d.path)
+		usesContext := err != nil || cmd.Flags().Changed("context") || cmd.Flags().Changed("server")
+		if finish && usesContext && !cmd.Flags().Changed("file") {
+			return o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
+				return finishUpgrade(ctx, c, o.Streams, d.yes)
+			})(cmd, args)
+		}
+		return overSSH(cmd, args)
+	}
 	d.releaseFlag(cmd)
 	cmd.Flags().BoolVar(&finish, "finish", false, "switch the new version's features on; the old version can then no longer run")
 	cmd.Flags().BoolVar(&back, "back", false, "return to the version that ran before the upgrade")
@@ -55,6 +66,10 @@ The new version's features stay off, so that --back can return to the old versio
 
 // upgraded reports whether the server runs the new release of an unfinished upgrade, and so has a release to roll back to.
 func (h *host) upgraded() bool { return h.previous.program != "" && h.previous.program != h.program }
+
+// canGoBack reports whether the release from before the upgrade can run beside this one. Otherwise, the feature level has risen by
+// itself to that of the previous release.
+func (h *host) canGoBack() bool { return h.previous.level >= version.Previous.Level }
 
 // requireHealthyCluster returns the cluster's feature level and members. It fails unless the cluster file lists exactly these members,
 // and all of them are healthy.
@@ -100,10 +115,21 @@ func (d *deployment) upgrade(ctx context.Context) error {
 	if packaged := old.where(func(h *host) bool { return h.packaged }); len(packaged) > 0 {
 		d.say("on %s the server now runs from %s, and needs the package only for --back", packaged, releasesDir)
 	}
-	if len(d.hosts.where((*host).pinsFeatureLevel)) > 0 {
-		d.say(unfinishedNotice)
-	}
+	d.remindToFinish()
 	return nil
+}
+
+// remindToFinish says what is left to do if an upgrade is unfinished.
+func (d *deployment) remindToFinish() {
+	upgraded := d.hosts.where((*host).upgraded)
+	if len(upgraded) == 0 {
+		return
+	}
+	notice := "the new version's features are off: `provisionr cluster upgrade --finish` switches them on"
+	if upgraded[0].canGoBack() {
+		notice += ", and `--back` returns to the old version"
+	}
+	d.say("%s", notice)
 }
 
 // stage copies the new release to the hosts that run a different release, and returns these hosts.
@@ -133,12 +159,12 @@ func (d *deployment) stage(ctx context.Context) (old hosts, err error) {
 }
 
 // switchOver prints the result of the new version's upgrade check. After confirmation, it saves a snapshot and restarts the old hosts
-// with the new release. The feature level stays pinned, so that a rollback remains possible.
+// with the new release.
 func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, members []member) error {
-	wanted := func(h *host) service { return service{program: d.releases[h.architecture].program(), pinLevel: true} }
+	wanted := func(h *host) string { return d.releases[h.architecture].program() }
 	first := old[0]
-	next, err := first.version(ctx, wanted(first).program)
-	differences, checkErr := first.shell.run(ctx, "differences", wanted(first).program, first.ownAPI())
+	next, err := first.version(ctx, wanted(first))
+	differences, checkErr := first.shell.run(ctx, "differences", wanted(first), first.ownAPI())
 	if err := cmp.Or(err, checkErr); err != nil {
 		return fmt.Errorf("cannot check the stored objects with the new version: %w", err)
 	}
@@ -158,6 +184,10 @@ func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, me
 		}
 		return err
 	})}
+	if level < version.Previous.Level {
+		what := fmt.Sprintf("restart %s with version %s, all at once and with no way back; the machines keep running", old, next)
+		return d.confirmAndRun(ctx, backUp, step{what, old.each(func(ctx context.Context, h *host) error { return h.restart(ctx, wanted(h)) })})
+	}
 	err = d.confirmAndRun(ctx, backUp, d.rollingRestart(old, "with version "+next, wanted))
 	if upgraded := d.hosts.where((*host).upgraded); err != nil && len(upgraded) > 0 {
 		d.say("upgraded so far: %s. Repeat the command to go on, or add --back", upgraded)
@@ -165,43 +195,22 @@ func (d *deployment) switchOver(ctx context.Context, old hosts, level uint32, me
 	return err
 }
 
-// finish implements --finish: it restarts the servers without the pin on the feature level, which enables the new features.
-func (d *deployment) finish(ctx context.Context) error {
-	_, members, err := d.requireHealthyCluster(ctx)
-	if err != nil {
-		return err
-	}
-	for _, m := range members {
-		if first := members[0]; m.version != first.version {
-			return errs.New(errs.Conflict, "cannot finish: %s runs version %s, and %s runs %s", first.name, first.version, m.name, m.version).
-				WithHint("first run `provisionr cluster upgrade` without --finish")
-		}
-	}
-	pinned := d.hosts.where((*host).pinsFeatureLevel)
-	withoutPin := func(h *host) service { return service{program: h.program} }
-	if err := d.restartAndPrune(ctx, pinned, "with the new features on and no way back", withoutPin); err != nil {
-		return err
-	}
-	level, err := d.featureLevel(ctx)
-	if err == nil {
-		d.say("all servers run version %s, at feature level %d; `provisionr agents upgrade all` upgrades the machines' agents", members[0].version, level)
-	}
-	return err
-}
-
 // back implements --back: it restarts the upgraded servers with their previous release.
 func (d *deployment) back(ctx context.Context) error {
 	for _, h := range d.hosts.where((*host).upgraded) {
-		// If the new version has overwritten the old binary, starting it without the pin would enable the new features irreversibly.
+		if !h.canGoBack() {
+			return errs.New(errs.Conflict, "cannot go back to feature level %s", version.Level(h.previous.level)).
+				WithHint("restore %s with the old version: see docs/how-to/servers/recover.md", upgradeSnapshot)
+		}
 		if r, err := h.release(ctx, h.previous.program); err != nil || r.digest != h.previous.digest {
 			return errs.New(errs.Conflict, "cannot go back: on %s, %s is no longer the old version", h.name, h.previous.program).
 				WithHint("install the old package there again")
 		}
 	}
-	earlier := func(h *host) service { return service{program: h.previous.program} }
-	// First roll back the servers that are down, because the cluster may have no leader without them. That is safe without querying the
-	// feature level, which cannot have risen while these servers pin it.
-	failed := d.hosts.where(func(h *host) bool { return h.isMember() && h.upgraded() && h.pinsFeatureLevel() && !h.serving })
+	earlier := func(h *host) string { return h.previous.program }
+	// First roll back the servers that are down, because the cluster may have no leader without them. If the feature level has risen, the
+	// old version refuses to start.
+	failed := d.hosts.where(func(h *host) bool { return h.isMember() && h.upgraded() && !h.serving })
 	if err := d.startStopped(ctx, failed, earlier); err != nil {
 		return err
 	}
@@ -213,7 +222,12 @@ func (d *deployment) back(ctx context.Context) error {
 		return errs.New(errs.Conflict, "cannot go back: no upgrade is under way, and the feature level is %s", version.Level(level)).
 			WithHint("`provisionr cluster upgrade --release DIR` installs any version that knows this level")
 	}
-	if err := d.restartAndPrune(ctx, d.hosts.where((*host).upgraded), "with the version from before the upgrade", earlier); err != nil {
+	if upgraded := d.hosts.where((*host).upgraded); len(upgraded) > 0 {
+		if err := d.confirmAndRun(ctx, d.rollingRestart(upgraded, "with the version from before the upgrade", earlier)); err != nil {
+			return err
+		}
+	}
+	if err := d.pruneReleases(ctx); err != nil {
 		return err
 	}
 	members, err := d.hosts.members(ctx)
@@ -223,13 +237,8 @@ func (d *deployment) back(ctx context.Context) error {
 	return err
 }
 
-// restartAndPrune restarts the targets one at a time, and then deletes the unused releases from all hosts.
-func (d *deployment) restartAndPrune(ctx context.Context, targets hosts, how string, wanted func(*host) service) error {
-	if len(targets) > 0 {
-		if err := d.confirmAndRun(ctx, d.rollingRestart(targets, how, wanted)); err != nil {
-			return err
-		}
-	}
+// pruneReleases forgets the upgrade on all hosts, and deletes the releases that they no longer run.
+func (d *deployment) pruneReleases(ctx context.Context) error {
 	return d.hosts.each(func(ctx context.Context, h *host) error {
 		_, err := h.shell.run(ctx, "settle", h.program)
 		return err
