@@ -4,24 +4,18 @@ import (
 	"cmp"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-)
-
-// The feature levels of the releases 0.2.0, 0.3.0 and 0.4.0. A cluster's feature level shows which release it is being upgraded from.
-const (
-	level020 = 5
-	level030 = 6
-	level040 = 7
 )
 
 // A difference is one way in which a stored object will behave differently after an upgrade to this version.
 type difference struct {
 	Object string `json:"object"`
-	// Code names the kind of difference for programs, and never changes. The upgrade notes have an entry for each code.
+	// Code names the kind of difference for programs, and never changes. The changelog has an entry for each code.
 	Code   string `json:"code"`
 	Change string `json:"change"`
 	Remedy string `json:"remedy"`
@@ -29,17 +23,8 @@ type difference struct {
 
 // storedState is the state of a cluster before an upgrade, as `cluster upgrade-check` reads it. level is the cluster's feature level.
 type storedState struct {
-	level    uint32
-	objects  []*provisionrv1.Object
-	machines []*provisionrv1.Machine
-	events   []*provisionrv1.Event
-	// paused is true during a pause of the whole cluster.
-	paused bool
-	// runs are the workflow runs that have not ended.
-	runs []*provisionrv1.WorkflowRun
-	// users are read only if there are runs. usersHidden is true if the caller may not read them.
-	users       []*provisionrv1.User
-	usersHidden bool
+	level   uint32
+	objects []*provisionrv1.Object
 }
 
 // addDifference is the callback through which a check reports a difference for the object that it examines.
@@ -47,20 +32,19 @@ type addDifference func(code, change, remedy string)
 
 // differences returns the ways in which the stored objects will behave differently after the upgrade, without duplicates.
 //
-// Each rule describes one change in a past or current release, and most apply only if the cluster's level predates that change.
-// For example, 0.3.0 began to restart unresponsive machines instead of replacing them, so an AWS provider in a cluster below level030
-// is told to allow ec2:RebootInstances. The texts are printed after the object's name, so "it" in them means that object.
+// Each rule describes one change since the previous release. The texts are printed after the object's name, so "it" in them means that
+// object.
 func (s *storedState) differences() []difference {
 	found := []difference{}
-	addFor := func(name string) addDifference {
-		return func(code, change, remedy string) {
-			if d := (difference{name, code, change, remedy}); !slices.Contains(found, d) {
+	if s.level == version.Current.Level {
+		return found
+	}
+	for _, o := range s.objects {
+		add := func(code, change, remedy string) {
+			if d := (difference{object.ManifestName(o), code, change, remedy}); !slices.Contains(found, d) {
 				found = append(found, d)
 			}
 		}
-	}
-	for _, o := range s.objects {
-		add := addFor(object.ManifestName(o))
 		problems, _ := errors.AsType[spec.Problems](spec.ValidateAll([]*provisionrv1.Object{o}, spec.Options{}))
 		for _, p := range problems {
 			add("refused", "it stays, but cannot be applied again: "+p.Path+": "+p.Message, cmp.Or(p.Hint, "correct its manifest"))
@@ -68,83 +52,103 @@ func (s *storedState) differences() []difference {
 		switch {
 		case o.GetPool() != nil:
 			s.checkPool(o.GetPool(), add)
-		case o.GetWorkflow() != nil:
-			s.checkWorkflow(o.GetWorkflow(), add)
 		case o.GetProvider() != nil:
-			s.checkProvider(o.GetProvider().GetSpec(), add)
-		case o.GetZone() != nil && s.level < level020:
-			checkZone(o.GetZone().GetSpec(), add)
-		case o.GetNetwork() != nil && s.level <= level040:
+			checkProvider(o.GetProvider().GetSpec(), add)
+		case o.GetNetwork() != nil:
 			s.checkNetwork(o.GetNetwork(), add)
 		}
-	}
-	for _, run := range s.runs {
-		s.checkRun(run, addFor("run/"+run.GetMetadata().GetName()))
 	}
 	return found
 }
 
-// startPermissions returns the permissions that a provider needs only to start stopped machines, or "".
-func startPermissions(p *provisionrv1.ProviderSpec) string {
-	switch {
-	case p.GetAws() != nil:
-		return "ec2:StartInstances"
-	case p.GetGce() != nil:
-		return "compute.instances.start and compute.instances.resume"
-	case p.GetAzure() != nil:
-		return "Microsoft.Compute/virtualMachines/start/action"
+func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
+	p := pool.GetSpec()
+	adopts := false
+	for _, name := range spec.Providers(p) {
+		provider := s.provider(name).GetSpec()
+		if provider.GetStatic() != nil {
+			adopts = true
+			continue
+		}
+		if !pool.GetStartsByDefault() && p.GetSafety().GetWhenStopped() == "" && !p.GetSafety().GetRepairDisabled() {
+			add("stopped-started", "its stopped machines are started instead of replaced", startRemedy(provider))
+		}
 	}
-	return ""
-}
-
-func (s *storedState) checkProvider(p *provisionrv1.ProviderSpec, add addDifference) {
-	if needed := startPermissions(p); needed != "" && s.level <= level040 {
-		add("start-permission", "new pools start their stopped machines, and `provider check` fails if that is not allowed", "allow "+needed)
+	if p.GetPackageLock() == "" && !distro.UsesDnf(p.GetOs().GetDistribution()) && p.GetMode() != "audit" && !adopts {
+		add("package-lock", "its next apply after the upgrade is finished locks its packages, at the versions that its machines run",
+			"update them with `provisionr lock update` from then on, or add packageLock: none to that apply")
 	}
-	if p.GetPlugin().GetName() == "libvirt" && s.level <= level040 {
-		add("start-plugin", "new pools start their stopped machines, which an older plugin cannot do", "install this version's plugin on the servers")
-	}
-	if p.GetGce() != nil && s.level <= level040 {
-		add("project-ssh-keys", "new machines, also replacements, block the project's SSH keys, which still give root on the existing ones",
-			"if people log in with them, list those people in the pools' users, or set gce.allowProjectSshKeys after the upgrade; "+
-				"`provisionr provider check` then names the machines that differ, and the command that changes them")
-	}
-	if s.level >= level030 {
-		return
-	}
-	const restarts = "a silent machine that runs is restarted instead of replaced, and only reported if that is not allowed"
-	switch {
-	case p.GetAws() != nil:
-		add("permissions", restarts, "allow ec2:RebootInstances and ec2:DescribeRouteTables, and give the servers a route to STS")
-		add("subnets", "subnets are chosen by their routes; those in Local Zones, Wavelength Zones and Outposts only if named",
-			"if a kept disk is in such a zone, list its pool's zones in placement.zones")
-	case p.GetGce() != nil:
-		add("permissions", restarts, "allow compute.instances.reset, compute.routers.list and compute.routes.list")
-	case p.GetQemu() != nil:
-		add("kernel", "new machines boot the kernel that they have installed", "install grub-pc-bin on the provider's host")
-	}
-}
-
-func checkZone(z *provisionrv1.ZoneSpec, add addDifference) {
-	for _, r := range z.GetRecords() {
-		if strings.HasSuffix("."+r.GetName(), "."+z.GetDomain()) {
-			add("record-name", "the record "+r.GetName()+" gets that name, instead of one with the domain twice", "have clients use that name")
+	for _, o := range s.objects {
+		if !p.GetRollout().GetMustDrain() && drains(o.GetWorkflow(), pool) {
+			add("must-drain", "a draining machine stays until workflow "+spec.Name(o)+" has succeeded, however long that takes",
+				"to delete it after rollout.leaveWithin in any case, set rollout.mustDrain: false once the upgrade is finished")
+		}
+		if other := o.GetPool(); other != nil && other != pool && sharesAddress(p, other.GetSpec()) {
+			add("shared-address", "it cannot be applied while it shares a reserved public address with pool "+spec.Name(o),
+				"remove the address from placement.publicAddresses of one of them")
 		}
 	}
 }
 
-// checkNetwork reports a network on a server's own host that another can reach without a route. Of two networks that were created
-// before 0.3.0, the one whose name sorts first reaches the other.
+// drains reports whether a workflow, which may be nil, runs before a machine of the pool leaves.
+func drains(w *provisionrv1.Workflow, pool *provisionrv1.Pool) bool {
+	return slices.ContainsFunc(w.GetSpec().GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool {
+		return t.GetEvent() == "MachineDraining" && (t.GetPool() == "" || t.GetPool() == pool.GetMetadata().GetName())
+	})
+}
+
+func sharesAddress(a, b *provisionrv1.PoolSpec) bool {
+	return slices.ContainsFunc(publicAddresses(a), func(address string) bool { return slices.Contains(publicAddresses(b), address) })
+}
+
+// publicAddresses returns the addresses that a pool reserves at any of its providers.
+func publicAddresses(p *provisionrv1.PoolSpec) (addresses []string) {
+	for _, provider := range spec.Providers(p) {
+		addresses = append(addresses, spec.At(p, provider).GetPlacement().GetPublicAddresses()...)
+	}
+	return addresses
+}
+
+// startRemedy says what to do about a pool that begins to start its stopped machines at a provider.
+func startRemedy(p *provisionrv1.ProviderSpec) string {
+	const optOut = "set safety.whenStopped: replace to have them replaced as before"
+	switch {
+	case p.GetAws() != nil:
+		return "allow ec2:StartInstances, or " + optOut
+	case p.GetGce() != nil:
+		return "allow compute.instances.start and compute.instances.resume, or " + optOut
+	case p.GetAzure() != nil:
+		return "allow Microsoft.Compute/virtualMachines/start/action, or " + optOut
+	}
+	return "nothing is needed; " + optOut
+}
+
+func checkProvider(p *provisionrv1.ProviderSpec, add addDifference) {
+	switch {
+	case p.GetGce() != nil && !p.GetGce().GetAllowProjectSshKeys():
+		add("project-ssh-keys", "the project's SSH keys stop working on its existing machines too",
+			"if people log in with them, first list those people in the pools' users, or set gce.allowProjectSshKeys")
+	case p.GetAws() != nil:
+		add("encrypted-disks", "new disks are encrypted with the account's default EBS key",
+			"if that key is your own, allow what `provisionr provider policy aws` lists for disk-keys")
+	case p.GetPlugin() != nil:
+		add("plugin", "its plugin must have been built with version "+version.Previous.Version+" or later", "rebuild an older plugin first")
+	}
+}
+
 func (s *storedState) checkNetwork(n *provisionrv1.Network, add addDifference) {
 	provider := s.provider(n.GetSpec().GetProvider())
+	if provider.GetSpec().GetAws() != nil && len(n.GetSpec().GetSubnets()) == 0 {
+		add("subnets", "no machine is launched in it unless its route tables can be listed", "allow ec2:DescribeRouteTables, or name its subnets")
+	}
 	if provider == nil || !spec.OnHost(provider) || n.GetHostRoutes() {
 		return
 	}
+	// Of two networks that were created before hosts routed between them, the one whose name sorts first reaches the other.
 	for _, o := range s.objects {
 		sameProvider := o.GetNetwork().GetSpec().GetProvider() == n.GetSpec().GetProvider()
 		if sameProvider && !o.GetNetwork().GetHostRoutes() && spec.Name(o) < n.GetMetadata().GetName() {
-			add("unrouted", "`status` warns that network "+spec.Name(o)+" can reach it without a route",
-				"after the upgrade, set blockUnrouted to keep them apart, or routedTo to connect them")
+			add("unrouted", "network "+spec.Name(o)+" no longer reaches it without a route", "set routedTo if they must stay connected")
 		}
 	}
 }
