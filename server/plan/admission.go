@@ -8,7 +8,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
-	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -20,10 +19,7 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 		keepOldDefaults(snapshot, o)
 		dropLocalNetwork(snapshot, o.GetPool().GetSpec())
 	}
-	objects, err := withSizes(snapshot, spec.FitContainers(objects, snapshot.Provider))
-	if err != nil {
-		return nil, err
-	}
+	objects = snapshot.WithSizes(spec.FitContainers(objects, snapshot.Provider))
 	for i, o := range objects {
 		if zone := o.GetZone(); zone != nil {
 			// The servers manage AddedRecords, so replace the request's value with the stored records.
@@ -36,20 +32,6 @@ func Complete(ctx context.Context, snapshot *state.Snapshot, objects []*provisio
 		options.ProviderNames = append(options.ProviderNames, p.GetMetadata().GetName())
 	}
 	return objects, spec.ValidateAll(objects, options)
-}
-
-// withSizes fills in the sizes of pools with [state.Snapshot.WithSizes]. It fails if a size has to be filled in while the cluster's
-// feature level is too low for the state machine to do the same.
-func withSizes(snapshot *state.Snapshot, objects []*provisionrv1.Object) ([]*provisionrv1.Object, error) {
-	sized := snapshot.WithSizes(objects)
-	for i, o := range objects {
-		// WithSizes returns a different pointer only for an object whose size it has filled in.
-		if level := snapshot.FeatureLevel(); sized[i] != o && level < state.LevelWholeRequest {
-			return nil, errs.New(errs.Unsupported, "cannot apply Pool %q without spec.size: the cluster is at feature level %s",
-				spec.Name(o), version.Level(level)).WithHint("give spec.size, or " + state.LevelHint)
-		}
-	}
-	return sized, nil
 }
 
 // existsIn returns a function that reports whether an object exists. Kinds are spelled as in manifests.
@@ -66,6 +48,9 @@ func existsIn(snapshot *state.Snapshot) func(kind, name string) bool {
 // keepOldDefaults preserves the defaults that the first release stored in a pool: the mode, owner and group of files, and the shell of
 // accounts. Later releases leave these fields empty, so reapplying an unchanged manifest would otherwise start a rollout that removes
 // them. It modifies o in place.
+//
+// The stored values cannot be migrated away. They are part of each machine's desired state, they look the same as values that the user
+// wrote, and without them a template that shows a secret would get another mode, which restarts the services that watch it.
 func keepOldDefaults(snapshot *state.Snapshot, o *provisionrv1.Object) {
 	if snapshot.Revision(spec.Name(o), 1).GetCaller() != nil {
 		return // The first release recorded no revisions, so it did not create this pool.

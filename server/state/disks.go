@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/implied"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // KeptDisks returns the 1-based positions in hardware.disks of the kept disks, which outlive their machine.
@@ -23,7 +24,7 @@ func KeptDisks(h *provisionrv1.Hardware) (numbers []uint32) {
 // the file system is on a disk that the pool's hardware declares but the machine lacks, or the spec moves the file system from one of
 // the machine's kept disks to another disk.
 func (s *Snapshot) MountsOtherDisks(p *provisionrv1.Pool, m *provisionrv1.Machine) bool {
-	if len(p.GetSpec().GetFilesystems()) == 0 || s.FeatureLevel() < LevelMounts {
+	if len(p.GetSpec().GetFilesystems()) == 0 || s.Replays(replay.DiskContentsUnknown) {
 		return false
 	}
 	hardware := m.GetSpec().GetHardware()
@@ -61,7 +62,7 @@ func LabelOf(f *provisionrv1.Filesystem) string {
 func (s *Snapshot) RecordedDisk(m *provisionrv1.Machine, f *provisionrv1.Filesystem) (number uint32) {
 	home := s.DiskHome(m.GetSpec().GetSlot())
 	describesMachine := Served(m) && !home.GetReleased() && SameSet(home, DisksOf(m))
-	if !describesMachine || f.GetDisk() == 0 || s.FeatureLevel() < LevelLosses {
+	if !describesMachine || f.GetDisk() == 0 || s.Replays(replay.DiskRecordsAreSparse) {
 		return 0
 	}
 	for _, disk := range home.GetDisks() {
@@ -83,8 +84,8 @@ func SizeOf(m *provisionrv1.MachineSpec, number uint32) uint32 {
 
 // DiskGib returns the recorded size in GiB of a machine's disk at a 1-based position. That is the largest of three records: the size in
 // the machine's spec ([SizeOf]), the size at launch, and the size after enlargement (MachineStatus.grown_disks). A kept disk may really
-// be larger, if it was enlarged by hand or was inherited from an earlier machine while the cluster's feature level was below 8
-// ([LevelLosses]).
+// be larger, if it was enlarged by hand or was inherited from an earlier machine under
+// [replay.DiskRecordsAreSparse].
 func DiskGib(m *provisionrv1.Machine, number uint32) uint32 {
 	launched := &provisionrv1.MachineSpec{Hardware: m.GetStatus().GetLaunch().GetHardware()}
 	gib := max(SizeOf(m.GetSpec(), number), SizeOf(launched, number))

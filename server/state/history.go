@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"iter"
 	"slices"
-	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -61,6 +60,15 @@ func (tx *Tx) UpdateEvent(update func(*provisionrv1.Event) (next *provisionrv1.E
 	return false
 }
 
+// RewriteEvents replaces each event by the result of rewrite, which must not modify its argument. Watchers do not receive them again.
+func (tx *Tx) RewriteEvents(rewrite func(*provisionrv1.Event) *provisionrv1.Event) {
+	tx.meta.events = slices.Clone(tx.meta.events) // Earlier snapshots share the array.
+	for i, e := range tx.meta.events {
+		tx.meta.events[i] = rewrite(e)
+	}
+	tx.touched |= TableEvents
+}
+
 // Events yields the events after a Raft log index, oldest first, or all events if after is 0. The index refers to the current
 // incarnation of the log; restoring a backup starts a new incarnation.
 func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
@@ -75,19 +83,9 @@ func (s *Snapshot) Events(after uint64) iter.Seq[*provisionrv1.Event] {
 	return slices.Values(s.meta.events[start:])
 }
 
-// SubjectOf returns the subject of an event as KIND/NAME: the resource that an agent reported on, or the workflow that recovered or
-// whose failure was acknowledged.
+// SubjectOf returns the subject of an event as KIND/NAME, such as the resource that an agent reported on, or "".
 func SubjectOf(e *provisionrv1.Event) string {
-	if subject := cmp.Or(e.GetSubject(), e.GetFailure().GetSubject()); subject != "" {
-		return subject
-	}
-	// Events recorded below feature level LevelSubjects name their subject only at the start of the message.
-	first, rest, _ := strings.Cut(e.GetMessage(), " ")
-	if e.GetReason() == Recovered || e.GetReason() == Acknowledged {
-		name, _, _ := strings.Cut(rest, " ")
-		return "workflow/" + name
-	}
-	return first
+	return cmp.Or(e.GetSubject(), e.GetFailure().GetSubject())
 }
 
 // RememberRequest stores the result of a request, so that a retry gets the same result. The request's ID must be new.

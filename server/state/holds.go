@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Time limits of the hold that a workflow run puts on a machine. They end the hold even if the agent cannot reach any server.
@@ -22,7 +23,7 @@ const (
 
 // CanHold reports whether a machine's agent obeys a hold.
 func (s *Snapshot) CanHold(m *provisionrv1.Machine) bool {
-	return s.FeatureLevel() >= LevelHolds && m.GetStatus().GetAgent().GetLevel() >= LevelHolds
+	return !replay.AgentsIgnoreHolds.At(m.GetStatus().GetAgent().GetLevel())
 }
 
 // HoldOf returns the hold on a machine, or nil. While a machine is held, Provisionr does not repair or change it. An operator's hold
@@ -72,9 +73,9 @@ func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
 }
 
 // stopsForReplacement reports whether a run is replacing a machine whose agent has been told to keep all services stopped for a move
-// (Standby). A held agent would not act on that. Holds affect how the log is applied, so this waits until all servers are upgraded.
+// (Standby). A held agent would not act on that.
 func (s *Snapshot) stopsForReplacement(w Work, m *provisionrv1.Machine) bool {
-	return s.FeatureLevel() >= LevelLosses && m.GetStatus().GetStandby() != nil && s.disruption(w) == "replace"
+	return !s.Replays(replay.HoldsOutlastStandby) && m.GetStatus().GetStandby() != nil && s.disruption(w) == "replace"
 }
 
 // workInWaveSteps returns the machine's part in the current step of each active workflow run, whatever the state of that part. It considers

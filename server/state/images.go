@@ -22,7 +22,7 @@ type imageSettings interface {
 // resolves to, so that all its machines get the same one. SelectorOf returns nil if there is nothing to pin, because the image is given
 // by ID or comes from a server's own host.
 func (s *Snapshot) SelectorOf(provider string, settings imageSettings) *provisionrv1.ImageSelector {
-	if s.FeatureLevel() < LevelImages || settings.GetImage().GetId() != "" || spec.OnHost(s.Provider(provider)) {
+	if settings.GetImage().GetId() != "" || spec.OnHost(s.Provider(provider)) {
 		return nil
 	}
 	selector := &provisionrv1.ImageSelector{Provider: provider, Os: settings.GetOs(),

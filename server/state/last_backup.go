@@ -3,16 +3,14 @@ package state
 import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
-// levelLastBackup is the feature level from which a machine gets a "last backup": a final backup just before it is deleted.
-const levelLastBackup = 8
-
-// CanMakeLastBackup reports whether a machine's agent makes backups and supports the request for a last backup. Simulated machines and
-// the temporary machines of restore drills report no backups.
-func (s *Snapshot) CanMakeLastBackup(m *provisionrv1.Machine) bool {
+// CanMakeLastBackup reports whether a machine's agent makes backups and can make a "last backup", just before the machine is deleted.
+// Simulated machines and the temporary machines of restore drills report no backups.
+func CanMakeLastBackup(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
-	return status.GetFacts().GetBackup() != nil && min(s.FeatureLevel(), status.GetAgent().GetLevel()) >= levelLastBackup
+	return status.GetFacts().GetBackup() != nil && !replay.AgentsMakeNoLastBackup.At(status.GetAgent().GetLevel())
 }
 
 // LastBackupRuns reports whether an attempt at a machine's last backup is under way.

@@ -86,8 +86,6 @@ const (
 	LevelMounts = 7
 	// LevelPremises makes the state machine check that the objects that an approved plan was based on have not changed.
 	LevelPremises = 7
-	// levelRetries is the feature level from which agents roll rejected files back, and retry them only on request.
-	levelRetries = 7
 	// LevelUndone makes a pool's history retain the revision that a second undo would return to.
 	LevelUndone = 7
 	// LevelServing keeps a degraded machine in service unless its proofs show that it does not serve.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // String describes a place (a provider and one of its networks) for messages.
@@ -59,7 +60,7 @@ func (s *Snapshot) switchedToDefaultNetwork(p *provisionrv1.Pool, at Place) bool
 // machine stays on its proven generation until it is replaced.
 func (s *Snapshot) GenerationOn(wanted *provisionrv1.Pool, m *provisionrv1.Machine) uint64 {
 	generation, proven := wanted.GetMetadata().GetGeneration(), m.GetStatus().GetProvenGeneration()
-	if proven == 0 || proven == generation || s.FeatureLevel() < LevelMoves {
+	if proven == 0 || proven == generation || s.Replays(replay.PoolsCannotMove) {
 		return generation
 	}
 	packagesFit := !Locked(wanted.GetSpec()) || SamePlatform(wanted.GetSpec(), m.GetSpec())
@@ -74,7 +75,7 @@ func (s *Snapshot) GenerationOn(wanted *provisionrv1.Pool, m *provisionrv1.Machi
 // Needs returns the providers and networks that must not be deleted because a pool depends on them: its [Snapshot.Places], and the
 // places that undoing an unfinished rollout would return to.
 func (s *Snapshot) Needs(p *provisionrv1.Pool) []Place {
-	if s.FeatureLevel() < LevelMoves {
+	if s.Replays(replay.PoolsCannotMove) {
 		return s.NamedPlaces(p)
 	}
 	name, places := p.GetMetadata().GetName(), s.Places(p)

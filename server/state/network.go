@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // WithProviderValues returns the network to store when wanted is applied over present. A stored network has two specs: Written, as the
@@ -67,5 +68,5 @@ func copyProviderValues(present *provisionrv1.Network, newSpec *provisionrv1.Net
 // machines may rely on being isolated, or on seeing each other under the gateway's address.
 func (s *Snapshot) HostRoutes(present, wanted *provisionrv1.Network) bool {
 	asked := present == nil || present.GetHostRoutes() || len(wanted.GetSpec().GetRoutedTo()) > 0
-	return asked && s.FeatureLevel() >= LevelPaths && spec.OnHost(s.Provider(wanted.GetSpec().GetProvider()))
+	return asked && !s.Replays(replay.HostsDoNotRoute) && spec.OnHost(s.Provider(wanted.GetSpec().GetProvider()))
 }

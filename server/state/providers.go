@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // ChangedLocationField returns the changed provider field that determines where machines are, such as spec.aws.region, or "".
@@ -30,9 +31,9 @@ func ChangedLocationField(before, after *provisionrv1.Provider) string {
 	return moved
 }
 
-// MachinesAt counts a provider's machines that are not gone. From [LevelLostMachines] on, it omits those that were never launched.
+// MachinesAt counts a provider's machines that were launched and are not gone.
 func MachinesAt(s *Snapshot, provider string) (n int) {
-	countsUnlaunched := s.FeatureLevel() < LevelLostMachines
+	countsUnlaunched := s.Replays(replay.UnlaunchedMachinesCount)
 	for m := range s.Machines() {
 		exists := m.GetSpec().GetProvider() == provider && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE
 		if exists && (countsUnlaunched || m.GetStatus().GetAttempt() > 0) {

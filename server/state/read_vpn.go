@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Vpn returns the WireGuard network, or nil.
@@ -89,7 +90,7 @@ const (
 // VpnOf returns the name of the VPN that a machine belongs in, according to its target generation. If m is nil, it returns the VPN for
 // a new machine.
 func (s *Snapshot) VpnOf(p *provisionrv1.Pool, m *provisionrv1.Machine) string {
-	if s.FeatureLevel() >= LevelBrakes {
+	if !s.Replays(replay.ChangesBypassRollouts) {
 		p = s.PoolAt(p, Wanted(p, m))
 	}
 	return p.GetSpec().GetVpn().GetName()

@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // PhaseName returns a phase's display name, such as "booting".
@@ -24,8 +25,7 @@ func Sentence(err *errs.Error) string {
 	return err.Message + ": " + err.Hint
 }
 
-// FailureFromText builds a structured failure from the plain error message that older agents send. The message's first line becomes the
-// cause.
+// FailureFromText builds a structured failure from an error that an agent reports as plain text. The first line becomes the cause.
 func FailureFromText(subject, message string) *provisionrv1.Failure {
 	lines := strings.Split(strings.TrimSpace(message), "\n")
 	return &provisionrv1.Failure{
@@ -39,7 +39,7 @@ func (s *Snapshot) Retriable(pool string) (ids []string) {
 	for m := range s.MachinesOf(pool) {
 		agent := m.GetStatus().GetAgent()
 		unitFailed := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
-		if unitFailed && min(agent.GetLevel(), s.FeatureLevel()) >= levelRetries {
+		if unitFailed && !replay.AgentsRetryUnasked.At(agent.GetLevel()) {
 			ids = append(ids, m.GetMetadata().GetName())
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// StartsStopped reports whether a pool's stopped machines are started again, rather than replaced.
+// StartsStopped reports whether a pool's stopped machines are started again, rather than replaced. They are by default, except under
+// [replay.OldPoolsReplaceStopped].
 func StartsStopped(pool *provisionrv1.Pool) bool {
 	if setting := pool.GetSpec().GetSafety().GetWhenStopped(); setting != "" {
 		return setting == "start"

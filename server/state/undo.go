@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // undoneGenerations returns the generations of a pool that were rolled back: those between an undo and its target, and earlier
@@ -41,10 +42,10 @@ func (s *Snapshot) UndoTarget(p *provisionrv1.Pool) *provisionrv1.Revision {
 	return s.undoTarget(p, s.undoneGenerations(p.GetMetadata().GetName()))
 }
 
-// KeptForUndo returns the revision that the state machine must retain for an undo. It equals [Snapshot.UndoTarget], except below
-// [LevelUndone], where it must match the choice of older servers.
+// KeptForUndo returns the revision that the state machine must retain for an undo. It equals [Snapshot.UndoTarget], except under
+// [replay.HistoryForgetsUndos].
 func (s *Snapshot) KeptForUndo(p *provisionrv1.Pool) *provisionrv1.Revision {
-	if s.FeatureLevel() < LevelUndone {
+	if s.Replays(replay.HistoryForgetsUndos) {
 		return s.undoTarget(p, nil)
 	}
 	return s.UndoTarget(p)

@@ -28,7 +28,6 @@ type Cluster struct {
 	Members   []*provisionrv1.MemberStatus
 	Providers []*provisionrv1.Provider
 	Record    *provisionrv1.Cluster
-	Networks  []*provisionrv1.Network
 }
 
 // staleRead makes a server answer from its local state, which works even without a leader.
@@ -48,19 +47,17 @@ func ReadCluster(ctx context.Context, api grpc.ClientConnInterface) (Cluster, er
 	members, errMembers := provisionrv1.NewClusterServiceClient(api).ListMembers(ctx, &provisionrv1.ListMembersRequest{})
 	providers, errProviders := provisionrv1.NewInfraServiceClient(api).ListProviders(ctx, &provisionrv1.ListInfraRequest{Consistency: staleRead})
 	info, errInfo := provisionrv1.NewClusterServiceClient(api).GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: staleRead})
-	networks, errNetworks := provisionrv1.NewInfraServiceClient(api).ListNetworks(ctx, &provisionrv1.ListInfraRequest{Consistency: staleRead})
 	c.Members = members.GetMembers()
 	c.Providers = providers.GetProviders()
 	c.Record = info.GetCluster()
-	c.Networks = networks.GetNetworks()
-	return c, cmp.Or(errWorkflows, errMembers, errProviders, errInfo, errNetworks)
+	return c, cmp.Or(errWorkflows, errMembers, errProviders, errInfo)
 }
 
 // Concerns returns the cluster-wide concerns in this order: a restore from a snapshot, pending approvals, paused runs, failing
-// workflows, servers, providers, networks and failing notification targets.
+// workflows, servers, providers and failing notification targets.
 func (c Cluster) Concerns(events []*provisionrv1.Event, now time.Time) []Concern {
 	return slices.Concat(recoveryConcerns(c.Record), runConcerns(c.Runs), workflowConcerns(c.Workflows), serverConcerns(c.Members),
-		providerConcerns(c.Providers, now), networkConcerns(c.Networks, c.Providers), notificationConcerns(events, now))
+		providerConcerns(c.Providers, now), notificationConcerns(events, now))
 }
 
 // Gate returns the approval that a run waits for, or nil.

@@ -30,20 +30,6 @@ const (
 	failingFor = Repeat + 2*time.Hour
 )
 
-// Recorded returns the target and the notice's key from a delivery event. For other events it returns empty strings.
-func Recorded(e *provisionrv1.Event) (target, key string) {
-	if e.GetReason() != Sent && e.GetReason() != Failed {
-		return "", ""
-	}
-	if e.GetNoticeTarget() != "" {
-		return e.GetNoticeTarget(), e.GetNoticeKey()
-	}
-	// Events recorded by older clusters (below feature level 7) have the target and key only in their message.
-	message, _, _ := strings.Cut(e.GetMessage(), NotDelivered)
-	target, key, _ = strings.Cut(message, ": ")
-	return target, key
-}
-
 // FailingTarget is a target that has not accepted its latest notice.
 type FailingTarget struct {
 	Target string
@@ -57,7 +43,7 @@ type FailingTarget struct {
 func FailingTargets(events iter.Seq[*provisionrv1.Event], now time.Time) []FailingTarget {
 	failing := map[string]FailingTarget{}
 	for e := range events {
-		target, _ := Recorded(e)
+		target := e.GetNoticeTarget()
 		if e.GetReason() == Failed && now.Sub(e.GetTime().AsTime()) < failingFor {
 			failing[target] = FailingTarget{
 				Target: target,

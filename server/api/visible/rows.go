@@ -72,7 +72,7 @@ var accessReason = regexp.MustCompile(`^(User|Token|JoinToken|Session|SshCertifi
 // aboutAccess reports whether an event is about a user or a credential.
 func aboutAccess(e *provisionrv1.Event) bool {
 	if e.GetReason() == "Deleted" {
-		// Stored events have the kind of the object only in their message.
+		// The event has a subject only once the upgrade from 0.5.0 is finished, but its message always begins with the object's kind.
 		kind, _, _ := strings.Cut(e.GetMessage(), " ")
 		return kind == "user" || kind == "token"
 	}

@@ -17,8 +17,8 @@ import (
 
 // applier applies one request from the Raft log to the state, within one transaction.
 //
-// Every server must reach the same state, also during a rolling upgrade. Handlers therefore enable new behaviour only once the
-// cluster's feature level, which all servers support, has reached the level that introduced it.
+// Every server must reach the same state, also during a rolling upgrade. Handlers therefore keep an old behaviour for as long as
+// [state.Snapshot.Replays] says so.
 type applier struct {
 	*state.Tx
 	request *raftlogv1.Request

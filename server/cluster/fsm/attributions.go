@@ -8,8 +8,8 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/lasting"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 const (
@@ -37,10 +37,9 @@ func (a *applier) attributeToCaller(row *raftlogv1.Attribution) {
 	}
 }
 
-// attributeTo stores an attribution for a user. It does nothing until all servers support attributions. Package lasting identifies the
-// attributed object, and decides whether it is still in force.
+// attributeTo stores an attribution for a user. Package lasting identifies the attributed object, and decides whether it is still in force.
 func (a *applier) attributeTo(user string, row *raftlogv1.Attribution) {
-	if a.FeatureLevel() < state.LevelLeaving {
+	if a.Replays(replay.AccessOutlivesUsers) {
 		return
 	}
 	if a.AttributionCount()%pruneAttributionsEvery == 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
@@ -27,7 +28,7 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 		return errs.New(errs.Invalid, "an authority is prepared, active or retired, not %q", clip(wanted.GetState(), maxName))
 	}
 	present := a.Authority(wanted.GetId())
-	if a.FeatureLevel() >= state.LevelAuthorities {
+	if !a.Replays(replay.AuthoritiesOverwritten) {
 		if present != nil {
 			wanted = a.mergeAuthority(present, wanted)
 		} else if err := a.admitAuthority(wanted); err != nil {
@@ -80,7 +81,7 @@ func (a *applier) admitAuthority(wanted *raftlogv1.Authority) *errs.Error {
 
 // undecryptableAuthority returns the first authority that the current data keys can decrypt and the given ones cannot, or "".
 func (a *applier) undecryptableAuthority(key *raftlogv1.SealedKey) string {
-	if a.FeatureLevel() < state.LevelAuthorities {
+	if a.Replays(replay.AuthoritiesOverwritten) {
 		return ""
 	}
 	for r := range a.Authorities() {
@@ -99,7 +100,7 @@ func (a *applier) checkPurpose(wanted *raftlogv1.Authority) *errs.Error {
 	if present := a.Authority(wanted.GetId()); present != nil && present.GetPurpose() != purpose {
 		return errs.New(errs.Conflict, "signing key %.16s has another purpose", wanted.GetId())
 	}
-	switch services := purpose == state.PurposeServices && a.FeatureLevel() >= state.LevelServices; {
+	switch services := purpose == state.PurposeServices; {
 	// Several TLS authorities may be active, and an existing authority for services may become active beside another.
 	case purpose == "", services && a.Authority(wanted.GetId()) != nil:
 		return nil

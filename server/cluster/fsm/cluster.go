@@ -136,11 +136,8 @@ func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 	if level == cluster.GetFeatureLevel() {
 		return nil
 	}
-	if cluster.GetFeatureLevel() < state.LevelMeanings && level >= state.LevelMeanings {
-		// Record the template semantics of existing workflows, so that they keep their behaviour at the new level.
-		a.runs().StoreMeanings()
-	}
-	cluster = proto.CloneOf(cluster)
+	a.migrateTo(level)
+	cluster = proto.CloneOf(a.Cluster())
 	cluster.FeatureLevel = level
 	a.PutCluster(cluster)
 	a.event("FeatureLevelRaised", fmt.Sprintf("the cluster is at feature level %d", level), false, "", nil)

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -8,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 const byPlan, byCommand = provisionrv1.Permission_PERMISSION_PLAN, provisionrv1.Permission_PERMISSION_COMMAND
@@ -19,7 +21,7 @@ const byPlan, byCommand = provisionrv1.Permission_PERMISSION_PLAN, provisionrv1.
 // If the user approved a plan, it listed all upcoming destructive steps, so its consents replace the earlier ones. Without a plan, the
 // earlier consents remain, and those that the command implies are added. Scaling from 3 to 2, for example, approves removing one slot.
 func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Consents {
-	if a.FeatureLevel() < state.LevelLosses {
+	if a.Replays(replay.DeletionsNeedNoPermission) {
 		return nil
 	}
 	command := a.request.GetCommand()
@@ -56,9 +58,9 @@ func (a *applier) consentsFor(present, pool *provisionrv1.Pool) *provisionrv1.Co
 // remainingConsents returns a copy of a pool's consents. It drops the consents to remove slots that are already gone or are wanted
 // again.
 func (a *applier) remainingConsents(pool *provisionrv1.Pool) *provisionrv1.Consents {
-	consents := proto.CloneOf(a.CurrentRevision(pool).GetConsents())
-	if consents == nil { // The generation predates consents, so everything is approved.
-		consents = &provisionrv1.Consents{}
+	stored := a.CurrentRevision(pool).GetConsents()
+	consents := cmp.Or(proto.CloneOf(stored), &provisionrv1.Consents{})
+	if stored == nil && a.Replays(replay.MissingConsentsPermitAll) {
 		a.allowInEverySlot(consents, byPlan, pool, loss.Remove, loss.Replace, loss.LeaveDisk)
 	}
 	consents.Given = slices.DeleteFunc(consents.Given, func(c *provisionrv1.Consent) bool {

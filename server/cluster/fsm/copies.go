@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // abortCopy cancels the copying of a machine's data during a move to another provider. It returns the machine to service and halts the
@@ -31,8 +32,7 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	s := m.Status
 	drains := a.Slot(m.GetSpec().GetSlot()).GetHolder() == c.GetId() && s.GetPhase() == provisionrv1.Phase_PHASE_DRAINING
 	hasStopped := s.GetStandby() != nil
-	// From LevelMounts on, a copy can also be cancelled while the holder drains, before it has stopped its services.
-	if !drains || (!hasStopped && a.FeatureLevel() < state.LevelMounts) {
+	if !drains || (!hasStopped && a.Replays(replay.CopiesAbortOnlyWhenStopped)) {
 		return errs.New(errs.Conflict, "machine %s has not stopped its services for a copy", c.GetId())
 	}
 	halted := fmt.Sprintf("%s stays at %s and starts its services again: %s", m.GetSpec().GetSlot(), state.PlaceOf(m), c.GetReason())
@@ -41,7 +41,7 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	if replacement := a.Machine(a.Slot(m.GetSpec().GetSlot()).GetHeir()); replacement != nil && !poolChanged {
 		poolChanged = replace.Of(&a.Snapshot, replacement, time.Time{}).Differs != "" // A wave may have delivered an older change.
 	}
-	if !poolChanged || a.FeatureLevel() < state.LevelMounts {
+	if !poolChanged || a.Replays(replay.CopiesAbortOnlyWhenStopped) {
 		if err := a.steerRollout(&raftlogv1.SteerRollout{Pool: m.GetSpec().GetPool(), Halted: &halted}); err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func (a *applier) claimDisks(m *provisionrv1.Machine, set uint32) *errs.Error {
 	case set != r.Set, r.Block.StopsLaunch():
 		return errs.New(errs.Conflict, "the disks of machine %s would not hold the data of %s", id, slot)
 	}
-	if home := replace.Data(&a.Snapshot, slot); home != nil && r.Begun != nil && a.FeatureLevel() >= state.LevelMounts {
+	if home := replace.Data(&a.Snapshot, slot); home != nil && r.Begun != nil && !a.Replays(replay.DiskContentsUnknown) {
 		home = state.ShallowCopy(home)
 		home.Begun = r.Begun
 		a.Put(home)
@@ -94,10 +94,10 @@ func (a *applier) claimDisks(m *provisionrv1.Machine, set uint32) *errs.Error {
 // recordDisks records that the kept disks of m contain its slot's current data. m may be nil.
 func (a *applier) recordDisks(m *provisionrv1.Machine) {
 	was, home := a.DiskHome(m.GetSpec().GetSlot()), replace.DataWith(&a.Snapshot, m)
-	if home == was || a.FeatureLevel() < state.LevelMoves {
+	if home == was || a.Replays(replay.PoolsCannotMove) {
 		return
 	}
-	if a.FeatureLevel() >= state.LevelLosses {
+	if !a.Replays(replay.DiskRecordsAreSparse) {
 		home.LastBackup = poolview.LastSafeBackup(&a.Snapshot, home.GetSlot())
 	}
 	// Released means that the data is given up, so that the slot may start empty at another provider.
@@ -112,7 +112,7 @@ func (a *applier) recordDisks(m *provisionrv1.Machine) {
 func (a *applier) releaseDisks(slot, provider string) {
 	switch home := a.DiskHome(slot); {
 	case home == nil, home.GetProvider() != provider:
-	case home.GetSet() == 0 && a.FeatureLevel() < state.LevelMounts, a.DiskHomesFull():
+	case home.GetSet() == 0 && a.Replays(replay.DiskContentsUnknown), a.DiskHomesFull():
 		a.Delete(home)
 	default:
 		home = state.ShallowCopy(home)

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replay"
 	"github.com/provisionr/provisionr/server/state/repository"
 )
 
@@ -112,7 +113,7 @@ func (a *applier) defaultRepository(pool *provisionrv1.Pool) *provisionrv1.Defau
 
 // rememberRepository keeps what is needed to find the snapshots of a pool that is about to be removed.
 func (a *applier) rememberRepository(p *provisionrv1.Pool) {
-	if a.FeatureLevel() < state.LevelDefaultRepository || !spec.BackedUp(p.Spec) {
+	if a.Replays(replay.RepositoriesForgotten) || !spec.BackedUp(p.Spec) {
 		return
 	}
 	if repository.Backups(&a.Snapshot, p).Repository == spec.LocalRepository && poolview.OnOwnDisk(&a.Snapshot, p) {

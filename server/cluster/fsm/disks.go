@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/keptdisk"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // maxCopiedDisks bounds a slot's record of verified copies. The oldest are forgotten, and count as not copied from then on.
@@ -38,7 +39,7 @@ func (a *applier) deleteDisk(c *raftlogv1.DeleteDisk) *errs.Error {
 
 // giveUpDisks lets a slot start without the data that it has at a provider, at a person's request.
 func (a *applier) giveUpDisks(c *raftlogv1.ReleaseDisks) *errs.Error {
-	if a.FeatureLevel() >= state.LevelLosses {
+	if !a.Replays(replay.DeletionsNeedNoPermission) {
 		pool, _ := state.SplitSlot(c.GetSlot())
 		name := c.GetProvider() + "/" + c.GetSlot()
 		if err := a.permit(loss.OfDisk(pool, c.GetSlot(), name), provisionrv1.Permission_PERMISSION_COMMAND); err != nil {
@@ -53,7 +54,7 @@ func (a *applier) giveUpDisks(c *raftlogv1.ReleaseDisks) *errs.Error {
 // are transitive: if an earlier move copied disk A onto B, and this move has copied B onto C, both A and B are returned as copied onto
 // C.
 func (a *applier) verifiedCopies(holder, replacement *provisionrv1.Machine) (all []*raftlogv1.CopiedDisk) {
-	if a.FeatureLevel() < state.LevelLosses || state.FinalPass(holder) == 0 || !state.CopyProgress(holder, replacement).GetDone() {
+	if a.Replays(replay.DiskRecordsAreSparse) || state.FinalPass(holder) == 0 || !state.CopyProgress(holder, replacement).GetDone() {
 		return nil
 	}
 	source, copied := replace.DataWith(&a.Snapshot, holder), replace.By(&a.Snapshot, replacement).With(replace.Copied)

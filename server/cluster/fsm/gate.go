@@ -9,6 +9,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // maxAutomaticDeletions limits Cluster.AutomaticDeletions, which has one entry for each pair of pool and permission.
@@ -33,8 +34,8 @@ func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.
 // permitLeaving checks that a machine may start draining or terminating, and records the permission in m, which the caller stores. The
 // later steps of its deletion need no further permission, because it is out of service by then.
 func (a *applier) permitLeaving(m *provisionrv1.Machine) *errs.Error {
-	// Leaves means that the machine is already being removed. Below LevelLosses, deletions need no permission.
-	if err := a.refuseIfHeld(m); err != nil || findings.Leaves(m) || a.FeatureLevel() < state.LevelLosses {
+	// Leaves means that the machine is already being removed.
+	if err := a.refuseIfHeld(m); err != nil || findings.Leaves(m) || a.Replays(replay.DeletionsNeedNoPermission) {
 		return err
 	}
 	a.resetLastBackup(m)

@@ -9,9 +9,9 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // withProvenMachine returns a cluster at a feature level, with the pool db and its one machine, m-1, which has been in service as db-1.
@@ -56,11 +56,11 @@ func TestDeletionNeedsAPermission(t *testing.T) {
 	}
 }
 
-// A shrink that was applied before deletions needed a permission continues after the upgrade, even across a later generation.
+// A shrink that was applied before deletions needed a permission continues in release 0.5.0, even across a later generation.
 func TestShrinkOfAnEarlierReleaseGoesOn(t *testing.T) {
-	w := withProvenMachine(t, state.LevelLosses-1)
+	w := withProvenMachine(t, uint32(replay.DeletionsNeedNoPermission)-1)
 	w.mustApply(put(pool("db", 0)))
-	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.mustApply(raiseTo(uint32(replay.DeletionsNeedNoPermission)))
 	w.mustApply(put(pool("db", 0, "alias")))
 	w.mustApply(toPhase("m-1", terminating, ready))
 }

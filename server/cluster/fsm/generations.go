@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // startRollout begins the delivery of a pool's new generation (a numbered version of its spec). It stores the generation as a Revision
@@ -23,7 +24,7 @@ import (
 func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) {
 	pool.Rollout = present.GetRollout()
 	name, generation := pool.GetMetadata().GetName(), pool.GetMetadata().GetGeneration()
-	if a.FeatureLevel() < state.LevelProven || present.GetMetadata().GetGeneration() == generation {
+	if a.Replays(replay.NoRevisions) || present.GetMetadata().GetGeneration() == generation {
 		return
 	}
 	next := &provisionrv1.Revision{
@@ -62,7 +63,7 @@ func (a *applier) startRollout(present, pool *provisionrv1.Pool, leaver uint32) 
 
 // moveIsComplete reports whether a pool's move to another provider or network is finished except for the deletion of the old machines.
 func (a *applier) moveIsComplete(pool *provisionrv1.Pool) bool {
-	if a.FeatureLevel() < state.LevelMounts || pool.GetRollout().GetHalted() != "" || poolview.Move(&a.Snapshot, pool) == "" {
+	if a.Replays(replay.MovesEndWithDeletion) || pool.GetRollout().GetHalted() != "" || poolview.Move(&a.Snapshot, pool) == "" {
 		return false
 	}
 	view, settled := a.view(pool), state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration()
@@ -94,7 +95,7 @@ func (a *applier) recordRevision(pool *provisionrv1.Pool) {
 func (a *applier) emptyPoolMustWait(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
 	// Paused is an operator's pause, while the spec's rollout.pause requires an approval after the first wave.
 	blocked := a.Paused(present) || present.GetRollout().GetHalted() != "" || next.GetSpec().GetRollout().GetPause()
-	return blocked && a.FeatureLevel() >= state.LevelBrakes && a.LastProven(next.GetPool(), 0) != nil
+	return blocked && !a.Replays(replay.ResizesBypassBrakes) && a.LastProven(next.GetPool(), 0) != nil
 }
 
 // needsWaves reports whether a new generation must be rolled out in waves. It need not be if its machine configuration equals that of
@@ -114,7 +115,7 @@ func (a *applier) needsWaves(present *provisionrv1.Pool, next *provisionrv1.Revi
 		case state.SameOnMachines(next, r):
 			return false
 		// The last proven generation differs from next, and a blocked pool may not match older ones.
-		case blocked && a.FeatureLevel() >= state.LevelBrakes:
+		case blocked && !a.Replays(replay.ResizesBypassBrakes):
 			return true
 		}
 	}
@@ -129,7 +130,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 	// Failed names the slot whose failure halted the rollout. A halt without one is treated as an operator's abort.
 	aborted := before.GetHalted() != "" && before.GetFailed() == ""
 	inWaves := r.GetSettled() != next.GetGeneration()
-	if before == nil || (!inWaves && a.FeatureLevel() < state.LevelBrakes) {
+	if before == nil || (!inWaves && a.Replays(replay.ResizesBypassBrakes)) {
 		return
 	}
 	if !state.SameOnMachines(current, next) {
@@ -146,7 +147,7 @@ func (a *applier) continueRollout(present, pool *provisionrv1.Pool, next *provis
 	if before.GetApproved() == current.GetGeneration() {
 		r.Approved = next.GetGeneration()
 	}
-	if a.FeatureLevel() >= state.LevelBrakes {
+	if !a.Replays(replay.ResizesBypassBrakes) {
 		a.keepFirstWaves(present, pool)
 	}
 }

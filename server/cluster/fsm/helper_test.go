@@ -14,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // fixture is an FSM and the log that it has applied.
@@ -212,9 +213,21 @@ func (w *fixture) addReadyMachine(id, pool string, index uint32) {
 
 // terminate takes a machine from the given phase to gone. For a ready machine, it first records the permission to delete it.
 func (w *fixture) terminate(id string, from provisionrv1.Phase) {
-	if s := w.store.Read(); from == ready && s.FeatureLevel() >= state.LevelLosses && s.Machine(id).GetMetadata().GetDeleted() == nil {
+	if s := w.store.Read(); from == ready && !s.Replays(replay.DeletionsNeedNoPermission) && s.Machine(id).GetMetadata().GetDeleted() == nil {
 		w.mustApply(losstest.Replace(id))
 	}
 	w.mustApply(toPhase(id, terminating, from))
 	w.mustApply(toPhase(id, gone, terminating))
+}
+
+// clusterUnder returns a new cluster at the last feature level at which a rule was in force.
+func clusterUnder(t interface{ Fatalf(string, ...any) }, rule replay.Rule) *fixture {
+	w, first := newFixture(t), initCommand()
+	first.GetInitCluster().Cluster.FeatureLevel = uint32(rule) - 1
+	w.mustApply(first)
+	return w
+}
+
+func raiseTo(level uint32) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}}
 }

@@ -5,6 +5,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/lasting"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // userChanged is called after a user was created (before is nil), changed, or deleted (after is nil). It revokes the SSH certificates
@@ -14,7 +15,7 @@ import (
 // API tokens, client certificates, runs and approvals need no action here, because they are checked against the user whenever they are
 // used. Package lasting has the whole list.
 func (a *applier) userChanged(before, after *provisionrv1.User) {
-	if a.FeatureLevel() < state.LevelLeaving {
+	if a.Replays(replay.AccessOutlivesUsers) {
 		return
 	}
 	if after != nil {

@@ -8,18 +8,16 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/lasting"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // withAttributedUser returns a cluster in which "tester" created the user "old" before, and the user "new" after, the upgrade to the
 // feature level that records attributions (who created what).
 func withAttributedUser(t *testing.T) *fixture {
-	w, first := newFixture(t), initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLeaving - 1
-	w.mustApply(first)
+	w := clusterUnder(t, replay.AccessOutlivesUsers)
 	w.mustApply(put(user("old", provisionrv1.Role_ROLE_VIEWER)))
-	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLeaving}}})
+	w.mustApply(raiseTo(uint32(replay.AccessOutlivesUsers)))
 	w.mustApply(put(user("new", provisionrv1.Role_ROLE_VIEWER)))
 	return w
 }

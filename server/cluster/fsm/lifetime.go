@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // restoredLifetime is the minimum time that a pool has left after a restore: its ttl may have been extended after the snapshot.
@@ -72,7 +73,7 @@ func (a *applier) extendRestoredPools() {
 // ends, so that the pool is never deleted immediately as a result.
 func (a *applier) postponeExpiry(name string) {
 	pool := a.Pool(name)
-	if a.FeatureLevel() < state.LevelLosses || !findings.Expiring(pool) || a.Paused(pool) {
+	if a.Replays(replay.PoolsExpireAtOnce) || !findings.Expiring(pool) || a.Paused(pool) {
 		return
 	}
 	if earliest := a.now.AsTime().Add(findings.ExpiryWarning(pool)); pool.GetFleet().GetExpires().AsTime().Before(earliest) {

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // createMachine records a new machine, assigns it to its slot (a stable identity in the pool, such as web-1), and allocates its
@@ -87,7 +88,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	if c.GetHeir() {
 		both := replace.Slot{Pool: pool, Index: c.GetIndex(), Old: a.Machine(slot.GetHolder()), New: m}
 		// With StopThenRename, the replacement keeps its services stopped (Standby) until the old machine has stopped its own.
-		if a.FeatureLevel() >= state.LevelMoves && replace.Decide(&a.Snapshot, both).Order == replace.StopThenRename {
+		if !a.Replays(replay.PoolsCannotMove) && replace.Decide(&a.Snapshot, both).Order == replace.StopThenRename {
 			m.Status.Standby = a.now
 		}
 		a.assignSlot(slot, slot.GetHolder(), c.GetId())
@@ -111,7 +112,7 @@ func (a *applier) mayCreateAtGeneration(pool *provisionrv1.Pool, c *raftlogv1.Cr
 	}
 	holder := a.Machine(a.Slot(state.SlotNamed(c.GetPool(), c.GetIndex())).GetHolder())
 	cannotWait := c.GetHeir() && provider.TakesAway(holder.GetStatus().GetNotice())
-	return cannotWait && planned == state.Wanted(pool, holder) && a.FeatureLevel() >= state.LevelLosses
+	return cannotWait && planned == state.Wanted(pool, holder) && !a.Replays(replay.NoticesWaitForRollouts)
 }
 
 func (a *applier) assignSlot(slot *provisionrv1.Slot, holder, replacement string) {

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // announceMove records an event if a pool's new spec moves its machines to another provider or network.
@@ -33,7 +34,7 @@ func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTur
 		return errs.New(errs.Conflict, "machine %s cannot take over %s: it has no verified copy of its data", replacement.GetMetadata().GetName(), slot)
 	}
 	// Ambiguous means that the pool's spec does not say where the data should go.
-	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && a.FeatureLevel() >= state.LevelMounts {
+	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && !a.Replays(replay.DiskContentsUnknown) {
 		return errs.New(errs.Conflict, "machine %s cannot take over: %s", replacement.GetMetadata().GetName(), block.Why)
 	}
 	// Replacing a machine that does not work interrupts nothing. BudgetSurelyAllows is a fast path for the check below.
@@ -51,7 +52,7 @@ func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTur
 // (the disks that outlive a machine) are, so that the next machine can attach them. If the slot's heir (its pending replacement) was to
 // receive a copy of the disks, the heir is deleted, because its copy is incomplete.
 func (a *applier) rememberDataLocation(slot *provisionrv1.Slot, holder *provisionrv1.Machine) *provisionrv1.Slot {
-	if a.FeatureLevel() < state.LevelMoves || len(state.KeptDisks(holder.GetSpec().GetHardware())) == 0 {
+	if a.Replays(replay.PoolsCannotMove) || len(state.KeptDisks(holder.GetSpec().GetHardware())) == 0 {
 		return slot
 	}
 	slot = proto.CloneOf(slot)
@@ -86,7 +87,7 @@ func (a *applier) forgetDataLocation(m *provisionrv1.Machine) {
 // because the generation may fix a problem of that replacement.
 func (a *applier) releaseToReplacement(holder *provisionrv1.Machine) {
 	replacement, err := a.editMachine(a.Slot(holder.GetSpec().GetSlot()).GetHeir())
-	if err == nil && a.FeatureLevel() >= state.LevelMoves && state.PlaceOf(replacement) != state.PlaceOf(holder) {
+	if err == nil && !a.Replays(replay.PoolsCannotMove) && state.PlaceOf(replacement) != state.PlaceOf(holder) {
 		replacement.Status.Release = holder.GetStatus().GetRelease()
 		a.Put(replacement)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // pinSettings is called before a network's settings (time sources, proxy and mirrors) change from present to next. It ensures that
@@ -20,7 +21,7 @@ import (
 // without the copy.
 func (a *applier) pinSettings(present, next *provisionrv1.Network) {
 	newSettings := state.Settings(nil, next)
-	if a.FeatureLevel() < state.LevelBrakes || proto.Equal(state.Settings(nil, present), newSettings) {
+	if a.Replays(replay.ChangesBypassRollouts) || proto.Equal(state.Settings(nil, present), newSettings) {
 		return
 	}
 	for pool := range a.Pools() {

@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // applyNetwork creates or updates a network. Updates come from users, and from providers that fill in values that the user omitted.
@@ -105,10 +106,9 @@ func (a *applier) networkName(p *provisionrv1.Pool) string {
 	return a.NetworkOf(p).GetMetadata().GetName()
 }
 
-// nameInErrors returns the name of a machine for an error message. Errors are part of the replicated state, so below
-// [state.LevelFailures] it must return the ID, as older servers do.
+// nameInErrors returns the name of a machine for an error message.
 func (a *applier) nameInErrors(id string) string {
-	if a.FeatureLevel() < state.LevelFailures {
+	if a.Replays(replay.ErrorsNameMachineIDs) {
 		return id
 	}
 	return a.NameOf(id)

@@ -3,6 +3,7 @@ package fsm
 import (
 	"fmt"
 	"iter"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -10,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Bounds of tables that users fill.
@@ -24,7 +26,7 @@ func (a *applier) applyObjects(objects []*provisionrv1.Object, uids []string) *e
 	if len(objects) > maxApply {
 		return errs.New(errs.Exhausted, "%d objects in one request: the limit is %d", len(objects), maxApply)
 	}
-	if a.FeatureLevel() >= state.LevelWholeRequest {
+	if !a.Replays(replay.ObjectsCheckedOneByOne) {
 		objects = a.WithSizes(objects) // Concurrent scaling is ordered before or after this request, and is never lost.
 		a.releaseDroppedNames(objects)
 	}
@@ -112,8 +114,8 @@ func (a *applier) mergeMetadata(kind string, wanted, present *provisionrv1.Metad
 	if err := rules.Name(kind, name); err != nil {
 		return 0, nil, err
 	}
-	// From LevelOrigins on, an empty version means that the caller expects the object not to exist.
-	absent := present == nil && proto.Size(wanted.GetVersion()) == 0 && a.FeatureLevel() >= state.LevelOrigins
+	// An empty version means that the caller expects the object not to exist.
+	absent := present == nil && proto.Size(wanted.GetVersion()) == 0 && !a.Replays(replay.EmptyVersionsConflict)
 	if v := wanted.GetVersion(); v != nil && !absent && !proto.Equal(v, present.GetVersion()) {
 		return 0, nil, errs.New(errs.Conflict, "%s %s has changed since it was read", kind, name).WithHint("read it again and repeat the change")
 	}
@@ -185,9 +187,17 @@ func (a *applier) deleteObject(kind, name string) *errs.Error {
 			WithHint("kinds are pools, machines, zones, networks, providers, users, tokens, vpns, vpn-peers, secrets and workflows")
 	}
 	if err == nil {
-		a.event("Deleted", fmt.Sprintf("%s %s was deleted", kind[:len(kind)-1], name), false, "", nil)
+		a.deletionEvent(strings.TrimSuffix(kind, "s"), name)
 	}
 	return err
+}
+
+func (a *applier) deletionEvent(kind, name string) {
+	e := newEvent("Deleted", fmt.Sprintf("%s %s was deleted", kind, name), false, "", nil)
+	if !a.Replays(replay.DeletionsHaveNoSubject) {
+		e.Subject = kind + "/" + name
+	}
+	a.addEvent(e)
 }
 
 func inUse(kind, name, by string) *errs.Error {
@@ -208,9 +218,9 @@ func errTableFull(kind string, limit int) *errs.Error {
 	return errs.New(errs.Exhausted, "there are %d %s, which is the limit", limit, kind)
 }
 
-// checkLast runs a check that compares objects. From [state.LevelWholeRequest] on, it is deferred until the whole request is written.
+// checkLast runs a check that compares objects. It is deferred until the whole request is written.
 func (a *applier) checkLast(check func() *errs.Error) *errs.Error {
-	if a.FeatureLevel() < state.LevelWholeRequest {
+	if a.Replays(replay.ObjectsCheckedOneByOne) {
 		return check()
 	}
 	a.deferredChecks = append(a.deferredChecks, check)

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // frozenVpnSpec returns the spec that machines must keep using after a VPN is changed, or nil if the change takes effect immediately.
@@ -20,7 +21,7 @@ import (
 func (a *applier) frozenVpnSpec(present, wanted *provisionrv1.Vpn) *provisionrv1.VpnSpec {
 	inForce := cmp.Or(present.GetHeld(), present.GetSpec())
 	same := proto.Equal(inForce, wanted.GetSpec())
-	if same || a.FeatureLevel() < state.LevelPauses || a.PausedIn(wanted.GetMetadata().GetName()) == nil {
+	if same || a.Replays(replay.PausesIgnoreNetworks) || a.PausedIn(wanted.GetMetadata().GetName()) == nil {
 		return nil
 	}
 	return inForce
@@ -29,7 +30,7 @@ func (a *applier) frozenVpnSpec(present, wanted *provisionrv1.Vpn) *provisionrv1
 // deferDomain adds the domain of a DNS zone that is about to be stored to Rollout.HeldDomains of each paused pool. Their machines then
 // do not resolve the domain through the cluster yet, because the zone may shadow external names that they use.
 func (a *applier) deferDomain(domain string) {
-	if a.FeatureLevel() < state.LevelPauses {
+	if a.Replays(replay.PausesIgnoreNetworks) {
 		return
 	}
 	var enclosing []string

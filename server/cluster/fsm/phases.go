@@ -14,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // maxConsole limits the console output that is stored as evidence of a failed boot, in bytes. The end of the output is kept.
@@ -139,7 +140,7 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 	if slot.GetHolder() != m.GetMetadata().GetName() {
 		return
 	}
-	if a.DiskHome(m.GetSpec().GetSlot()) != nil && a.FeatureLevel() >= state.LevelMounts {
+	if a.DiskHome(m.GetSpec().GetSlot()) != nil && !a.Replays(replay.DiskContentsUnknown) {
 		a.recordDisks(m)
 	}
 	// DisksWith says which machine last had the slot's persistent disks. It is needed only until the next machine is ready.

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // MaxPoolSize bounds the machines of one pool.
@@ -86,7 +87,7 @@ func (a *applier) replacePool(present, pool *provisionrv1.Pool, leaver uint32) *
 	pool.Initializations = present.GetInitializations()
 	pool.Images = present.GetImages()
 	pool.Origin = present.GetOrigin()
-	pool.StartsByDefault = a.startsByDefault(present, pool)
+	pool.StartsByDefault = !a.Replays(replay.OldPoolsReplaceStopped) || a.hasChosenToStart(present, pool)
 	pool.DefaultRepository = a.defaultRepository(pool)
 	a.startRollout(present, pool, leaver)
 	a.Put(pool)

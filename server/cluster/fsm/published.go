@@ -6,6 +6,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // recordEndpoints decides which problems with a pool's endpoints (its published ports) will count as failures of next, the revision
@@ -19,7 +20,7 @@ import (
 // A revision that follows an unfinished rollout inherits that rollout's lists, because its first machines may already be broken.
 // present is the stored pool, or nil for a new pool.
 func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1.Revision) {
-	if a.FeatureLevel() < state.LevelPublished {
+	if a.Replays(replay.EndpointsUnproven) {
 		return
 	}
 	current := a.CurrentRevision(present)

@@ -8,6 +8,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // beginReboot records a reboot request. The boot id keeps a delayed request from causing a second reboot.
@@ -56,7 +57,7 @@ func (a *applier) endReboot(m *provisionrv1.Machine) {
 	overdue := !a.now.AsTime().Before(r.GetDeadline().AsTime())
 	// Until the agent has checked the machine once, the stored proofs are from the previous boot, and services may still be starting.
 	noProofsYet := agent != nil && agent.ProvenHash != nil && agent.GetProvenHash() == ""
-	proving := a.FeatureLevel() >= state.LevelAgents && noProofsYet && !agent.GetFailed()
+	proving := !a.Replays(replay.RebootsEndBeforeProofs) && noProofsYet && !agent.GetFailed()
 	switch {
 	case booted && (!proving || overdue):
 		m.Status.Reboot, m.Status.LastReboot = nil, r

@@ -4,6 +4,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // recallDraining returns the draining machines of a changed pool to service if the reason for their deletion is gone, as when an
@@ -12,7 +13,7 @@ import (
 func (a *applier) recallDraining(present, pool *provisionrv1.Pool) {
 	name := pool.GetMetadata().GetName()
 	hasHooks := hasDrainHooks(present) || hasDrainHooks(pool) || len(a.BeforeLeaving(name)) > 0
-	if hasHooks || a.FeatureLevel() < state.LevelLosses {
+	if hasHooks || a.Replays(replay.DrainsAreFinal) {
 		return
 	}
 	// InDoubt is a cheap upper bound on the slots that are out of service.

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // handOver completes the replacement of a machine. It atomically moves a slot (a stable identity such as db-1), with its DNS name and
@@ -59,7 +60,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 		holder.Status.Standby = a.now
 		a.Put(proto.CloneOf(holder))
 	}
-	if len(state.KeptDisks(replacement.GetSpec().GetHardware())) == 0 && a.FeatureLevel() >= state.LevelLosses {
+	if len(state.KeptDisks(replacement.GetSpec().GetHardware())) == 0 && !a.Replays(replay.DiskRecordsAreSparse) {
 		slot = a.rememberDataLocation(slot, holder) // The old disks stay current if the replacement is lost before it is ready.
 	}
 	a.promoteReplacement(slot, replacement, clip(c.GetReason(), maxMessage))
@@ -77,14 +78,14 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 // promoteReplacement makes replacement the slot's current machine, and records which kept (persistent) disks have the slot's data.
 func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), replacement.GetMetadata().GetName()
-	copied := a.FeatureLevel() >= state.LevelMoves && replace.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), replacement.GetSpec())
-	hasKeptDisks := a.FeatureLevel() >= state.LevelMounts && state.DisksOf(replacement) != nil && !state.SkipsCopy(a.Pool(slot.GetPool()))
+	copied := !a.Replays(replay.PoolsCannotMove) && replace.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), replacement.GetSpec())
+	hasKeptDisks := !a.Replays(replay.DiskContentsUnknown) && state.DisksOf(replacement) != nil && !state.SkipsCopy(a.Pool(slot.GetPool()))
 	if copied || hasKeptDisks {
 		// The replacement's disks have the slot's data from here on, even if the pool changes again before the replacement is ready.
 		slot = proto.CloneOf(slot)
 		slot.DisksWith = replacement.GetSpec()
 	}
-	if holder := a.Machine(slot.GetHolder()); state.Served(holder) && a.FeatureLevel() >= state.LevelMounts {
+	if holder := a.Machine(slot.GetHolder()); state.Served(holder) && !a.Replays(replay.DiskContentsUnknown) {
 		a.recordDisks(holder) // The replacement may have no kept disks.
 	}
 	copies := a.verifiedCopies(a.Machine(slot.GetHolder()), replacement)

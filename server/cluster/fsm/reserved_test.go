@@ -5,8 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 func poolWithReservedAddress(name string, size uint32) *provisionrv1.Object {
@@ -24,12 +23,10 @@ func TestOnlyOnePoolReservesAnAddress(t *testing.T) {
 	w.mustApply(put(poolWithReservedAddress("web", 1), pool("db", 1)))
 }
 
-// Before the feature level LevelLosses, two pools could reserve the same address. They must remain editable after the upgrade.
+// Earlier releases let two pools reserve the same address. The state machine still changes such pools, as when they scale automatically.
 func TestPoolsThatAlreadyShareAnAddressCanChange(t *testing.T) {
-	w, first := newFixture(t), initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLosses - 1
-	w.mustApply(first)
+	w := clusterUnder(t, replay.AddressesMayBeShared)
 	w.mustApply(put(poolWithReservedAddress("db", 1), poolWithReservedAddress("web", 1)))
-	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: state.LevelLosses}}})
+	w.mustApply(raiseTo(uint32(replay.AddressesMayBeShared)))
 	w.mustApply(put(poolWithReservedAddress("web", 2)))
 }

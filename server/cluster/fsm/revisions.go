@@ -6,6 +6,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // maxRevisions is how many of a pool's latest changes are retained, in addition to the revisions in use. Resizes do not count as
@@ -24,12 +25,12 @@ func (a *applier) pruneRevisions(pool *provisionrv1.Pool) {
 	retain := map[uint64]bool{1: true, state.Wanted(pool, nil): true, a.LastProven(name, 0).GetGeneration(): true}
 	for m := range a.MachinesOf(name) {
 		retain[state.Wanted(pool, m)] = true
-		if state.Living(m) && a.FeatureLevel() >= state.LevelMounts {
+		if state.Living(m) && !a.Replays(replay.DiskContentsUnknown) {
 			retain[m.GetStatus().GetProvenGeneration()] = true // That revision says which file systems are on the machine's disks.
 		}
 	}
 	oldest := len(all) - maxRevisions
-	if a.FeatureLevel() >= state.LevelBrakes {
+	if !a.Replays(replay.ResizesFillHistory) {
 		a.pruneResizes(pool, maxRevisions)
 		retain[a.KeptForUndo(pool).GetGeneration()] = true
 		all = slices.Collect(a.Revisions(name))
@@ -41,7 +42,7 @@ func (a *applier) pruneRevisions(pool *provisionrv1.Pool) {
 	var notUndone uint64
 	for _, r := range all[:oldest] {
 		switch {
-		case r.GetUndo() != nil && r.GetUndo().GetTo() < notUndone && a.FeatureLevel() >= state.LevelUndone:
+		case r.GetUndo() != nil && r.GetUndo().GetTo() < notUndone && !a.Replays(replay.HistoryForgetsUndos):
 			notUndone = r.GetUndo().GetTo()
 		case !retain[r.GetGeneration()]:
 			a.deleteRevision(r)
@@ -80,7 +81,7 @@ func (a *applier) pruneResizes(pool *provisionrv1.Pool, keepLatest int) {
 		}
 		a.deleteRevision(r)
 		// Resizes counts only an unbroken sequence of generations directly after lastRetained.
-		if a.FeatureLevel() >= state.LevelBrakes && lastRetained.GetGeneration()+lastRetained.GetResizes()+1 == r.GetGeneration() {
+		if !a.Replays(replay.ResizesFillHistory) && lastRetained.GetGeneration()+lastRetained.GetResizes()+1 == r.GetGeneration() {
 			lastRetained = state.ShallowCopy(lastRetained)
 			lastRetained.Resizes += r.GetResizes() + 1
 			a.Put(lastRetained)

@@ -12,13 +12,14 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // revoke revokes a certificate or a key. It is idempotent.
 func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	id := wanted.GetId()
 	kind, _, cut := strings.Cut(id, "/")
-	if kind == "ssh" && a.FeatureLevel() >= state.LevelSSHRevocations && len(id) <= 256 && state.SafeKey(id) == id {
+	if kind == "ssh" && len(id) <= 256 && state.SafeKey(id) == id {
 		a.revokeSSH(wanted)
 		return nil
 	}
@@ -63,7 +64,7 @@ func (a *applier) pruneRevocations(kind string) (left int) {
 // revokeServer revokes a removed server's key and deletes the join token that it used. This does not lock out a malicious server, which
 // knows the certificate authority's key and can issue itself new certificates until the authority is rotated.
 func (a *applier) revokeServer(m *provisionrv1.Member) *errs.Error {
-	if a.FeatureLevel() < state.LevelRevocations {
+	if a.Replays(replay.RemovedServersKeepKeys) {
 		return nil
 	}
 	for t := range a.JoinTokens() {

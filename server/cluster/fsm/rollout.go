@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // editRollout returns a copy of a pool whose metadata and rollout may be modified; the spec is shared with the stored pool. Unless
@@ -128,22 +129,11 @@ func (a *applier) checkBudget(m *provisionrv1.Machine) *errs.Error {
 	return a.view(pool).RefuseInterruption(m)
 }
 
-// view returns the computed state of a pool. Below [state.LevelFailures] it counts the budget as older servers do, because all servers
-// must reach the same state: a slot that has never served is not out of service, and the turn of a leaving machine counts as a repair.
+// view returns the computed state of a pool.
 func (a *applier) view(pool *provisionrv1.Pool) *poolview.Pool {
 	view := poolview.Of(&a.Snapshot, pool)
-	if a.FeatureLevel() >= state.LevelFailures {
-		return view
-	}
-	for slot := range view.Slots() {
-		slot.Needed = slot.Served
-		view.Set(slot)
-	}
-	view.Budget.Repairing = 0
-	for m := range a.MachinesOf(pool.GetMetadata().GetName()) {
-		if s := m.GetStatus(); s.GetTurn() != nil && s.GetPhase() != provisionrv1.Phase_PHASE_READY {
-			view.Budget.Repairing++
-		}
+	if a.Replays(replay.BudgetIgnoresNewSlots) {
+		a.recountWithoutNewSlots(pool, view)
 	}
 	return view
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // recordJobs stores which machines are running jobs.
@@ -71,7 +71,7 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	// which machines have the change.
 	resized, r := proto.CloneOf(a.Pool(name)), pool.GetRollout()
 	resized.Rollout.Halted, resized.Rollout.Failed, resized.Rollout.Since = r.GetHalted(), r.GetFailed(), r.GetSince()
-	if a.FeatureLevel() >= state.LevelHaltFailures {
+	if !a.Replays(replay.AutoscalingDropsFailure) {
 		resized.Rollout.Failure = r.GetFailure()
 	}
 	a.Put(resized)

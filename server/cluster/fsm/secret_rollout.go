@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // maxEarlierValues limits the stored earlier values of one secret. At the limit, the oldest value that neither machines nor an undo
@@ -22,7 +23,7 @@ const maxEarlierValues = 20
 // without an entry has its current value. For example, before the secret db goes from version 3 to 4, each Revision that uses db
 // without a pin gets Secrets["db"] = 3. rollOutSecret then starts a generation without that pin.
 func (a *applier) pinSecret(secret *provisionrv1.Secret) (pinned bool) {
-	if secret == nil || a.FeatureLevel() < state.LevelBrakes {
+	if secret == nil || a.Replays(replay.ChangesBypassRollouts) {
 		return false
 	}
 	name := secret.GetMetadata().GetName()

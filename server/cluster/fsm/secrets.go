@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/lasting"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 const maxSecrets = 1000
@@ -60,7 +61,7 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 		Metadata: m, Revision: wanted.GetRevision(), Ciphertext: wanted.GetCiphertext(), KeyVersion: wanted.GetKeyVersion(), Earlier: earlier,
 		Restore: a.RestoreID(),
 	}
-	if a.FeatureLevel() >= state.LevelSecretTimes {
+	if !a.Replays(replay.SecretsHaveNoTime) {
 		secret.Changed = a.now
 	}
 	a.Put(secret)

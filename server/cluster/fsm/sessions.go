@@ -8,7 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 const (
@@ -47,7 +47,7 @@ func (a *applier) admitSession(wanted *provisionrv1.Token) *errs.Error {
 			return cmp.Or(x.GetExpires().AsTime().Compare(y.GetExpires().AsTime()), cmp.Compare(y.GetParent(), x.GetParent()))
 		}))
 	case others+len(own) >= maxSessions:
-		if a.FeatureLevel() < state.LevelSessionLimit {
+		if a.Replays(replay.SessionErrorNamesTokenLimit) {
 			return errTableFull("sessions", maxObjects)
 		}
 		return errTableFull("sessions", maxSessions)

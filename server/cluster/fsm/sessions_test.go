@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 func TestRefusedSignInNamesTheSessionLimit(t *testing.T) {
-	for level, want := range map[uint32]string{state.LevelSessionLimit - 1: "10000 sessions", state.LevelSessionLimit: "5000 sessions"} {
+	for level, want := range map[uint32]string{uint32(replay.SessionErrorNamesTokenLimit) - 1: "10000 sessions", uint32(replay.SessionErrorNamesTokenLimit): "5000 sessions"} {
 		w, command := newFixture(t), initCommand()
 		command.GetInitCluster().Cluster.FeatureLevel = level
 		w.mustApply(command)

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // maxNamed bounds the machines that an event names.
@@ -66,8 +67,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	text := fmt.Sprintf("pool %s was scaled from %d to %d", name, present.GetSpec().GetSize(), size)
 	var leaving []string
 	for number := range state.FinalNumbers(present) {
-		// Below LevelProven, omit the names, because older servers write the event without them.
-		if a.FeatureLevel() >= state.LevelProven && !state.Stays(a.Pool(name), number) {
+		if !a.Replays(replay.ScalingNamesNoMachines) && !state.Stays(a.Pool(name), number) {
 			leaving = append(leaving, state.SlotNamed(name, number))
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // slotProviders returns Pool.slot_providers for a pool that is spread over several providers: for each slot (numbered machine), the
@@ -16,7 +17,7 @@ import (
 // The table exists so that a change of the list moves as few machines as possible. For example, six machines on the providers a and b
 // are at a b a b a b. If c is added, round-robin would move four of them. The table a b c b a c moves only two.
 func (a *applier) slotProviders(present, pool *provisionrv1.Pool) []uint32 {
-	if present == nil || !state.SpreadsOverProviders(pool) || a.FeatureLevel() < state.LevelLosses {
+	if present == nil || !state.SpreadsOverProviders(pool) || a.Replays(replay.SlotsGoRoundRobin) {
 		return nil
 	}
 	if present.GetMetadata().GetGeneration() == pool.GetMetadata().GetGeneration() {

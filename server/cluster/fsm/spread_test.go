@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // withProviders returns a cluster at the given feature level with the providers a, b, c and d.
@@ -81,11 +81,11 @@ func TestWithdrawnProviderChangeRestoresTheSlots(t *testing.T) {
 
 // Safeguard: An upgrade moves no slot of a pool that an earlier release has spread.
 func TestUpgradeKeepsTheSpread(t *testing.T) {
-	// Below LevelLosses, slots are always assigned round-robin.
-	w := withProviders(t, state.LevelLosses-1)
+	// Earlier releases always assigned slots round-robin.
+	w := withProviders(t, uint32(replay.SlotsGoRoundRobin)-1)
 	w.spreadOver("ab", 6)
 	before := w.spreadOver("abc", 6)
-	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.mustApply(raiseTo(Level))
 	if after := w.spreadOver("abc", 7); before != "abcabc" || after != "abcabca" {
 		t.Errorf("%s became %s, want abcabc and abcabca", before, after)
 	}

@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // maxSSHRevocationsPerUser limits how many entries a user can add to every machine's SSH revocation list by signing in and out. At the
@@ -32,7 +33,7 @@ func (a *applier) revokeSSHOfToken(token *provisionrv1.Token) {
 // revokeSSH stores a revocation, and deletes the revocations that machines no longer need. Each user's latest revocation stays, because
 // the next one's number is derived from it.
 func (a *applier) revokeSSH(wanted *raftlogv1.Revocation) {
-	if a.FeatureLevel() < state.LevelSSHRevocations || a.Revocation(wanted.GetId()) != nil {
+	if a.Replays(replay.AccessOutlivesUsers) || a.Revocation(wanted.GetId()) != nil {
 		return
 	}
 	a.Put(&raftlogv1.Revocation{Id: wanted.GetId(), Subject: clip(wanted.GetSubject(), 2*maxName), Time: cmp.Or(wanted.GetTime(), a.now)})

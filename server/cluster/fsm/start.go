@@ -14,16 +14,6 @@ import (
 // forgetStartsAfter is the time without an attempt to start a machine after which the attempts are counted from 1 again.
 const forgetStartsAfter = 24 * time.Hour
 
-// startsByDefault reports whether safety.whenStopped defaults to "start", instead of replacing a stopped machine, in a pool that is
-// being stored. present is nil for a new pool. A pool from an earlier release keeps the old default until the setting is first used.
-// From then on the default is "start", so that removing the setting never causes a machine to be replaced.
-func (a *applier) startsByDefault(present, pool *provisionrv1.Pool) bool {
-	if a.FeatureLevel() < state.LevelLosses {
-		return false
-	}
-	return present == nil || present.GetStartsByDefault() || pool.GetSpec().GetSafety().GetWhenStopped() != ""
-}
-
 // recordStart records an attempt to start a stopped machine, or the provider's answer to it.
 func (a *applier) recordStart(c *raftlogv1.RecordStart) *errs.Error {
 	m, err := a.editMachine(c.GetId())

@@ -4,18 +4,16 @@ import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
-// A stopped machine is either started again or replaced, according to safety.whenStopped. New pools default to starting it. A pool that
-// was created before the feature level LevelLosses keeps the old default, replacing, until its manifest first uses the setting.
+// A stopped machine is either started again or replaced, according to safety.whenStopped. New pools default to starting it. Until the
+// upgrade from 0.5.0 is finished, an older pool keeps the old default, replacing, unless its manifest has used the setting.
 func TestPoolOfAnEarlierReleaseReplacesStoppedMachinesUntilSomebodyChooses(t *testing.T) {
-	w, first := newFixture(t), initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = state.LevelLosses - 1
-	w.mustApply(first)
+	w := clusterUnder(t, replay.NewPoolsReplaceStopped)
 	w.mustApply(put(pool("old", 1)))
-	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: Level}}})
+	w.mustApply(raiseTo(uint32(replay.NewPoolsReplaceStopped)))
 	chosen := pool("old", 2)
 	chosen.GetPool().Spec.Safety = &provisionrv1.Safety{WhenStopped: "start"}
 	for _, step := range []struct {

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/lasting"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
@@ -176,16 +177,14 @@ func (a *applier) admitWaiting(vpn string) {
 
 // syncVpn moves the machines of a pool to the VPN of their target generation. present is the pool before a change of its spec, or nil.
 func (a *applier) syncVpn(present, pool *provisionrv1.Pool) {
-	switch {
-	case a.FeatureLevel() >= state.LevelBrakes:
-		a.assignVpnAddresses(pool, func(m *provisionrv1.Machine) bool {
-			currentVpn := m.GetStatus().GetVpn()
-			return (currentVpn != "" || waitsForVpn(m)) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && currentVpn != a.VpnOf(pool, m)
-		})
-	// At older feature levels, all machines switch as soon as the spec names another VPN.
-	case present != nil && present.GetSpec().GetVpn().GetName() != pool.GetSpec().GetVpn().GetName():
-		a.assignVpnAddresses(pool, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE })
+	if a.Replays(replay.ChangesBypassRollouts) {
+		a.switchVpnAtOnce(present, pool)
+		return
 	}
+	a.assignVpnAddresses(pool, func(m *provisionrv1.Machine) bool {
+		currentVpn := m.GetStatus().GetVpn()
+		return (currentVpn != "" || waitsForVpn(m)) && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE && currentVpn != a.VpnOf(pool, m)
+	})
 }
 
 // assignVpnAddresses adds machines of a pool to its Vpn. It records a single event, since there may be thousands.

@@ -8,7 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // One request can move a unique value, such as an alias or a range, from one object to another, whatever the order of the objects.
@@ -64,7 +64,7 @@ func TestConflictAfterAll(t *testing.T) {
 func TestOldLogsMeanTheSame(t *testing.T) {
 	w := newFixture(t)
 	first := initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = state.LevelWholeRequest - 1
+	first.GetInitCluster().Cluster.FeatureLevel = uint32(replay.ObjectsCheckedOneByOne) - 1
 	w.mustApply(first)
 	w.mustApply(put(pool("a", 0, "shop"), pool("b", 0)))
 	w.mustRefuse(errs.Conflict, put(pool("b", 0, "shop"), pool("a", 0)))
@@ -85,9 +85,6 @@ func TestSizeNotGiven(t *testing.T) {
 		if s := w.store.Read().Pool("a").GetSpec(); s.GetSize() != want || s.GetKeepSize() {
 			t.Errorf("%v, want size %d", s, want)
 		}
-	}
-	if Needs(unsized("a")) != state.LevelWholeRequest {
-		t.Error("want the command to need LevelWholeRequest, because older servers would read the size as 0")
 	}
 	w.mustApply(unsized("a"))
 	wantSize(0)

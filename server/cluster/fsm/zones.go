@@ -10,6 +10,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
@@ -109,7 +110,7 @@ func (a *applier) setRecord(c *raftlogv1.SetRecord) *errs.Error {
 	case len(zone.GetSpec().GetRecords()) > maxObjects:
 		return errTableFull("records in the zone", maxObjects)
 	}
-	if c.GetRecord() != nil && a.FeatureLevel() >= state.LevelLosses {
+	if c.GetRecord() != nil && !a.Replays(replay.AddedRecordsUnmarked) {
 		zone.AddedRecords = []string{c.GetName()}
 	}
 	return a.applyObjects([]*provisionrv1.Object{state.ObjectOf(zone)}, nil)

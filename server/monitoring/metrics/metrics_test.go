@@ -73,7 +73,7 @@ func newFixture(t *testing.T) *fixture {
 	held.Status.Hold = &provisionrv1.Hold{By: "ann", Until: timestamppb.Now()}
 	tx.Put(held)
 	tx.Put(&provisionrv1.Workflow{Metadata: named("backup"), Status: &provisionrv1.WorkflowStatus{Failure: &provisionrv1.TriggerFailure{Count: 12}}})
-	tx.AddEvent(&provisionrv1.Event{Reason: "NoticeFailed", Message: "https://chat: hello", Time: timestamppb.Now()}, &provisionrv1.Version{Index: 1})
+	tx.AddEvent(&provisionrv1.Event{Reason: "NoticeFailed", Message: "https://chat: hello", NoticeTarget: "https://chat", Time: timestamppb.Now()}, &provisionrv1.Version{Index: 1})
 	tx.Put(&provisionrv1.Provider{Metadata: named("cloud"), Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Aws{
 		Aws: &provisionrv1.AwsProvider{Ec2: &provisionrv1.Endpoint{Ca: expirytest.Certificate(t, "CA", "CA", -900, 20)}},
 	}}})

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/status/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -155,7 +154,7 @@ func (n *Notifier) send(ctx context.Context, key string, notice Notice) {
 func (n *Notifier) notified(snapshot *state.Snapshot, pool, key string, since time.Time) bool {
 	name := n.config.Target.String()
 	for e := range snapshot.Events(0) {
-		if target, k := delivery.Recorded(e); target == name && k == key && e.GetPool() == pool && !e.GetTime().AsTime().Before(since) {
+		if e.GetNoticeTarget() == name && e.GetNoticeKey() == key && e.GetPool() == pool && !e.GetTime().AsTime().Before(since) {
 			return true
 		}
 	}

@@ -42,7 +42,7 @@ func (n *Notifier) loadAlarms(snapshot *state.Snapshot) {
 		}
 	}
 	for e := range snapshot.Events(0) {
-		target, key := delivery.Recorded(e)
+		target, key := e.GetNoticeTarget(), e.GetNoticeKey()
 		if notice, ok := notices[key]; ok && target == n.config.Target.String() {
 			n.updateAlarm(notice.Workflow, notice.State, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
 		}

@@ -41,32 +41,25 @@ func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 	})
 }
 
-// Events are recognised by their structured fields. Events of earlier releases lack those, and are recognised by their messages.
-func TestEventsAreReadByTheirFieldsUnlessTheyAreOlder(t *testing.T) {
-	for _, events := range [][]*provisionrv1.Event{
-		{
-			{Reason: delivery.Sent, Message: "reworded", NoticeTarget: "test", NoticeKey: workflowKey("backup", failing)},
-			{Reason: state.Acknowledged, Message: "reworded", Subject: "workflow/backup"},
-		},
-		{
-			{Reason: delivery.Sent, Message: "test: workflow backup is failing"},
-			{Reason: state.Acknowledged, Message: "workflow backup had failed, which was acknowledged by ann"},
-		},
-	} {
-		store := state.New()
-		tx := store.Begin()
-		tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "backup"}})
-		for _, e := range events {
-			tx.AddEvent(e, nil)
-		}
-		if err := tx.Commit(); err != nil {
-			t.Fatal(err)
-		}
-		store.Publish()
-		n := New(Config{Sender: newSender(store), Target: &inbox{}})
-		n.loadAlarms(store.Read())
-		if notice, due := n.workflowNotice("backup"); !due || notice.State != acknowledged {
-			t.Errorf("%v: got %v, want a notice of the acknowledgement", events, notice)
-		}
+// Events are recognised by their structured fields, whatever their messages say.
+func TestEventsAreReadByTheirFields(t *testing.T) {
+	events := []*provisionrv1.Event{
+		{Reason: delivery.Sent, Message: "reworded", NoticeTarget: "test", NoticeKey: workflowKey("backup", failing)},
+		{Reason: state.Acknowledged, Message: "reworded", Subject: "workflow/backup"},
+	}
+	store := state.New()
+	tx := store.Begin()
+	tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "backup"}})
+	for _, e := range events {
+		tx.AddEvent(e, nil)
+	}
+	if err := tx.Commit(); err != nil {
+		t.Fatal(err)
+	}
+	store.Publish()
+	n := New(Config{Sender: newSender(store), Target: &inbox{}})
+	n.loadAlarms(store.Read())
+	if notice, due := n.workflowNotice("backup"); !due || notice.State != acknowledged {
+		t.Errorf("%v: got %v, want a notice of the acknowledgement", events, notice)
 	}
 }

@@ -6,8 +6,8 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state/poolview"
-	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 const (
@@ -18,7 +18,7 @@ const (
 
 // reclaimed reports whether m is a spot machine that its provider has announced it will take back.
 func (p *planner) reclaimed(m *provisionrv1.Machine) bool {
-	return replace.Reclaimed(p.Snapshot, m)
+	return provider.Reclaims(m.GetStatus().GetNotice())
 }
 
 // planReclaim plans to take a reclaimed machine out of service, and reports whether it did. The cloud does not wait, so neither does

@@ -83,9 +83,6 @@ func Summary(s *state.Snapshot, user string, now time.Time) (lines []string) {
 	} else if len(all) > 0 {
 		lines = append(lines, fmt.Sprintf("`provisionr user leftovers %s` lists what stays, also after this change", user))
 	}
-	if s.FeatureLevel() < state.LevelLeaving {
-		lines = append(lines, "until all servers are upgraded, this list is incomplete, and the user's SSH certificates and join tokens stay valid")
-	}
 	return lines
 }
 

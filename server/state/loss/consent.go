@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Kind is a way in which a change of a pool loses data: by removing a slot, replacing its machine, or leaving a disk behind.
@@ -34,11 +36,11 @@ func Allow(consents *provisionrv1.Consents, kind Kind, permission provisionrv1.P
 
 // consentIn returns the permission with which a revision's consents approve a kind of loss for a machine, or [None]. Except for Remove,
 // a consent covers only machines that were created before its generation.
-func consentIn(r *provisionrv1.Revision, kind Kind, m *provisionrv1.Machine) provisionrv1.Permission {
+func consentIn(s *state.Snapshot, r *provisionrv1.Revision, kind Kind, m *provisionrv1.Machine) provisionrv1.Permission {
 	// A machine that was readopted after a restore of the cluster may differ from its generation although nobody has approved a change.
 	readopted := m.GetStatus().GetComparison() != nil && m.GetSpec().GetPoolGeneration() >= r.GetGeneration()
-	if r.GetConsents() == nil && (kind == Remove || !readopted) {
-		return provisionrv1.Permission_PERMISSION_PLAN // The change predates consents, and must continue after an upgrade.
+	if s.Replays(replay.MissingConsentsPermitAll) && r.GetConsents() == nil && (kind == Remove || !readopted) {
+		return provisionrv1.Permission_PERMISSION_PLAN
 	}
 	for _, c := range r.GetConsents().GetGiven() {
 		_, named := slices.BinarySearch(c.GetSlots(), m.GetSpec().GetIndex())

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // Generation 5 was approved to replace the machine in slot 1 and to remove slot 2.
@@ -25,7 +26,7 @@ func TestConsentCoversOnlyWhatWasApproved(t *testing.T) {
 		"removing a newer machine": {Remove, 2, 5, byPlan},
 	} {
 		m := &provisionrv1.Machine{Spec: &provisionrv1.MachineSpec{Index: tt.slot, PoolGeneration: tt.launchedAt}}
-		if got := consentIn(revision, tt.kind, m); got != tt.want {
+		if got := consentIn(state.New().Read(), revision, tt.kind, m); got != tt.want {
 			t.Errorf("%s: got %v, want %v", name, got, tt.want)
 		}
 	}

@@ -48,7 +48,7 @@ func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission pr
 		reached = newest // A new size does not wait for the waves.
 	}
 	for _, kind := range l.Kinds() {
-		if permission = cmp.Or(consentIn(newest, kind, l.Machine), consentIn(reached, kind, l.Machine)); permission == None {
+		if permission = cmp.Or(consentIn(s, newest, kind, l.Machine), consentIn(s, reached, kind, l.Machine)); permission == None {
 			return None
 		}
 	}
@@ -121,7 +121,7 @@ func (l Loss) Refusal(s *state.Snapshot, permission provisionrv1.Permission) *pr
 	protected := state.Protected(s.Pool(l.Pool))
 	isProtectedDisk := protected && l.Disk != ""
 	permitted := permission != None && !isProtectedDisk
-	if s.FeatureLevel() < state.LevelLosses || permitted {
+	if permitted {
 		return nil
 	}
 	f := &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: refusalSubject}

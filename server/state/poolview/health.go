@@ -34,7 +34,7 @@ func (v *Pool) Health() string {
 				continue
 			}
 			allHaveCheck = allHaveCheck && slices.ContainsFunc(s.ChecksOf(p, slot.Holder), func(o *provisionrv1.Check) bool { return proto.Equal(o, c) })
-			if id := slot.Holder.GetMetadata().GetName(); passes(s.Proof(id, state.CheckAssumption(c), id)) {
+			if id := slot.Holder.GetMetadata().GetName(); s.Proof(id, state.CheckAssumption(c), id).GetHolds() {
 				passing++
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -23,7 +24,7 @@ func GetsLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	}
 	deletedByUser := m.GetMetadata().GetDeleted() != nil
 	suspended := status.GetStandby() != nil || status.GetQuarantined() != ""
-	if !canBackUp || deletedByUser || suspended || replace.Reclaimed(s, m) {
+	if !canBackUp || deletedByUser || suspended || provider.Reclaims(status.GetNotice()) {
 		return false
 	}
 	newest, applied := s.Pool(m.GetSpec().GetPool()), s.PoolOf(m)
@@ -34,7 +35,7 @@ func GetsLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 // FitForLastBackup reports whether the state of a machine that is not yet draining calls for a last backup. A machine whose services
 // fail is backed up only if its data would otherwise be lost, because the backup delays the slot's recovery.
 func FitForLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
-	if !s.CanMakeLastBackup(m) {
+	if !state.CanMakeLastBackup(m) {
 		return false
 	}
 	if Works(m) || s.LastBackupHold(m) != nil {
@@ -132,7 +133,7 @@ func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
 	for _, slot := range slots {
 		m := s.Machine(s.Slot(slot).GetHolder())
 		if !GetsLastBackup(s, m) {
-			if m.GetStatus().GetPhase() == unreachable && s.CanMakeLastBackup(m) {
+			if m.GetStatus().GetPhase() == unreachable && state.CanMakeLastBackup(m) {
 				silent = append(silent, slot)
 			}
 			continue

@@ -38,7 +38,7 @@ func newFixture(spec *provisionrv1.PoolSpec, machines ...*status) *fixture {
 	s := &fixture{state.New(), &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web", Generation: 1}, Spec: spec}}
 	spec.Size = uint32(len(machines))
 	tx := s.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelFailures})
+	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelSafeDefaults})
 	s.commit(tx)
 	for i, st := range machines {
 		s.setMachine(i+1, st)
@@ -197,7 +197,6 @@ func TestHealth(t *testing.T) {
 		{"one", []*provisionrv1.Proof{no, yes}, ""},
 		{"one", []*provisionrv1.Proof{no, no}, "check leader holds on 0 machines, wanted exactly one"},
 		{"one", []*provisionrv1.Proof{yes, yes}, "check leader holds on 2 machines, wanted exactly one"},
-		{"one", []*provisionrv1.Proof{{Found: "no: an older agent"}, {Found: "yes: an older agent"}}, ""},
 		{"any", []*provisionrv1.Proof{yes, yes}, ""},
 		{"any", []*provisionrv1.Proof{no, {}}, "check leader holds on 0 machines, wanted at least one"},
 		{"", []*provisionrv1.Proof{no, no}, ""},
@@ -205,7 +204,7 @@ func TestHealth(t *testing.T) {
 		s := newFixture(&provisionrv1.PoolSpec{Checks: []*provisionrv1.Check{{Name: "leader", On: tt.on}}}, &status{Phase: ready}, &status{Phase: ready})
 		for i, p := range tt.proofs {
 			id := fmt.Sprint("m-", i+1)
-			s.put(&provisionrv1.Proof{Machine: id, Observer: id, Assumption: "check.leader", Found: p.GetFound(), Holds: p.Holds})
+			s.put(&provisionrv1.Proof{Machine: id, Observer: id, Assumption: "check.leader", Holds: p.Holds})
 		}
 		if got, poolState := s.view().Health(), s.view().Status().GetState(); got != tt.want || (poolState == poolview.StateReady) != (tt.want == "") {
 			t.Errorf("on %s with %v: got %q and a pool that is %s, want %q", tt.on, tt.proofs, got, poolState, tt.want)

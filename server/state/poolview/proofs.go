@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -110,13 +109,4 @@ func WithoutSession(connected map[string]bool, complete bool) func(*provisionrv1
 // NotConnected is the reason why the proofs of a machine without a session are missing.
 func NotConnected(m *provisionrv1.Machine) string {
 	return "the agent of " + m.GetSpec().GetSlot() + " is not connected"
-}
-
-// passes reports whether a check on the pool as a whole passes on the machine that a proof is about. Agents of feature level 5 have
-// no field for that: their format is "yes: " or "no: " and then a text.
-func passes(proof *provisionrv1.Proof) bool {
-	if proof != nil && proof.Holds != nil {
-		return proof.GetHolds()
-	}
-	return strings.HasPrefix(proof.GetFound(), "yes: ")
 }

@@ -44,7 +44,7 @@ type Slot struct {
 	Silent bool
 	// Down is set if the machine should be ready and is not: it is degraded, silent, or did not come up.
 	Down bool
-	// Failure says why the machine is down or cannot apply a change. Below [state.LevelFailures] it may be nil even then.
+	// Failure says why the machine is down or cannot apply a change.
 	Failure *provisionrv1.Failure
 	// Unbalanced says why a ready machine gets no requests from one of its load balancers, and CannotDrain why it could not leave one.
 	Unbalanced, CannotDrain *provisionrv1.Failure
@@ -82,7 +82,6 @@ func SlotOf(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot) Sl
 // slotWith is [SlotOf] for a caller that has read the holder, which may be nil.
 func slotWith(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot, m *provisionrv1.Machine) Slot {
 	status, phase := m.GetStatus(), m.GetStatus().GetPhase()
-	recordsProofs := s.FeatureLevel() >= state.LevelProven
 	out := Slot{
 		Name:         slot.GetMetadata().GetName(),
 		Index:        slot.GetIndex(),
@@ -101,13 +100,9 @@ func slotWith(s *state.Snapshot, p *provisionrv1.Pool, slot *provisionrv1.Slot, 
 		Leaving:      phase == draining || phase == terminating,
 	}
 	out.Hold = s.HoldOf(m)
-	// Below LevelProven, the state does not record which slots have served, so assume that all have.
-	out.Served = slot.GetServed() || out.Ready || !recordsProofs
+	out.Served = slot.GetServed() || out.Ready
 	out.Needed = out.Served || p.GetSpec().GetRollout().GetMembersAtOnce() > 0
 	out.Down = phase == degraded || phase == unreachable || phase == failed
-	if agent := status.GetAgent(); !recordsProofs && agent.GetConverged() {
-		out.Proven = agent.GetPoolGeneration()
-	}
 	if out.Works() && spec.Balanced(p.GetSpec()) {
 		out.readBalancers(s)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -69,9 +70,10 @@ func TestVerdict(t *testing.T) {
 	protect := func(w *waitFixture) {
 		shrink(w)
 		w.pool.Spec.Safety = &provisionrv1.Safety{Protect: true}
-		tx := w.Begin()
-		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelLosses})
-		w.commit(tx)
+		approved := state.ShallowCopy(w.Read().CurrentRevision(w.pool))
+		approved.Consents = &provisionrv1.Consents{}
+		loss.Allow(approved.Consents, loss.Remove, provisionrv1.Permission_PERMISSION_PLAN, approved.GetGeneration(), 3)
+		w.put(approved)
 	}
 	for _, tt := range []struct {
 		name   string

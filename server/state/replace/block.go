@@ -94,8 +94,6 @@ func (d *decision) abandonHint() string {
 func (d *decision) launchBlock(data *raftlogv1.DiskHome) *Block {
 	elsewhere := data != nil && !data.GetReleased() && data.GetProvider() != d.To.GetProvider()
 	switch user := d.diskUser(); {
-	case d.s.FeatureLevel() < state.LevelDisks:
-		return &Block{Obstacle: Unsupported, Why: "disks are kept once all servers are upgraded"}
 	case data == nil && d.s.DiskHomesFull():
 		why := fmt.Sprintf("%d slots have kept disks, which is the limit", state.MaxDiskHomes)
 		return &Block{Obstacle: Unsupported, Why: why, Remedy: "delete unused ones with `provisionr delete disk`"}

@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // setsPerIncarnation is the range of disk set numbers for each incarnation of the cluster. A restore starts a new incarnation, so new
@@ -45,7 +46,7 @@ func DataWith(s *state.Snapshot, m *provisionrv1.Machine) *raftlogv1.DiskHome {
 func dataAfter(s *state.Snapshot, before *raftlogv1.DiskHome, m *provisionrv1.Machine) *raftlogv1.DiskHome {
 	after := state.DisksOf(m)
 	switch {
-	case s.FeatureLevel() < state.LevelMounts:
+	case s.Replays(replay.DiskContentsUnknown):
 		return cmp.Or(after, before)
 	// The machine was launched with kept disks, which become the slot's current set.
 	case after != nil:
@@ -63,7 +64,7 @@ func dataAfter(s *state.Snapshot, before *raftlogv1.DiskHome, m *provisionrv1.Ma
 	if state.SameSet(before, after) && !before.GetReleased() {
 		after.Copied = before.GetCopied()
 	}
-	if s.FeatureLevel() >= state.LevelLosses {
+	if !s.Replays(replay.DiskRecordsAreSparse) {
 		for _, mount := range after.Disks {
 			mount.SizeGib = state.DiskGib(m, mount.GetNumber())
 		}
@@ -123,7 +124,7 @@ func mountsOf(s *state.Snapshot, m *provisionrv1.Machine) []*raftlogv1.Mount {
 		// The agent still finds a file system that is no longer listed. The recorded label is the better guess, because the machine may
 		// never have applied its first generation.
 		for i, mount := range all {
-			if s.FeatureLevel() >= state.LevelLosses {
+			if !s.Replays(replay.DiskRecordsAreSparse) {
 				mount.Label = cmp.Or(mount.Label, mountByNumber(inherited, mount.Number).GetLabel())
 			}
 			mount.Label = cmp.Or(mount.Label, first[i].Label)

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Fate is what happens to a disk when its machine is replaced. A "kept" disk belongs to the slot instead of the machine, and is never
@@ -221,9 +222,9 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 		recovers := d.New != nil && state.Destination(d.Pool, d.New) != d.From
 		// A file system that was once removed from the spec may start empty on a new disk. Its old disk must not be attached then, because
 		// the agent would find the label there.
-		foundAgain := keeps(d.To, disk.Number) && d.s.FeatureLevel() >= state.LevelLosses
+		foundAgain := keeps(d.To, disk.Number) && !d.s.Replays(replay.DiskRecordsAreSparse)
 		startsEmpty := disk.Path == "" && mountByNumber(kept, onto) == nil && !foundAgain
-		renumbered := onto != disk.Number && !recovers && !startsEmpty && d.s.FeatureLevel() >= state.LevelMounts
+		renumbered := onto != disk.Number && !recovers && !startsEmpty && !d.s.Replays(replay.DiskContentsUnknown)
 		switch {
 		case renumbered && (keeps(d.To, onto) || keeps(d.To, disk.Number)):
 			disk.Path = cmp.Or(disk.Path, entry.GetPath())
@@ -247,12 +248,12 @@ func (d *decision) fateOf(mount *raftlogv1.Mount, kept []*raftlogv1.Mount) Disk 
 	case disk.Path == "":
 		d.Block = d.unlistedBlock(disk)
 	// The source machine has inherited the path, but its own generation lists no file system there.
-	case source == "" && d.s.FeatureLevel() >= state.LevelLosses:
+	case source == "" && !d.s.Replays(replay.DiskRecordsAreSparse):
 		d.Block = d.unmountedBlock(disk)
 	// The source machine has the disk mounted at a different path.
 	default:
 		onSource := disk
-		if d.s.FeatureLevel() >= state.LevelLosses { // Refusals are stored, so servers of different releases must word them alike.
+		if !d.s.Replays(replay.DiskRecordsAreSparse) {
 			onSource.Path = cmp.Or(source, disk.Path)
 		}
 		d.Block = d.remountedBlock(onSource, entry.GetPath())

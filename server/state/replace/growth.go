@@ -27,8 +27,8 @@ func (d *decision) resized() (all []Growth) {
 	for i, disk := range made[:min(len(made), len(wanted))] {
 		number, gib := uint32(i+1), wanted[i].GetSizeGib()
 		switch {
-		// The disk is not kept, its size is unchanged, or the servers cannot resize disks yet.
-		case !disk.GetKeep(), gib == disk.GetSizeGib(), d.s.FeatureLevel() < state.LevelGrowth:
+		// The disk is not kept, or its size is unchanged.
+		case !disk.GetKeep(), gib == disk.GetSizeGib():
 		case launch != nil && !slices.Contains(launch.GetKeptDisks(), number): // It does not belong to the slot yet.
 		case gib < disk.GetSizeGib(), spec.Traits(d.s.Provider(m.GetSpec().GetProvider())).GetGrowsDisks():
 			all = append(all, Growth{number, gib})

@@ -99,15 +99,10 @@ func (d *decision) announced() string {
 	// exists.
 	case d.Exclusive && !d.Moves, d.Copies && d.New != nil:
 	// Act at once if the notice has no time or reclaims a spot machine, and otherwise NoticeAhead before the termination.
-	case notice.GetAt() == nil, Reclaimed(d.s, d.Old), d.due(notice.GetAt().AsTime().Add(-NoticeAhead)):
+	case notice.GetAt() == nil, provider.Reclaims(notice), d.due(notice.GetAt().AsTime().Add(-NoticeAhead)):
 		return "the provider announces " + notice.GetKind()
 	}
 	return ""
-}
-
-// Reclaimed reports whether the provider is about to take a spot machine away. m may be nil.
-func Reclaimed(s *state.Snapshot, m *provisionrv1.Machine) bool {
-	return provider.Reclaims(m.GetStatus().GetNotice()) && s.FeatureLevel() >= state.LevelReclaims
 }
 
 // standsBy reports whether a replacement at another provider or network must not run its services beside the old machine. That is so if

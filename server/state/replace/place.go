@@ -8,6 +8,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // nextSpec returns the spec of the next machine for a slot (a stable identity in a pool, such as db-1), including the provider and
@@ -43,7 +44,7 @@ func (d *decision) nextProvider() string {
 // the next one is created, and leaves nothing that ties the slot to its provider.
 func (d *decision) providerOfHolder() string {
 	holder := d.s.Machine(d.row.GetHolder())
-	if !cameUp(holder) && !state.Served(holder) && d.s.FeatureLevel() >= state.LevelLosses {
+	if !cameUp(holder) && !state.Served(holder) && !d.s.Replays(replay.UnbornMachinesTieSlots) {
 		return ""
 	}
 	return holder.GetSpec().GetProvider()
@@ -55,7 +56,7 @@ func cameUp(m *provisionrv1.Machine) bool { return m.GetStatus().GetAgent() != n
 // services may have written to them, although nothing ties the slot there yet.
 func (d *decision) providerOfUnreadyMachine() string {
 	last := latest(d.s.MachinesAt(d.Pool.GetMetadata().GetName(), d.Index), cameUp)
-	if state.Served(last) || d.s.FeatureLevel() < state.LevelMounts {
+	if state.Served(last) || d.s.Replays(replay.DiskContentsUnknown) {
 		return ""
 	}
 	return state.DisksOf(last).GetProvider()

@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // YAML fragments of a pool's spec. A kept disk outlives its machine.
@@ -35,7 +36,7 @@ func pool(t *testing.T, generation uint64, fields string) *provisionrv1.Pool {
 func decideAfterChange(t *testing.T, fields string, editDisks func(*raftlogv1.DiskHome)) Decision {
 	t.Helper()
 	oldPool, newPool, tx := pool(t, 1, east+oneKept+dataOnDisk1), pool(t, 2, fields), state.New().Begin()
-	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelMounts})
+	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: uint32(replay.DiskContentsUnknown)})
 	tx.Put(&provisionrv1.Provider{
 		Metadata: &provisionrv1.Metadata{Name: "east"},
 		Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Sim{Sim: &provisionrv1.SimProvider{}}},
@@ -150,7 +151,7 @@ func TestDataThatWasGivenUpIsNoLoss(t *testing.T) {
 func TestOnlyASoundStartingMachineFixesTheOrderOfDisks(t *testing.T) {
 	for _, failure := range []*provisionrv1.Failure{nil, {Cause: "the disk is too small"}} {
 		stored, tx := pool(t, 1, east+oneKept+dataOnDisk1), state.New().Begin()
-		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelLosses})
+		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelSafeDefaults})
 		tx.Put(stored)
 		tx.Put(&provisionrv1.Machine{
 			Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: Decide(&tx.Snapshot, Slot{Pool: stored, Index: 1}).To,

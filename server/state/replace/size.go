@@ -31,7 +31,7 @@ func (r Decision) CopyGib(s *state.Snapshot, old *provisionrv1.Machine, disk Dis
 	predatesMove := state.Served(old) && state.Destination(proven, old) == r.From
 	lowered := wanted < state.SizeOf(&provisionrv1.MachineSpec{Hardware: proven.GetSpec().GetHardware()}, disk.Number)
 	shrinkRequested := predatesMove && lowered
-	if shrinkRequested || s.FeatureLevel() < state.LevelLosses {
+	if shrinkRequested {
 		return wanted
 	}
 	return max(wanted, realGib)

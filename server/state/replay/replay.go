@@ -134,3 +134,13 @@ const (
 	// AgentsMakeNoLastBackup is the rule that an agent makes no backup just before its machine is deleted. It goes by the agent's level.
 	AgentsMakeNoLastBackup Rule = 8
 )
+
+// The rules that ended with release 0.6.0. They stay in force until the upgrade from 0.5.0 is finished.
+const (
+	// OldPoolsReplaceStopped is the rule that a pool from before release 0.5.0 replaces a stopped machine, until it has used safety.whenStopped.
+	OldPoolsReplaceStopped Rule = 9
+	// MissingConsentsPermitAll is the rule that a revision without consents permits every deletion.
+	MissingConsentsPermitAll Rule = 9
+	// DeletionsHaveNoSubject is the rule that the event of a deletion names the object only in its message.
+	DeletionsHaveNoSubject Rule = 9
+)

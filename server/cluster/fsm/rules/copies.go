@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 const emptyDisksHint = "to start with empty disks instead, set rollout.moveData to drain"
@@ -26,7 +27,7 @@ func DataFollows(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Erro
 		}
 	}
 	switch {
-	case s.FeatureLevel() >= state.LevelMounts:
+	case !s.Replays(replay.DiskContentsUnknown):
 		return refuseAmbiguous(s, present, pool)
 	case copiesData:
 		return refuseUnlisted(kept, pool)
@@ -95,7 +96,7 @@ func diskWithPath(s *state.Snapshot, slot, path string) uint32 {
 func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slot *provisionrv1.Slot) []replace.Slot {
 	holder := s.Machine(slot.GetHolder())
 	all := []replace.Slot{{Old: holder}}
-	if next := replace.OnceServing(s, present, slot); next != nil && s.FeatureLevel() >= state.LevelLosses {
+	if next := replace.OnceServing(s, present, slot); next != nil && !s.Replays(replay.DiskRecordsAreSparse) {
 		all = append(all, replace.Slot{Old: next})
 	}
 	if holder == nil {
@@ -110,17 +111,4 @@ func comingReplacements(s *state.Snapshot, present, pool *provisionrv1.Pool, slo
 		all = append(all, replace.Slot{Old: holder, New: replacement})
 	}
 	return all
-}
-
-// refuseUnlisted refuses to move a kept disk to another provider unless the spec lists a file system on it. It applies below the
-// feature level [state.LevelMounts].
-func refuseUnlisted(kept []uint32, pool *provisionrv1.Pool) *errs.Error {
-	for _, n := range slices.Backward(state.KeptDisks(pool.GetSpec().GetHardware())) {
-		listed := slices.ContainsFunc(pool.GetSpec().GetFilesystems(), func(f *provisionrv1.Filesystem) bool { return f.GetDisk() == n })
-		if name := pool.GetMetadata().GetName(); !listed && slices.Contains(kept, n) {
-			return errs.New(errs.Conflict, "pool %s cannot take kept disk %d to another provider: only file systems are copied", name, n).
-				WithHint("first list its file system under filesystems, with `disk: %d`; %s", n, emptyDisksHint)
-		}
-	}
-	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // References checks, after all objects are written, that their references exist.
@@ -52,15 +53,14 @@ func placeExists(s *state.Snapshot, pool *provisionrv1.Pool, provider string) *e
 	return nil
 }
 
-// KeepsPlace refuses to change the DNS zone of a pool that has machines. Below the feature level [state.LevelMoves], it also refuses to
-// change the provider or network. present is the stored pool.
+// KeepsPlace refuses to change the DNS zone of a pool that has machines. present is the stored pool.
 func KeepsPlace(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
 	switch name := pool.GetMetadata().GetName(); {
 	case !s.HasMachines(name):
 	case s.ZoneName(present) != s.ZoneName(pool):
 		return errs.New(errs.Conflict, "pool %s has machines: its zone cannot change", name).WithHint("scale the pool to 0 first, or make another pool")
-	case s.FeatureLevel() < state.LevelMoves && !slices.Equal(s.NamedPlaces(present), s.NamedPlaces(pool)):
-		return errs.New(errs.Conflict, "pool %s has machines: its provider and network cannot change yet", name).WithHint(state.LevelHint)
+	case s.Replays(replay.PoolsCannotMove) && !slices.Equal(s.NamedPlaces(present), s.NamedPlaces(pool)):
+		return errs.New(errs.Conflict, "pool %s has machines: its provider and network cannot change yet", name).WithHint(automaticLevelHint)
 	}
 	return nil
 }

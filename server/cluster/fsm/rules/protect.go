@@ -6,6 +6,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Shrink refuses a smaller size that safety.keepAtLeast or safety.protect forbids. present is the stored pool, or nil for a new pool.
@@ -48,10 +49,9 @@ func keepsAllMachines(s *state.Snapshot, pool *provisionrv1.Pool) bool {
 	return true
 }
 
-// keepAtLeastHint returns the hint for a size below safety.keepAtLeast. Its text depends on the cluster's feature level, because errors
-// are stored in the replicated state and servers of different releases must store the same text.
+// keepAtLeastHint returns the hint for a size below safety.keepAtLeast.
 func keepAtLeastHint(s *state.Snapshot) string {
-	if s.FeatureLevel() < state.LevelLosses {
+	if s.Replays(replay.KeepAtLeastNamesNoQuorum) {
 		return "fewer machines could not hold every copy of its data; lower the replication first, then safety.keepAtLeast"
 	}
 	return "fewer machines could not keep its quorum or every copy of its data; lower safety.keepAtLeast only if the service can do with fewer"

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Zone validates a zone's DNSSEC mode. It refuses reverse domains, because those zones are derived from networks.
@@ -46,8 +47,7 @@ func DomainIsFree(s *state.Snapshot, name, domain string) *errs.Error {
 	for z := range s.Zones() {
 		switch other := z.GetMetadata().GetName(); {
 		case z.GetSpec().GetDomain() != domain || other == name:
-		// Errors are part of the replicated state, so use the same text as older servers.
-		case s.FeatureLevel() < state.LevelWholeRequest:
+		case s.Replays(replay.ObjectsCheckedOneByOne):
 			return errs.New(errs.Conflict, "zone %s has the domain %s already", other, domain)
 		default:
 			return errs.New(errs.Conflict, "zone %s cannot have the domain %s: it is that of zone %s", name, domain, other)

@@ -32,11 +32,6 @@ type Network struct {
 	// Routed means that the host forwards traffic, without NAT, between this network and the cluster's other networks on the host. It
 	// comes from Network.host_routes, which is false only for networks created by release 0.2.0 or earlier. Once set, it stays set.
 	Routed bool `json:"routed,omitempty"`
-	// BlockUnrouted drops all traffic between this network and another if neither is routed. Without it, the order of the firewall
-	// rules lets an unrouted network reach the provider's networks whose names sort after its own: "a" reaches "b", but "b" does not
-	// reach "a". Machines in existing networks may rely on that, so it is set automatically only for new networks. Once set, it stays
-	// set.
-	BlockUnrouted bool `json:"blockUnrouted,omitempty"`
 }
 
 // Parse validates a network's specification. It accepts only IPv4 ranges, because only IPv4 is masqueraded. The gateway defaults to the
@@ -64,16 +59,7 @@ func Parse(n *provisionrv1.Network) (Network, error) {
 			return invalid("gateway %q is not a host's address in %s", spec.GetGateway(), prefix)
 		}
 	}
-	return Network{Name: name, Prefix: prefix, Gateway: gateway, Routed: n.GetHostRoutes(), BlockUnrouted: spec.GetBlockUnrouted()}, nil
-}
-
-// withStoredFlags returns n with Routed and BlockUnrouted carried over from its stored record, which is zero for a new network. They
-// must be carried over because a starting server sets up its own network from its command line, which has no routing options.
-func (n Network) withStoredFlags(stored Network) Network {
-	isNew := stored == Network{}
-	n.Routed = n.Routed || stored.Routed
-	n.BlockUnrouted = n.BlockUnrouted || stored.BlockUnrouted || isNew
-	return n
+	return Network{Name: name, Prefix: prefix, Gateway: gateway, Routed: n.GetHostRoutes()}, nil
 }
 
 // Config of a Manager.
@@ -193,7 +179,8 @@ func (m *Manager) ensure(ctx context.Context, n Network) error {
 	if err := checkOverlap(n, bridge); err != nil {
 		return err
 	}
-	n = n.withStoredFlags(stored)
+	// A starting server sets up its own network from its command line, which says nothing of routing.
+	n.Routed = n.Routed || stored.Routed
 	if n != stored {
 		if err := files.WriteJSON(path, n); err != nil {
 			return err

@@ -55,7 +55,7 @@ func ruleset(table, cluster string, networks map[string]Network) string {
 		fmt.Fprintf(&nat, "\t\tip saddr %[1]s ip daddr != %[1]s oifname != %[2]q oifgroup != %[3]s masquerade\n", n.Prefix, bridge, peers)
 		// Drop packets with a spoofed source address. The drops of all networks come before any accept rule.
 		fmt.Fprintf(&drops, "\t\tiifname %q ip saddr != %s drop\n", bridge, n.Prefix)
-		if n.BlockUnrouted && !n.Routed {
+		if !n.Routed {
 			// Drop traffic to and from the other unrouted networks.
 			fmt.Fprintf(&drops, "\t\tiifname %[1]q oifname != %[1]q oifgroup %[2]d drop\n", bridge, linkGroup(cluster, false))
 			fmt.Fprintf(&drops, "\t\toifname %[1]q iifname != %[1]q iifgroup %[2]d drop\n", bridge, linkGroup(cluster, false))

@@ -24,17 +24,13 @@ func TestWhoReachesWhom(t *testing.T) {
 		name, cluster string
 		table         string // the provider's nftables table
 		routed        bool
-		hasRecord     bool // the network is already stored on the host, without BlockUnrouted
-		blockUnrouted bool
 	}{
-		{name: "old1", cluster: "c1", table: "first", hasRecord: true},
-		{name: "old2", cluster: "c1", table: "first", hasRecord: true},
-		{name: "old3", cluster: "c1", table: "second", hasRecord: true},
+		{name: "old1", cluster: "c1", table: "first"},
+		{name: "old2", cluster: "c1", table: "first"},
+		{name: "old3", cluster: "c1", table: "second"},
 		{name: "new", cluster: "c1", table: "third", routed: true},
 		{name: "foreign", cluster: "c2", table: "fourth", routed: true},
 		{name: "world"}, // an outside network, which no provider manages
-		{name: "added", cluster: "c1", table: "first"},
-		{name: "old4", cluster: "c1", table: "first", hasRecord: true, blockUnrouted: true},
 	}
 	script := "mount -t tmpfs tmpfs /run; echo 1 > /proc/sys/net/ipv4/ip_forward\n"
 	tables, number := map[string]map[string]Network{}, map[string]int{}
@@ -46,12 +42,7 @@ func TestWhoReachesWhom(t *testing.T) {
 				tables[n.table] = map[string]Network{}
 			}
 			network := Network{Name: n.name, Prefix: netip.MustParsePrefix(fmt.Sprintf("10.0.%d.0/24", i)), Routed: n.routed}
-			var stored Network
-			if n.hasRecord {
-				stored = network
-			}
-			network.BlockUnrouted = n.blockUnrouted
-			tables[n.table][n.name] = network.withStoredFlags(stored)
+			tables[n.table][n.name] = network
 			script += "nft -f - <<END\n" + ruleset(n.table, n.cluster, tables[n.table]) + "END\n"
 			group = linkGroup(n.cluster, n.routed)
 		}
@@ -69,19 +60,14 @@ try() { if ! answers $1 $3 2; then how=never; elif answers $1 $3 1; then how="as
 `
 	// Each line is "FROM TO RESULT". "as itself" means routed without NAT, "as the gateway" masqueraded, and "never" blocked.
 	want := []string{
-		"added new as itself",
-		"added old1 never", // a new record gets BlockUnrouted
-		"added world as the gateway",
 		"new foreign never", // another cluster
 		"new old1 as itself",
 		"new world as the gateway",
-		"old1 old2 as the gateway", // same table, and old1's rules come first
-		"old1 old3 never",          // another provider's table
-		"old1 old4 never",          // BlockUnrouted
-		"old2 added never",
+		"old1 old2 never", // neither is routed, although old1's rules come first
+		"old1 old3 never", // another provider's table
+		"old1 world as the gateway",
 		"old2 old1 never",
 		"old3 new as itself",
-		"old4 old1 never",
 		"world new never",
 	}
 	for _, line := range want {

@@ -1,0 +1,116 @@
+package fsm
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/provisionr/provisionr/internal/status/delivery"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
+)
+
+// migrateTo rewrites the stored values that change with the feature level, just before the cluster is raised to level. A restored snapshot
+// is raised by the same command.
+func (a *applier) migrateTo(level uint32) {
+	if a.Replays(replay.MeaningsInferred) && !replay.MeaningsInferred.At(level) {
+		a.runs().StoreMeanings()
+	}
+	if a.FeatureLevel() < state.LevelSafeDefaults && level >= state.LevelSafeDefaults {
+		a.migrate()
+	}
+}
+
+// migrate replaces the stored values that select an old behaviour. It starts no generation and changes no desired state, so no machine is
+// replaced and no service restarts.
+func (a *applier) migrate() {
+	for pool := range a.Pools() {
+		a.startByDefault(pool)
+		a.dropAssumedConsents(pool.GetMetadata().GetName())
+	}
+	for network := range a.Networks() {
+		a.dropBlockUnrouted(network)
+	}
+	for m := range a.Machines() {
+		a.storeProofResults(m.GetMetadata().GetName())
+	}
+	a.RewriteEvents(withFieldsFromMessage)
+}
+
+// startByDefault makes a pool start its stopped machines, unless its spec says otherwise.
+func (a *applier) startByDefault(pool *provisionrv1.Pool) {
+	if !pool.GetStartsByDefault() {
+		pool = state.ShallowCopy(pool)
+		pool.StartsByDefault = true
+		a.Put(pool)
+	}
+}
+
+// dropAssumedConsents deletes the consents that nobody gave. Under [replay.MissingConsentsPermitAll], a revision that followed one without
+// consents inherited a consent to every loss, in the name of that earlier generation.
+func (a *applier) dropAssumedConsents(pool string) {
+	isAssumed := func(c *provisionrv1.Consent) bool {
+		origin := a.Revision(pool, c.GetGeneration())
+		return origin != nil && origin.GetConsents() == nil
+	}
+	for r := range a.Revisions(pool) {
+		if given := r.GetConsents().GetGiven(); slices.ContainsFunc(given, isAssumed) {
+			r = state.ShallowCopy(r)
+			r.Consents = &provisionrv1.Consents{Given: slices.DeleteFunc(slices.Clone(given), isAssumed)}
+			a.Put(r)
+		}
+	}
+}
+
+// dropBlockUnrouted clears a setting that no longer has an effect, because hosts block the traffic between all networks that are not routed.
+func (a *applier) dropBlockUnrouted(network *provisionrv1.Network) {
+	if !network.GetSpec().GetBlockUnrouted() {
+		return
+	}
+	network = proto.CloneOf(network)
+	network.Spec.BlockUnrouted = false
+	if network.Written != nil {
+		network.Written.BlockUnrouted = false
+	}
+	a.Put(network)
+}
+
+// storeProofResults records whether a check of the whole pool passes on a machine. Agents of release 0.2.0 said so only by beginning the
+// proof's text with "yes: " or "no: ".
+func (a *applier) storeProofResults(machine string) {
+	for proof := range a.Proofs(machine) {
+		answer, _, _ := strings.Cut(proof.GetFound(), ": ")
+		if proof.Holds == nil && state.IsCheck(proof.GetAssumption()) && (answer == "yes" || answer == "no") {
+			proof = state.ShallowCopy(proof)
+			proof.Holds = new(answer == "yes")
+			a.Put(proof)
+		}
+	}
+}
+
+// withFieldsFromMessage returns an event with the fields that earlier releases wrote only into its message.
+func withFieldsFromMessage(e *provisionrv1.Event) *provisionrv1.Event {
+	if state.SubjectOf(e) != "" || e.GetNoticeTarget() != "" {
+		return e
+	}
+	e = state.ShallowCopy(e)
+	first, rest, _ := strings.Cut(e.GetMessage(), " ")
+	second, _, _ := strings.Cut(rest, " ")
+	switch reason := e.GetReason(); {
+	// The message is "TARGET: KEY", and after a failure the error follows.
+	case reason == delivery.Sent, reason == delivery.Failed:
+		notice, _, _ := strings.Cut(e.GetMessage(), "; not delivered: ")
+		e.NoticeTarget, e.NoticeKey, _ = strings.Cut(notice, ": ")
+	// The message begins with "KIND NAME".
+	case reason == "Deleted":
+		e.Subject = first + "/" + second
+	case reason == state.Recovered, reason == state.Acknowledged:
+		e.Subject = "workflow/" + second
+	// An agent's message begins with its resource, such as service/nginx.service.
+	case e.GetMachine() != "" && strings.Contains(first, "/"):
+		e.Subject = first
+	}
+	return e
+}

@@ -1,0 +1,123 @@
+package fsm
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/testing/protocmp"
+
+	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
+)
+
+// previousLevel is the feature level of release 0.5.0.
+const previousLevel = state.LevelSafeDefaults - 1
+
+// Safeguard: Once an upgrade is finished, every pool starts a stopped machine instead of replacing it, unless its spec says otherwise.
+func TestMigrationStartsStoppedMachines(t *testing.T) {
+	w, replacing := clusterUnder(t, replay.NewPoolsReplaceStopped), pool("replacing", 1)
+	w.mustApply(put(pool("old", 1), pool("replacing", 1)))
+	w.mustApply(raiseTo(previousLevel))
+	replacing.GetPool().Spec.Safety = &provisionrv1.Safety{WhenStopped: "replace"}
+	w.mustApply(put(replacing))
+	w.mustApply(raiseTo(Level))
+
+	s := w.store.Read()
+	if old := s.Pool("old"); !state.StartsStopped(old) || old.GetMetadata().GetGeneration() != 1 {
+		t.Errorf("got %v, want a pool that starts stopped machines and is still at generation 1", old)
+	}
+	if state.StartsStopped(s.Pool("replacing")) {
+		t.Error("the pool that asks to replace stopped machines starts them")
+	}
+}
+
+// Safeguard: A deletion that an earlier release began without anybody's consent waits for approval once the upgrade is finished.
+func TestMigrationMakesDeletionsWithoutConsentWait(t *testing.T) {
+	for name, meanwhile := range map[string]func(*fixture){
+		"the revision has no consents":    func(*fixture) {},
+		"a later revision inherited them": func(w *fixture) { w.mustApply(put(pool("db", 0, "alias"))) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := withProvenMachine(t, uint32(replay.DeletionsNeedNoPermission)-1)
+			w.mustApply(put(pool("db", 0)))
+			w.mustApply(raiseTo(previousLevel))
+			meanwhile(w)
+			w.mustApply(raiseTo(Level))
+
+			w.mustRefuse(errs.Conflict, toPhase("m-1", terminating, ready))
+			w.mustApply(put(pool("db", 0, "another")))
+			w.mustRefuse(errs.Conflict, toPhase("m-1", terminating, ready))
+			w.mustApply(removeMachine("m-1"))
+			w.mustApply(toPhase("m-1", terminating, ready))
+		})
+	}
+}
+
+func TestMigrationKeepsGivenConsents(t *testing.T) {
+	w := withProvenMachine(t, uint32(replay.DeletionsNeedNoPermission)-1)
+	w.mustApply(raiseTo(previousLevel))
+	w.mustApply(scale("db", 0))
+	w.mustApply(raiseTo(Level))
+	w.mustApply(toPhase("m-1", terminating, ready))
+}
+
+func TestMigrationDropsBlockUnrouted(t *testing.T) {
+	w, blocked := clusterUnder(t, state.LevelSafeDefaults), network("lab", "10.89.0.0/24")
+	blocked.GetNetwork().Spec.BlockUnrouted = true
+	w.mustApply(put(blocked))
+	w.mustApply(raiseTo(Level))
+
+	w.mustApply(put(network("lab", "10.89.0.0/24")))
+	if got := w.store.Read().Network("lab"); got.GetMetadata().GetGeneration() != 1 {
+		t.Errorf("got %v, want the manifest without the field to be no change", got)
+	}
+}
+
+func TestMigrationStoresResultsOfProofs(t *testing.T) {
+	w := withProvenMachine(t, previousLevel)
+	report := &raftlogv1.ReportMachine{Id: "m-1"}
+	for assumption, found := range map[string]string{"check.leads": "yes: it leads", "check.follows": "no: it leads", "files": "yes: a file's text"} {
+		report.Proofs = append(report.Proofs, &provisionrv1.Proof{Assumption: assumption, Found: found, State: provisionrv1.ProofState_PROOF_STATE_PROVEN})
+	}
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
+	w.mustApply(raiseTo(Level))
+
+	for assumption, want := range map[string]*bool{"check.leads": new(true), "check.follows": new(false), "files": nil} {
+		if got := w.store.Read().Proof("m-1", assumption, "m-1"); !cmp.Equal(got.Holds, want) {
+			t.Errorf("got the proof %v", got)
+		}
+	}
+}
+
+func TestMigrationStoresFieldsOfEvents(t *testing.T) {
+	type event = provisionrv1.Event
+	want := []*event{
+		{Reason: "NoticeSent", Message: "mailto:ann@example.com: pool/db", NoticeTarget: "mailto:ann@example.com", NoticeKey: "pool/db"},
+		{Reason: "NoticeFailed", Message: "https://a.example: k; not delivered: status: 500", NoticeTarget: "https://a.example", NoticeKey: "k"},
+		{Reason: "Deleted", Message: "user ann was deleted", Subject: "user/ann"},
+		{Reason: state.Recovered, Message: "workflow nightly has recovered", Subject: "workflow/nightly"},
+		{Reason: "DriftRepaired", Message: "service/nginx.service had drifted", Machine: "m-1", Subject: "service/nginx.service"},
+		{Reason: "MachineReady", Message: "db-1 is ready", Machine: "m-1"},
+	}
+	w := clusterUnder(t, state.LevelSafeDefaults)
+	for _, e := range want {
+		old := &event{Reason: e.Reason, Message: e.Message, Machine: e.Machine}
+		w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: old}}})
+	}
+	before := w.store.Read()
+	w.mustApply(raiseTo(Level))
+
+	got := slices.Collect(w.store.Read().Events(1))[:len(want)]
+	if diff := cmp.Diff(want, got, protocmp.Transform(), protocmp.IgnoreFields(&event{}, "version", "time", "caller", "request_id")); diff != "" {
+		t.Errorf("(-want +got):\n%s", diff)
+	}
+	for e := range before.Events(1) {
+		if e.GetSubject() != "" {
+			t.Errorf("the migration has changed an event of an earlier snapshot: %v", e)
+		}
+	}
+}
