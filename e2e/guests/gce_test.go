@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/api/compute/v1"
 
 	"github.com/provisionr/provisionr/e2e/support/gcetest"
+	"github.com/provisionr/provisionr/internal/api/permissions"
 )
 
 // TestGCE runs the common scenario (see runJourney) on QEMU guests behind a fake Compute Engine API.
@@ -111,23 +113,25 @@ func gceCard(i *compute.Instance) card {
 	}
 }
 
-// gceCheckProjectKeys first lets the project-wide SSH keys onto the machine, as earlier releases did, and then blocks them. `provider
-// check` must report each state.
+// gceCheckProjectKeys lets the project-wide SSH keys onto the machine while the servers may not change its metadata, which `provider check`
+// must report. Once they have the permission, the servers must block the keys again.
 func gceCheckProjectKeys(j *journey, s *gcetest.Server) {
 	name := j.guest().instance().ID
-	for _, step := range []struct{ block, has, finding string }{
-		{"false", "ssh-ed25519 root", "still give root on app-1"},
-		{"true", "", "all machines block them"},
-	} {
-		s.SetMetadata(name, "block-project-ssh-keys", step.block)
+	expect := func(access, finding string) {
 		j.eventually("Google's agent has followed the metadata", func() error {
-			if got := j.sh("set +e; " + gceShowColleagueAccess); got != step.has {
-				return fmt.Errorf("the colleague has %q, want %q", got, step.has)
+			if got := j.sh("set +e; " + gceShowColleagueAccess); got != access {
+				return fmt.Errorf("the colleague has %q, want %q", got, access)
 			}
 			return nil
 		})
-		if out, err := j.tryCLI("provider", "check", "gce", "--pool", "app"); err != nil || !strings.Contains(out, step.finding) {
-			j.t.Errorf("the provider's check does not say %q: %v\n%s", step.finding, err, out)
+		if out, err := j.tryCLI("provider", "check", "gce", "--pool", "app"); !strings.Contains(out, finding) {
+			j.t.Errorf("the provider's check does not say %q: %v\n%s", finding, err, out)
 		}
 	}
+	s.SetPermissions(slices.DeleteFunc(permissions.GCE.Names(), func(name string) bool { return name == "compute.instances.setMetadata" }))
+	s.SetMetadata(name, "block-project-ssh-keys", "false")
+	expect("ssh-ed25519 root", "still give root on app-1")
+	s.SetPermissions(permissions.GCE.Names())
+	s.SetMetadata(name, "owner", "ada") // A change of the metadata ends the servers' pause after a refusal.
+	expect("", "all machines block them")
 }

@@ -158,6 +158,14 @@ func AccountOf(ctx context.Context, p Provider) (string, error) {
 	return "", nil
 }
 
+// Maintainer is implemented by providers with a setting that also applies to the instances that already exist. Plugins cannot be one.
+type Maintainer interface {
+	// Maintain applies the provider's settings to the instances of the latest List, without interrupting them. Only the leader calls it,
+	// every few seconds, so it makes no API call while there is nothing to do, and itself waits before it retries a failure. A call that is
+	// late, repeated or cut short must do no harm.
+	Maintain(ctx context.Context) error
+}
+
 // FirewallGroups is implemented by providers that filter traffic outside the machines, as security groups do. There is one group for
 // each pool, and the pool's machines belong to it from their launch on.
 type FirewallGroups interface {

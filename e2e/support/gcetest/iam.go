@@ -45,6 +45,10 @@ func (s *Server) requiredPermissions(c *call) []string {
 		return balancerPermissions[id]
 	case id == "compute.images.insert":
 		return append(own, "compute.images.setLabels", "compute.disks.useReadOnly")
+	case id == "compute.instances.setMetadata":
+		if i, _ := s.lookUpInstance(c); i != nil && len(i.ServiceAccounts) > 0 {
+			return append(own, "iam.serviceAccounts.actAs")
+		}
 	case id == "compute.instances.insert":
 		var wanted compute.Instance
 		_ = c.decode(&wanted) // the handler reports it

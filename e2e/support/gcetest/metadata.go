@@ -26,8 +26,28 @@ func (s *Server) SetMetadata(name, key, value string) {
 		changed := *i.Metadata
 		changed.Items = slices.DeleteFunc(slices.Clone(changed.Items), func(item *compute.MetadataItems) bool { return item.Key == key })
 		changed.Items = append(changed.Items, &compute.MetadataItems{Key: key, Value: &value})
+		changed.Fingerprint = fingerprint(s.nextID())
 		i.Metadata = &changed
 	})
+}
+
+// setMetadata replaces all items of an instance's metadata, if the request has the current fingerprint (discovery document, schema
+// Metadata).
+func (s *Server) setMetadata(c *call) (any, *apiError) {
+	i, apiErr := s.lookUpInstance(c)
+	if apiErr != nil {
+		return nil, apiErr
+	}
+	var wanted compute.Metadata
+	if apiErr := c.decode(&wanted); apiErr != nil {
+		return nil, apiErr
+	}
+	if wanted.Fingerprint != i.Metadata.Fingerprint {
+		return nil, errorf(412, "conditionNotMet", "Supplied fingerprint does not match current metadata fingerprint.")
+	}
+	wanted.Kind, wanted.Fingerprint = "compute#metadata", fingerprint(s.nextID())
+	i.set(func(i *compute.Instance) { i.Metadata = &wanted })
+	return s.startOperation(c.now, "setMetadata", "zones/"+i.zone, i.SelfLink, i.Id, "").Operation, nil
 }
 
 // ServeMetadata acts as the metadata server for the named instance, whose network interface has the hardware address mac. It serves the

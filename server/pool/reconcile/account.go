@@ -134,6 +134,7 @@ func (t *term) openAccount(ctx context.Context, name string) *providerAccount {
 	t.accounts[name] = a
 	t.workers.Go(func() { t.list(ctx, name, a.paceUpdates, a.listNow) })
 	t.workers.Go(func() { t.watchImages(ctx, name) })
+	t.workers.Go(func() { t.maintain(ctx, name) })
 	t.workers.Go(func() { t.listGroups(ctx, name, a.listGroupsNow) })
 	return a
 }

@@ -74,6 +74,7 @@ type Provider struct {
 
 	cache                provider.Cache
 	leftovers            driver.Sweep // caches the search for orphaned disks
+	keys                 keyWatch     // which instances block the project's SSH keys
 	warned               sync.Map     // fallback warnings already logged
 	usedFirewallProjects sync.Map     // projects whose firewall rules were changed
 }
@@ -84,6 +85,7 @@ var (
 	_ provider.FirewallGroups = (*Provider)(nil)
 	_ provider.Checker        = (*Provider)(nil)
 	_ provider.Imager         = (*Provider)(nil)
+	_ provider.Maintainer     = (*Provider)(nil)
 )
 
 // Kind returns the registration of the provider kind "gce", with its constructor.

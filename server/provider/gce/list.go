@@ -18,9 +18,9 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// Field masks for lists. They omit the metadata, whose user-data makes up most of an instance.
+// Field masks for lists. They omit the items of the metadata, whose user-data makes up most of an instance.
 const (
-	instanceFields = "(id,name,zone,status,labels,creationTimestamp," +
+	instanceFields = "(id,name,zone,status,labels,creationTimestamp,metadata/fingerprint," +
 		"networkInterfaces(networkIP,accessConfigs/natIP,ipv6Address,ipv6AccessConfigs/externalIpv6),scheduling,resourceStatus)"
 	diskFields = "(id,name,zone,labels,users,creationTimestamp,lastAttachTimestamp,sizeGb,type)"
 	// aggregatedListFields and zonalListFields select the paging fields and the warnings of each kind of list.
@@ -51,6 +51,7 @@ func (p *Provider) List(ctx context.Context) iter.Seq2[provider.Instance, error]
 		if err != nil {
 			return nil, err
 		}
+		p.keys.observe(instances)
 		for _, i := range instances {
 			all = append(all, instanceOf(i))
 		}
