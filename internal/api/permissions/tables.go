@@ -17,7 +17,7 @@ var AWS = Table{
 	{always, "*", "ec2:", "CreateVolume AttachVolume ModifyVolume DeleteVolume"},
 	{always, "*", "ec2:Describe", "Images Instances InstanceStatus InstanceTypeOfferings InstanceTypes SpotInstanceRequests Volumes"},
 	{always, "*", "ec2:Describe", "NetworkInterfaces Regions SecurityGroups Subnets Vpcs"},
-	{&Feature{"", "choosing subnets by their routes", nil}, "*", "ec2:", "DescribeRouteTables"},
+	{&Feature{"", "a Network without subnets", namesNoSubnets}, "*", "ec2:", "DescribeRouteTables"},
 	{&Feature{"", "checking placement.keyPair", placementSets((*provisionrv1.Placement).GetKeyPair)}, "*", "ec2:", "DescribeKeyPairs"},
 	{&Feature{"", "checking placement.group", PlacementGroup.usedBy}, "*", "ec2:", "DescribePlacementGroups"},
 	{Checks, "*", "servicequotas:", "GetServiceQuota"},
@@ -37,6 +37,8 @@ var (
 	firstSpot  = &Feature{"spot", "the account's first spot instance", func(w wish) bool { return w.GetSpot() != nil }}
 	assumeRole = &Feature{"assume-role", "roleArn: this statement is for the servers' own credentials, the others for that role", nil}
 )
+
+func namesNoSubnets(w wish) bool { return len(w.GetNetwork().GetSpec().GetSubnets()) == 0 }
 
 // The scopes of GCE and Azure.
 const (

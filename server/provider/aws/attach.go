@@ -102,7 +102,7 @@ func (a *diskAttacher) create(ctx context.Context, n uint32) error {
 	if a.instance.Placement != nil {
 		zone = cmp.Or(awssdk.ToString(a.instance.Placement.AvailabilityZone), zone)
 	}
-	v := dataVolume(r.GetHardware().GetDisks()[n-1])
+	v := dataVolume(r.GetHardware().GetDisks()[n-1], r.GetChoice())
 	out, err := a.ec2.CreateVolume(ctx, &ec2.CreateVolumeInput{
 		ClientToken: awssdk.String(r.GetMachineId() + "-disk-" + strconv.FormatUint(uint64(n), 10)), AvailabilityZone: awssdk.String(zone),
 		Size: v.VolumeSize, VolumeType: v.VolumeType, Iops: v.Iops, Throughput: v.Throughput, Encrypted: v.Encrypted, KmsKeyId: v.KmsKeyId,

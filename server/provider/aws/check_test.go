@@ -72,8 +72,8 @@ func TestCheckNamesEachMissingPermission(t *testing.T) {
 		t.Errorf("allowed actions = %q, want the manual's %q", got, policy)
 	}
 	optional := []string{
-		"ec2:DescribeKeyPairs", "ec2:DescribePlacementGroups", "ec2:DescribeRouteTables", "ec2:ModifyNetworkInterfaceAttribute",
-		"ssm:GetParameter", "servicequotas:GetServiceQuota",
+		"ec2:DescribeKeyPairs", "ec2:DescribePlacementGroups", "ec2:ModifyNetworkInterfaceAttribute", "ssm:GetParameter",
+		"servicequotas:GetServiceQuota",
 	}
 	// Remove one action at a time from the policy. Check must report exactly that action, as a warning if it is optional.
 	for i, action := range policy {

@@ -24,8 +24,9 @@
 //     A default image is found by name alone if its official owner has no matching image.
 //   - Each Launch first looks for the machine's instance, because the server may ignore client tokens. If the server rejects tags for
 //     some resource types, the launch is retried with tags for the instance only.
-//   - Informational actions (notices, offerings, types, regions, key pairs, placement groups, leftovers) may be unimplemented. Other
-//     failures of these actions are still errors, except for notices.
+//   - Informational actions (notices, offerings, types, regions, routes, key pairs, placement groups, leftovers) may be unimplemented.
+//     Other failures of these actions are still errors, except for notices.
+//   - Disks are encrypted only if the pool asks for it, because the server may lack encryption.
 //   - Check sends no dry runs of mutating actions, because the server might ignore DryRun and make the change.
 //   - An image or type is not rejected for attributes that the response omits.
 package aws

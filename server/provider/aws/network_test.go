@@ -85,14 +85,41 @@ func TestHTTPProxySuppressesRouteWarning(t *testing.T) {
 	}
 }
 
-func TestSubnetsWithoutPermissionForRoutes(t *testing.T) {
+// Safeguard: if the routes cannot be read, no subnet is chosen.
+func TestUnreadableRoutesChooseNoSubnet(t *testing.T) {
+	c := startFakeEC2(t, ec2test.Config{})
+	wish := &provisionrv1.Wish{Os: debian()}
+	c.Deny("DescribeRouteTables", true)
+	_, err := c.provider(t, "c1", nil).Resolve(t.Context(), wish)
+	if provider.KindOf(err) != provider.Unauthorized || !strings.Contains(err.Error(), "allow ec2:DescribeRouteTables, or name the subnets") {
+		t.Errorf("denied: got %v, want Unauthorized with the remedy", err)
+	}
+	broken := &partialEC2{cloud: c, missingActions: map[string]cannedResponse{"DescribeRouteTables": {status: 500}}}
+	if _, err := broken.provider(t, "c1", nil).Resolve(t.Context(), wish); provider.KindOf(err) != provider.Unknown {
+		t.Errorf("a third-party server's failure: got %v, want Unknown", err)
+	}
+}
+
+func TestNamedSubnetsNeedNoRoutes(t *testing.T) {
+	c := startFakeEC2(t, ec2test.Config{})
+	c.Deny("DescribeRouteTables", true)
+	wish := &provisionrv1.Wish{Network: &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Subnets: []string{"main"}}}}
+	if got, messages := resolveInNewVPC(t, c, wish, "none", subnetsWithRoutes("nat-1", "")...); got != "main" || messages != "" {
+		t.Errorf("got %q and %q, want the named subnet and no message", got, messages)
+	}
+}
+
+func TestSubnetsOfAServerWithoutRouteTables(t *testing.T) {
 	for want, public := range map[string]bool{"public": true, "private": false} {
 		c := startFakeEC2(t, ec2test.Config{})
-		c.Deny("DescribeRouteTables", true)
-		got, messages := resolveInNewVPC(t, c, &provisionrv1.Wish{Placement: &provisionrv1.Placement{PublicAddress: public}}, "none",
-			ec2test.Subnet{Name: "public", Zone: "a", MapPublic: true}, ec2test.Subnet{Name: "private", Zone: "a"})
-		if got != want || messages != unknownRoutesNote {
-			t.Errorf("got %s and %q, want %s and the note", got, messages, want)
+		ids := c.AddVPC("own", "none", ec2test.Subnet{Name: "public", Zone: "a", MapPublic: true}, ec2test.Subnet{Name: "private", Zone: "a"})
+		m := &partialEC2{cloud: c, missingActions: map[string]cannedResponse{"DescribeRouteTables": unimplementedResponses()["code"]}}
+		offer, err := m.provider(t, "c1", nil).Resolve(t.Context(), &provisionrv1.Wish{
+			Os: debian(), Placement: &provisionrv1.Placement{PublicAddress: public},
+			Network: &provisionrv1.Network{Spec: &provisionrv1.NetworkSpec{Id: "own"}},
+		})
+		if err != nil || offer.GetChoices()[0].GetSubnet() != ids[want] || !slices.Contains(offer.GetNotes(), unknownRoutesNote) {
+			t.Errorf("got %v and %v, want the %s subnet and the note", offer, err, want)
 		}
 	}
 }

@@ -162,7 +162,7 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 	}
 	var all []types.BlockDeviceMapping
 	if device := choice.GetRootDevice(); device != "" {
-		root := ebsSettings(h.GetRootDisk())
+		root := ebsSettings(h.GetRootDisk(), choice)
 		if size := choice.GetExtra()[extraRootGiB]; size != "" {
 			gib, err := strconv.ParseInt(size, 10, 32)
 			if err != nil || gib <= 0 {
@@ -176,22 +176,22 @@ func blockDevices(r *provisionrv1.LaunchRequest) ([]types.BlockDeviceMapping, er
 	}
 	for i, d := range h.GetDisks() {
 		if !isSlotDisk(r, i) {
-			all = append(all, types.BlockDeviceMapping{DeviceName: awssdk.String(deviceName(i)), Ebs: dataVolume(d)})
+			all = append(all, types.BlockDeviceMapping{DeviceName: awssdk.String(deviceName(i)), Ebs: dataVolume(d, choice)})
 		}
 	}
 	return all, nil
 }
 
 // dataVolume returns the volume of a data disk.
-func dataVolume(d *provisionrv1.Disk) *types.EbsBlockDevice {
-	volume := ebsSettings(d)
+func dataVolume(d *provisionrv1.Disk, choice *provisionrv1.Choice) *types.EbsBlockDevice {
+	volume := ebsSettings(d, choice)
 	volume.VolumeSize = awssdk.Int32(int32(d.GetSizeGib()))
 	volume.VolumeType = cmp.Or(volume.VolumeType, defaultVolume)
 	return volume
 }
 
 // ebsSettings returns a disk's EBS settings, except for its size.
-func ebsSettings(d *provisionrv1.Disk) *types.EbsBlockDevice {
+func ebsSettings(d *provisionrv1.Disk, choice *provisionrv1.Choice) *types.EbsBlockDevice {
 	volume := &types.EbsBlockDevice{
 		DeleteOnTermination: awssdk.Bool(!d.GetKeep()),
 		VolumeType:          types.VolumeType(d.GetType()),
@@ -199,7 +199,7 @@ func ebsSettings(d *provisionrv1.Disk) *types.EbsBlockDevice {
 		Throughput:          optional(int32(d.GetThroughputMibps())),
 		KmsKeyId:            optional(d.GetKey()),
 		// Never send Encrypted=false, because EC2 rejects it for images whose snapshots are encrypted.
-		Encrypted: optional(d.GetEncrypted() || d.GetKey() != ""),
+		Encrypted: optional(d.GetEncrypted() || d.GetKey() != "" || choice.GetExtra()[extraEncrypt] != ""),
 	}
 	if volume.Iops != nil || volume.Throughput != nil {
 		volume.VolumeType = cmp.Or(volume.VolumeType, defaultVolume)

@@ -19,9 +19,14 @@ import (
 	"github.com/provisionr/provisionr/server/provider/driver"
 )
 
-// extraRootGiB is the key in Choice.extra for the root disk's size. Resolve stores the size because it depends on the image, which
-// Launch does not look up.
-const extraRootGiB = "root-gib"
+// Keys of Choice.extra, which is part of the stored launch request.
+const (
+	// extraRootGiB has the root disk's size. Resolve stores the size because it depends on the image, which Launch does not look up.
+	extraRootGiB = "root-gib"
+	// extraEncrypt is set if all new disks are encrypted, even those that do not ask for it. It is stored because EC2 rejects a client
+	// token that is repeated with other parameters: a request that was stored without it must never be sent with encryption.
+	extraEncrypt = "encrypt"
+)
 
 // Resolve implements provider.Provider. It turns a pool's requirements (the wish) into an offer: a list of launch choices, each with an
 // AMI, an instance type and a subnet, in order of preference.
@@ -91,8 +96,20 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 		warnings = append(warnings, fmt.Sprintf(
 			"machines are in %d security groups, more than the %d allowed unless the account's quota is raised", len(base.Groups), groupsLimit))
 	}
+	base.Extra = map[string]string{}
 	if rootGiB > 0 {
-		base.Extra = map[string]string{extraRootGiB: strconv.FormatUint(uint64(rootGiB), 10)}
+		base.Extra[extraRootGiB] = strconv.FormatUint(uint64(rootGiB), 10)
+	}
+	// Disks and baked images pass between the pool's instance types, so one type without encryption decides for all.
+	switch unable, err := api.typesWithoutEncryption(ctx, machineTypes); {
+	case err != nil:
+		return nil, err
+	case api.thirdParty: // It may lack encryption, and a pool could not opt out.
+	case len(unable) > 0:
+		warnings = append(warnings, fmt.Sprintf("disks are not encrypted by default, because %s cannot attach encrypted volumes: "+
+			"choose other hardware.types", strings.Join(unable, ", ")))
+	default:
+		base.Extra[extraEncrypt] = "true"
 	}
 	for i, t := range machineTypes {
 		for _, sub := range subnets {
@@ -111,7 +128,7 @@ func (p *Provider) Resolve(ctx context.Context, wish *provisionrv1.Wish) (*provi
 		offer.Notes = []string{"type " + machineTypes[0].Name +
 			": probably the cheapest that fits, judged by size, since hardware.types is empty (EC2 lists no prices)"}
 	}
-	if !api.thirdParty && !network.explicitSubnets && subnets[0].defaultRoute == routeUnknown {
+	if !network.explicitSubnets && subnets[0].defaultRoute == routeUnknown {
 		offer.Notes = append(offer.Notes, unknownRoutesNote)
 	}
 	return offer, nil

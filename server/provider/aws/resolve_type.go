@@ -69,6 +69,19 @@ func (p *connected) instanceTypes(ctx context.Context) ([]types.InstanceTypeInfo
 	})
 }
 
+// typesWithoutEncryption returns the names of those of the given types that EC2 reports as unable to attach encrypted volumes.
+func (p *connected) typesWithoutEncryption(ctx context.Context, among []driver.Type) (names []string, _ error) {
+	all, err := p.instanceTypes(ctx)
+	for _, info := range all {
+		name := string(info.InstanceType)
+		unable := info.EbsInfo != nil && info.EbsInfo.EncryptionSupport == types.EbsEncryptionSupportUnsupported
+		if unable && slices.ContainsFunc(among, func(t driver.Type) bool { return t.Name == name }) {
+			names = append(names, name)
+		}
+	}
+	return names, err
+}
+
 // typeOf converts an EC2 instance type to a driver.Type, with its suitability and estimated cost for a pool's requirements. Attributes
 // that a third-party server omits do not disqualify the type.
 func typeOf(info types.InstanceTypeInfo, w *provisionrv1.Wish) driver.Type {

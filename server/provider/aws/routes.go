@@ -29,11 +29,12 @@ const (
 	routeTransit                     // to a transit gateway, a VPN or an appliance, beyond which nothing is known
 )
 
-// unknownRoutesNote tells the user how subnets are chosen when their route tables cannot be read.
-const unknownRoutesNote = "subnets are judged by whether they assign public addresses, because their routes are unknown: " +
-	"allow ec2:DescribeRouteTables"
+// unknownRoutesNote tells the user how subnets are chosen when the server lists no route table for them.
+const unknownRoutesNote = "subnets are judged by whether they assign public addresses, because no route table is listed for them: " +
+	"to choose them yourself, name them in the Network's subnets"
 
-// routedNetwork is like findNetwork, but also sets the defaultRoute of each subnet.
+// routedNetwork is like findNetwork, but also sets the defaultRoute of each subnet. If the routes cannot be read, it fails unless the
+// Network names its subnets, because the routes decide which subnets are chosen.
 func (p *connected) routedNetwork(ctx context.Context, wanted *provisionrv1.Network) (network, error) {
 	n, err := p.findNetwork(ctx, wanted)
 	if err != nil {
@@ -42,11 +43,15 @@ func (p *connected) routedNetwork(ctx context.Context, wanted *provisionrv1.Netw
 	routes, err := provider.Cached(ctx, &p.cache, "routes "+n.id, networkTTL, func() (map[string]routeTarget, error) {
 		return p.defaultRoutes(ctx, n.id)
 	})
+	// For named subnets, the routes only serve for warnings.
+	if err != nil && (!n.explicitSubnets || ctx.Err() != nil) {
+		return n, err
+	}
 	n.subnets = slices.Clone(n.subnets)
 	for i, s := range n.subnets {
 		n.subnets[i].defaultRoute = cmp.Or(routes[s.id], routes[""])
 	}
-	return n, err
+	return n, nil
 }
 
 // defaultRoutes returns the default route's target for each subnet that has its own route table, by subnet ID. The key "" is for the
@@ -58,11 +63,12 @@ func (p *connected) defaultRoutes(ctx context.Context, vpc string) (map[string]r
 	})
 	for pages.HasMorePages() {
 		page, err := pages.NextPage(ctx)
-		// Routes are optional, for compatibility with release 0.2.0: its IAM policy lacks this action, and it worked with third-party
-		// servers whatever their response to the action.
-		thirdPartyFailed := err != nil && p.thirdParty && ctx.Err() == nil
-		if hasCode(err, "UnauthorizedOperation") || thirdPartyFailed {
+		if p.unimplemented(ctx, err, "subnets are judged by whether they assign public addresses") {
 			return nil, nil
+		}
+		if hasCode(err, "UnauthorizedOperation") {
+			return nil, provider.Errorf(provider.Unauthorized, "cannot choose subnets in network %s, because the credentials may not read its routes: "+
+				"allow ec2:DescribeRouteTables, or name the subnets in the Network's subnets", vpc)
 		}
 		if err != nil {
 			return nil, p.classify(ctx, "list route tables", err)

@@ -56,7 +56,7 @@ func checkVolumes(h *provisionrv1.Hardware, rootGiB uint32) error {
 
 // checkVolume validates one disk. field is the disk's path in the manifest, for error messages.
 func checkVolume(field string, d *provisionrv1.Disk, gib uint32, root bool) error {
-	kind := ebsSettings(d).VolumeType
+	kind := ebsSettings(d, nil).VolumeType
 	if kind == "" && root {
 		return nil // the image determines the type
 	}
