@@ -49,11 +49,8 @@ func BalancerOf(p Provider) Balancer {
 	case broken:
 		return noBalancer{p.unknownError()}
 	}
-	return noBalancer{NoBalancers()}
+	return noBalancer{Errorf(Invalid, "the provider has no load balancers")}
 }
-
-// NoBalancers returns the error for a provider that does not support load balancers.
-func NoBalancers() error { return Errorf(Invalid, "the provider has no load balancers") }
 
 type noBalancer struct{ err error }
 

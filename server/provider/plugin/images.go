@@ -8,7 +8,7 @@ import (
 )
 
 // imageless wraps the client of a plugin that cannot bake images (it does not implement provider.Imager), and rejects requests for a
-// machine to bake. Such a plugin may not know the field Wish.bakes, and would launch a machine whose image can never be captured.
+// machine to bake. Such a plugin may ignore the field Wish.bakes, and would launch a machine whose image can never be captured.
 type imageless struct {
 	remote.Client
 	name string

@@ -8,7 +8,7 @@ import (
 )
 
 // Version of the protocol. A server starts only plugins of its own version. New methods and fields do not raise it, so a plugin
-// that was built for one release works with later ones.
+// that was built for one release works with the next.
 const Version = 1
 
 // handshake tells a plugin that a server started it. The cookie is no secret.

@@ -2,10 +2,6 @@ package remote
 
 import (
 	"context"
-	"errors"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -37,9 +33,6 @@ func (s *Server) Check(ctx context.Context, r *memberv1.CheckRequest) (*memberv1
 // Account implements provider.Identified.
 func (c *client) Account(ctx context.Context) (string, error) {
 	r, err := c.service().Account(ctx, &memberv1.AccountRequest{Provider: c.name})
-	if unimplemented(err) {
-		return "", nil // The other end runs an older release, whose providers report no account.
-	}
 	return r.GetAccount(), err
 }
 
@@ -47,14 +40,8 @@ func (c *client) Account(ctx context.Context) (string, error) {
 func (c *client) Check(ctx context.Context, wish *provisionrv1.Wish, choice *provisionrv1.Choice) []*provisionrv1.ProviderFinding {
 	r, err := c.service().Check(ctx, &memberv1.CheckRequest{Provider: c.name, Wish: wish, Choice: choice})
 	found := provider.Findings(r.GetFindings())
-	switch {
-	case unimplemented(err):
-		found.Unknown(provider.Permission, "provider "+c.name, "it runs in an older version, which cannot check it")
-	case err != nil:
+	if err != nil {
 		found.Unknown(provider.Permission, "provider "+c.name, err.Error())
 	}
 	return found
 }
-
-// unimplemented reports whether an error of a client says that the other end lacks the method.
-func unimplemented(err error) bool { return status.Code(errors.Unwrap(err)) == codes.Unimplemented }

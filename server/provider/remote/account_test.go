@@ -27,8 +27,8 @@ func TestAccountAndCheck(t *testing.T) {
 		o.registry.Set("local", p)
 		return o
 	}
-	older := &owner{}
-	older.serve(t, memberv1.UnimplementedProviderServiceServer{})
+	incomplete := &owner{}
+	incomplete.serve(t, memberv1.UnimplementedProviderServiceServer{})
 	const missing, unknown = provisionrv1.ProviderFinding_OUTCOME_MISSING, provisionrv1.ProviderFinding_OUTCOME_UNKNOWN
 	for name, test := range map[string]struct {
 		owner       *owner
@@ -39,7 +39,7 @@ func TestAccountAndCheck(t *testing.T) {
 		"has both":       {ownerWith(fakeChecker{}), "lab", "", missing},
 		"has neither":    {ownerWith(failingProvider{}), "", "", 0},
 		"does not run":   {ownerWith(nil), "", provider.Unknown, unknown},
-		"an older owner": {older, "", "", unknown},
+		"lacks the RPCs": {incomplete, "", provider.Unknown, unknown},
 	} {
 		p, err := test.owner.leaderDirectory(t, &provider.Registry{}).Provider("local")
 		if err != nil {

@@ -24,11 +24,7 @@ func (s *Server) ChangeTarget(ctx context.Context, r *memberv1.ChangeTargetReque
 func (c *client) Targets(
 	ctx context.Context, group *provisionrv1.LoadBalancer, machines []*provisionrv1.BalancerTarget,
 ) (*provisionrv1.BalancerReport, error) {
-	report, err := c.service().Targets(ctx, &memberv1.TargetsRequest{Provider: c.name, Group: group, Machines: machines})
-	if unimplemented(err) {
-		return nil, provider.NoBalancers()
-	}
-	return report, err
+	return c.service().Targets(ctx, &memberv1.TargetsRequest{Provider: c.name, Group: group, Machines: machines})
 }
 
 // ChangeTarget implements provider.Balancer.

@@ -6,8 +6,11 @@ import (
 	"io"
 	"iter"
 	"net/netip"
+	"path"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -48,7 +51,11 @@ func (c *client) service() memberv1.ProviderServiceClient {
 type providerErrorConn struct{ grpc.ClientConnInterface }
 
 func (c providerErrorConn) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
-	return provider.FromRPC(c.ClientConnInterface.Invoke(ctx, method, request, response, options...))
+	err := c.ClientConnInterface.Invoke(ctx, method, request, response, options...)
+	if status.Code(err) == codes.Unimplemented {
+		return provider.Errorf(provider.Unknown, "the provider's program lacks the method %s: build the plugin with this release", path.Base(method))
+	}
+	return provider.FromRPC(err)
 }
 
 func (c *client) List(ctx context.Context) iter.Seq2[provider.Instance, error] {

@@ -46,7 +46,7 @@ func (s *Server) PlanFirewall(ctx context.Context, r *memberv1.FirewallRequest) 
 		return nil, err
 	}
 	plan, err := groups.PlanFirewall(ctx, firewall)
-	return &memberv1.PlanFirewallResponse{Lines: plan.Lines(), Add: plan.Add, Remove: plan.Remove, Notes: plan.Notes}, toRPCError(err)
+	return &memberv1.PlanFirewallResponse{Add: plan.Add, Remove: plan.Remove, Notes: plan.Notes}, toRPCError(err)
 }
 
 // Firewalls lists the pools that have a firewall group at the named provider.
@@ -78,11 +78,7 @@ func (c firewallClient) EnsureFirewall(ctx context.Context, f provider.Firewall)
 
 func (c firewallClient) PlanFirewall(ctx context.Context, f provider.Firewall) (provider.FirewallPlan, error) {
 	r, err := c.service().PlanFirewall(ctx, encodeFirewall(c.name, f))
-	plan := provider.FirewallPlan{Add: r.GetAdd(), Remove: r.GetRemove(), Notes: r.GetNotes()}
-	if !plan.Differs() {
-		plan.Notes = r.GetLines() // A server of an older release sends only Lines.
-	}
-	return plan, err
+	return provider.FirewallPlan{Add: r.GetAdd(), Remove: r.GetRemove(), Notes: r.GetNotes()}, err
 }
 
 func (c firewallClient) Firewalls(ctx context.Context) ([]string, error) {

@@ -42,29 +42,19 @@ func (s *Server) DeleteImage(ctx context.Context, r *memberv1.DeleteImageRequest
 
 // Capture implements provider.Imager.
 func (c *client) Capture(ctx context.Context, r provider.Capture) (*provisionrv1.BakedImage, error) {
-	image, err := c.service().Capture(ctx, &memberv1.CaptureRequest{
+	return c.service().Capture(ctx, &memberv1.CaptureRequest{
 		Provider: c.name, MachineId: r.MachineID, ProviderId: r.ProviderID, Key: r.Key, Labels: r.Labels,
 	})
-	if unimplemented(err) {
-		return nil, NoImages(c.name)
-	}
-	return image, err
 }
 
-// Images implements provider.Imager. A plugin or server that predates the RPC has no images.
+// Images implements provider.Imager. The list is empty if the remote provider cannot bake images.
 func (c *client) Images(ctx context.Context) ([]*provisionrv1.BakedImage, error) {
 	r, err := c.service().Images(ctx, &memberv1.ImagesRequest{Provider: c.name})
-	if unimplemented(err) {
-		return nil, nil
-	}
 	return r.GetImages(), err
 }
 
 // DeleteImage implements provider.Imager.
 func (c *client) DeleteImage(ctx context.Context, id string) error {
 	_, err := c.service().DeleteImage(ctx, &memberv1.DeleteImageRequest{Provider: c.name, Id: id})
-	if unimplemented(err) {
-		return NoImages(c.name)
-	}
 	return err
 }
