@@ -1,4 +1,4 @@
-# Zensical's settings for the manual's site, which `make manual` builds. tools/manual appends the key "plugins", with the redirects.
+# Zensical's settings for the manual's site, which `make manual` builds.
 site_name: Provisionr
 use_directory_urls: false
 extra_css: [site.css]
@@ -17,6 +17,8 @@ markdown_extensions:
   - toc: {permalink: true}
   - pymdownx.highlight
   - pymdownx.superfences
+plugins:
+  search: {}
 nav:
   - Start: README.md
   - Tutorials:

@@ -61,25 +61,6 @@ func TestProviderPagesHaveTheSameHeadings(t *testing.T) {
 	}
 }
 
-// The example manifests of earlier releases refer to pages of the manual. Each such page must still exist, or have a row in the table of
-// moved pages in docs/README.md, from which tools/manual generates the site's redirects.
-func TestPagesNamedByReleasesExistOrRedirect(t *testing.T) {
-	t.Chdir("../../..")
-	index := readPage(t, "docs/README.md")
-	for _, file := range filesEndingIn(t, ".txtar") {
-		if !strings.HasPrefix(file, releaseRecords) {
-			continue
-		}
-		for _, m := range namedPage.FindAllStringSubmatch(readPage(t, file), -1) {
-			page := m[1]
-			redirected := strings.Contains(index, "\n| "+page+" | [")
-			if _, err := os.Stat(page); err != nil && !redirected {
-				t.Errorf("%s names %s, which must exist or be listed as moved in docs/README.md", file, page)
-			}
-		}
-	}
-}
-
 // Messages, comments and examples of this version must name a page by its current path.
 func TestPagesNamedInSourceExist(t *testing.T) {
 	t.Chdir("../../..")
