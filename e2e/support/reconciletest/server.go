@@ -220,6 +220,13 @@ func (m killableProvider) Prune(ctx context.Context, machineID, keep string) err
 	return m.Provider.Prune(ctx, machineID, keep)
 }
 
+func (m killableProvider) Maintain(ctx context.Context) error {
+	if maintainer, ok := m.Provider.(provider.Maintainer); ok && m.s.checkNotKilled() == nil {
+		return maintainer.Maintain(ctx)
+	}
+	return nil
+}
+
 func (m killableProvider) Account(ctx context.Context) (string, error) {
 	return provider.AccountOf(ctx, m.Provider)
 }
