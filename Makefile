@@ -24,7 +24,6 @@ ifeq ($(COMMIT),)
 GOFLAGS += -buildvcs=false
 endif
 export CGO_ENABLED := 0
-test-race: CGO_ENABLED := 1
 
 # Compiler, linker and checkers need 40 % less time if they collect garbage only at a quarter of the host's memory, or 4 GiB. This
 # changes nothing in what they produce.
@@ -33,13 +32,9 @@ ifeq ($(findstring -toolexec,$(GOFLAGS)),)
 GOFLAGS += '-toolexec=env $(LAZY)'
 endif
 
-# Property tests use a fixed seed in quick runs, so that results are reproducible. test-long uses new seeds.
-check test-quick test-slow test-race: export RAPID_SEED ?= 1
-
-# go test, with a record of how long each test took: $(call tests,NAME) ARGUMENTS. Vetting is left to lint.
-FORMAT := pkgname
-tests = @mkdir -p $(BIN)/tests && $(TOOL) gotestsum --format $(FORMAT) --format-hide-empty-pkg --jsonfile $(BIN)/tests/$(1).json -- -vet=off
-test-main-job test-failover test-machine e2e-slow e2e-rest: FORMAT := testname
+# Property tests use a fixed seed, so that results are reproducible. test-long uses new seeds.
+check: export RAPID_SEED ?= 1
+step-%: export RAPID_SEED ?= 1
 
 # help lists each target that has a comment with two hashes, grouped under the nearest heading above the target.
 .PHONY: help
@@ -55,11 +50,11 @@ demo: ## Boot a proven three-machine ZooKeeper pool on this host
 .PHONY: test
 test: ## Run the unit tests, the main job on booted machines and a failover (15 minutes at most)
 	@if obstacle=$$(tools/can-boot "$${TMPDIR:-/tmp}"); then \
-		GOAL=900 tools/stages 'test-quick rootfs' demo-programs test-main-job test-failover; \
+		GOAL=900 tools/stages 'test-quick rootfs' demo-programs step-main-job step-failover; \
 	else \
 		echo "$$obstacle"; \
 		[ "$${CI:-}" != true ] || exit 1; \
-		tools/stages test-quick demo-programs test-failover; \
+		tools/stages test-quick demo-programs step-failover; \
 		echo "NOT RUN: the main job on booted machines. $$obstacle"; \
 	fi
 	@echo "To run the rest too (clouds, virtual machines, the console, the race detector, lint): make test-all"
@@ -67,6 +62,10 @@ test: ## Run the unit tests, the main job on booted machines and a failover (15 
 .PHONY: test-all
 test-all: ## Run all that CI runs (about an hour; needs Node.js 26 and Python 3.15, installs some 50 Debian packages)
 	@.ci/run
+
+.PHONY: test-release
+test-release: ## Run the gate of a release: the given PARTS, or all that have not passed at this commit (two hours at most)
+	@tools/parts/run release $(PARTS)
 
 ##@ Build
 
@@ -139,7 +138,7 @@ release: editor ## Build archives, Debian and RPM packages, SBOMs and checksums 
 ##@ Develop
 
 .PHONY: check
-check: ## Check what has changed since BASE (default: the last commit) within a minute: format, vet, staticcheck, unit tests
+check: ## Check what has changed since BASE (default: the last commit), and run the unit tests that it can affect
 	@tools/check $${BASE:-HEAD}
 
 .PHONY: lint
@@ -147,8 +146,8 @@ lint: lint-editor ## Check formatting, shellcheck, vet, staticcheck, the editor,
 	@files=$$(tools/sources '*.go' | xargs -0 gofmt -l); test -z "$$files" || { echo "run gofmt -w on:"; echo "$$files"; exit 1; }
 	tools/shellcheck
 	tools/lint-fixtures
-	go vet -tags machine,long,openstack,power ./...
-	$(LAZY) $(TOOL) staticcheck -tags machine,long,openstack,power ./...
+	go vet -tags machine,long,openstack,simulation ./...
+	$(LAZY) $(TOOL) staticcheck -tags machine,long,openstack,simulation ./...
 	cd client/terraform && go vet ./... && $(LAZY) $(TOOL) staticcheck ./...
 	cd tools && go vet ./mutate && $(TOOL) staticcheck ./mutate
 	@tools/generated-is-current
@@ -180,26 +179,16 @@ screenshots: test-prerequisites build ## Save the manual's pictures in docs/imag
 test-prerequisites: ## Install what `make test-all` needs beyond the demo's packages
 	@tools/prerequisites test
 
-# $(call except,A,B) lists the packages that the patterns A match and the patterns B do not. With -find, no module is downloaded.
-except = $(filter-out $(shell go list -find $(2)),$(shell go list -find $(1)))
-
-# `make test` leaves out the unit tests that need a cloud's SDK or a program that the demo does not install, and those that take minutes.
-CLOUDS := $(addprefix ./server/provider/,aws azure gce hetzner openstack vsphere) ./server/cluster/backup ./cmd/provisionr
-NEEDY  := ./agent/transfer ./agent/resource/download ./cloudinit ./server/monitoring/metrics ./server/access/signin
-SLOWER := ./e2e/... $(addprefix ./cmd/provisionr/internal/,host released agentdir) ./server/pool/reconcile ./internal/tools/law
-LATER  := $(CLOUDS) $(NEEDY) $(SLOWER)
+# Each test declares where it runs: see docs/contributing/testing.md. step-NAME runs the tests of one step of internal/tools/suite.
+step-%:
+	@mkdir -p $(BIN)/tests
+	@commands=$$(go run ./internal/tools/suite step $*); echo "== the step $*"; eval "$$commands"
 
 # RACE_FOLLOWS says that test-race will run too, so that its packages need not be tested twice.
 .PHONY: test-quick
 test-quick: ## Run the unit tests of `make test`
 	@echo "compiling and running the unit tests (the first results can take two minutes)"
-	$(call tests,quick) -short -tags noclouds $(call except,./...,$(LATER) $(if $(RACE_FOLLOWS),$(CONCURRENT)))
-
-.PHONY: test-main-job test-failover
-test-main-job:
-	$(call tests,$@) -short -count=1 -tags machine,noclouds -timeout 30m -run '^TestMainJob$$' ./e2e/servers
-test-failover:
-	$(call tests,$@) -short -count=1 -tags machine,noclouds -run '^TestCluster$$' ./e2e/servers
+	@$(MAKE) --no-print-directory $(if $(RACE_FOLLOWS),step-quick-unraced,step-quick)
 
 .PHONY: test-rest
 test-rest: ## Run what `make test-all` adds to `make test` (root)
@@ -211,53 +200,20 @@ meanwhile:
 	@nice -n 19 $(MAKE) --no-print-directory -j1 lint manual
 
 .PHONY: test-slow
-test-slow: ## Run the unit tests that `make test` leaves out, apart from those of test-race
-	$(call tests,slow) -short -timeout 20m $(call except,$(LATER),$(CONCURRENT))
-
-# The packages to test with the race detector: those whose goroutines share state. Cloud SDKs are omitted, because compiling them for the
-# detector takes longer than all the tests. server/pool/reconcile simulates hours of virtual time, and is left to test-long.
-CONCURRENT := ./agent ./agent/converge ./agent/host ./agent/link ./agent/dns/stub ./agent/converge/watch ./agent/converge/confirm ./dnsserver ./dnsserver/transfer \
-	./server ./server/api ./server/cluster/ca ./server/cluster ./server/cluster/consensus ./server/network/dnszone ./server/cluster/transport \
-	./server/api/rest ./server/machine/session ./server/state ./server/workflow
+test-slow: step-slow ## Run the unit tests that `make test` leaves out, apart from those of test-race
 
 .PHONY: test-race
-test-race: ## Run the concurrent packages under the race detector
-	$(call tests,race) -short -race -timeout 20m $(CONCURRENT)
-
-# Provider tests change host settings and compare them afterwards, so they must run one at a time.
-PROGRAMS  := ./dnsserver/interop ./agent/resource/pkg ./agent/resource/repo ./agent/resource/swap ./agent/transfer ./agent/resource/backup
-PROVIDERS := ./server/provider/host/network ./server/provider/local ./server/provider/qemu/...
+test-race: step-race ## Run the concurrent packages under the race detector
 
 .PHONY: test-machine
 test-machine: build ## Run the tests that boot real machines (root)
-	$(call tests,programs) -short -count=1 -tags machine -timeout 40m -p 2 $(PROGRAMS)
-	$(call tests,faults) -short -count=1 -tags machine ./e2e/controlplane
-	$(call tests,providers) -short -count=1 -tags machine -timeout 40m -p 1 $(PROVIDERS)
-	@$(MAKE) --no-print-directory -j2 e2e-slow e2e-rest
-	$(call tests,e2e-heavy) -short -count=1 -tags machine -timeout 40m -p 2 -parallel 1 -run $(HEAVY) ./e2e/clients ./e2e/recipes
+	@$(MAKE) --no-print-directory --keep-going -j1 step-programs step-alone side-by-side step-heavy
 
-# Java and Chromium keep two cores busy and would starve tests with deadlines, so these run last, together.
-HEAVY := '^Test(Console|Hadoop)$$'
-
-# These two spend minutes waiting for watchdogs and for an emulated machine, so they start first and run beside all others.
-SLOW := '^Test(Lockout|Qemu)$$'
-
-# `make test` and test-slow run these.
-ELSEWHERE := '^Test(MainJob|Cluster|AgentsAcceptWhatIsAdmitted)$$'
-
-# This test compares timings, so it finishes before the rest start.
-TIMED := '^TestDemo$$'
-
-# The packages that use e2e/harness. Four run at once, each with one test at a time, so the longest must start first.
-LONGEST := ./e2e/machines ./e2e/rollouts ./e2e/health ./e2e/clients
-BOOTED   = $(LONGEST) $(filter-out $(LONGEST),$(shell . tools/long/verbs.sh; booted_packages))
-
-.PHONY: e2e-slow e2e-rest
-e2e-slow:
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -parallel 2 -run $(SLOW) ./e2e/machines
-e2e-rest:
-	$(call tests,e2e-timed) -short -count=1 -tags machine -timeout 40m -run $(TIMED) ./e2e/rollouts
-	$(call tests,$@) -short -count=1 -tags machine -timeout 40m -p 4 -parallel 1 -skip $(SLOW)'|'$(HEAVY)'|'$(TIMED)'|'$(ELSEWHERE) $(BOOTED)
+.PHONY: side-by-side one-by-one
+side-by-side:
+	@$(MAKE) --no-print-directory -j2 step-waits one-by-one
+one-by-one:
+	@$(MAKE) --no-print-directory -j1 step-timed step-booted
 
 # The suites of e2e/console: $(call console,SUITE).
 console = CONSOLE_SUITE=$(1) go test -count=1 -v -tags machine -timeout 30m -run '^TestConsole$$' ./e2e/clients
@@ -269,55 +225,22 @@ test-console: test-prerequisites build ## Test only the web console, in Chromium
 ##@ Test in depth
 
 .PHONY: test-long
-test-long: prerequisites build ## Run the tests at full depth on new seeds: the given PARTS, or all that have not passed at this commit (hours)
-	@tools/prerequisites long
-	@PROGRAMS='$(PROGRAMS)' PROVIDERS='$(PROVIDERS)' MAKEFLAGS=--no-print-directory tools/long/run $(PARTS)
+test-long: ## Search on new seeds, and test with other programs and systems: the given PARTS, or all that have not passed at this commit (a day)
+	@tools/parts/run long $(PARTS)
 
-.PHONY: test-long-summary
+.PHONY: test-release-summary test-long-summary
+test-release-summary: ## List the parts of test-release, and at which commit each has passed
+	@tools/parts/run release --summary
 test-long-summary: ## List the parts of test-long, and at which commit each has passed
-	@tools/long/run --summary
+	@tools/parts/run long --summary
 
 .PHONY: released
 released: ## Build the earlier versions that the upgrade tests start from, into bin/released/ (needs the git history)
 	@tools/released $(BIN)/released
 
-.PHONY: test-releases
-test-releases: released test-prerequisites build ## Run the earlier versions' own tests, examples and CLIs against this one (root, long)
-	@tools/released-tests $(BIN)/released-tests
-	go test -count=1 -tags long -timeout 120m ./e2e/releases
-
-.PHONY: test-jobs
-test-jobs: test-prerequisites build ## Run the five jobs of examples/jobs from the console, on booted machines (root, long)
-	go test -count=1 -v -tags machine,long -timeout 120m -run TestJobs ./e2e/workflows
-
 .PHONY: test-faults
 test-faults: test-prerequisites build ## Check that three servers stay linearizable under FAULTS faults (default 54) from SEED, in CLUSTERS clusters at once (root)
 	go test -count=1 -v -tags machine -timeout 0 -run TestFaults ./e2e/controlplane -faults $${FAULTS:-54} -clusters $${CLUSTERS:-1} -seed $${SEED:-1}
-
-.PHONY: test-api
-test-api: test-prerequisites ## Check the OpenAPI document with Schemathesis and a generated Python client (long)
-	go test -count=1 -v -tags long -timeout 60m -run TestOpenAPI ./server/api
-
-.PHONY: test-s3
-test-s3: ## Test backups against a real S3 server (needs SeaweedFS's weed or micromamba on the PATH)
-	weed=$$(tools/conda-forge weed seaweedfs=4.18) && PATH=$${weed%/*}:$$PATH go test -count=1 -tags long -run TestSeaweedFS ./server/cluster/backup
-
-.PHONY: test-keycloak
-test-keycloak: test-prerequisites ## Test single sign-on with a real Keycloak (long)
-	go test -count=1 -tags long -timeout 20m -run TestKeycloak ./cmd/provisionr/internal/host
-
-# The collector is vetted here, because compiling it would slow down lint and with it `make test-all`.
-.PHONY: test-collector
-test-collector: ## Test traces with a real OpenTelemetry Collector (long)
-	go vet -C tools/collector .
-	go test -count=1 -tags long -timeout 20m -run TestCollector ./cmd/provisionr/internal/host
-
-# The plugin is checked here for the same reason. TestLibvirt in e2e/machines boots a guest through it.
-.PHONY: test-libvirt
-test-libvirt: ## Test the libvirt plugin with a real libvirtd, in namespaces (root, long)
-	@tools/prerequisites long
-	cd server/provider/libvirt && go vet -tags machine . && $(LAZY) $(TOOL) staticcheck -tags machine .
-	go test -C server/provider/libvirt -count=1 -tags machine -timeout 40m .
 
 .PHONY: simulate
 simulate: ## Run the whole system under faults in virtual time: RUNS runs (default 10) of about an hour from SEED
@@ -327,10 +250,6 @@ simulate: ## Run the whole system under faults in virtual time: RUNS runs (defau
 walk: ## Let a random operator try features together for FOR (default 10m), after the property tests: new seeds, or SEED
 	@tools/properties
 	GOGC=800 go test -vet=off -count=1 -v -timeout 0 -run TestSeeds ./e2e/walk -seeds 1 -seed $${SEED:-$$(date +%s)000} -for $${FOR:-10m}
-
-.PHONY: test-power
-test-power: build ## Take the power from a virtual machine while packages are installed (root, long)
-	go test -count=1 -tags machine,power -timeout 40m -run TestPowerCut ./e2e/machines
 
 .PHONY: test-openstack
 test-openstack: prerequisites ## Test the openstack provider on a real control plane, in namespaces (root)
@@ -392,11 +311,11 @@ bench-move: ## Time the stop of PostgreSQL in a move of MIB (default 10240) MiB,
 
 .PHONY: bench-backup
 bench-backup: test-prerequisites build ## Time a backup of 2 GB, beside restic by hand (root)
-	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkBackup$$' ./e2e/storage
+	go test -count=1 -v -tags machine -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkBackup$$' ./e2e/storage
 
 .PHONY: bench-hadoop
 bench-hadoop: test-prerequisites build ## Time from apply to the first finished Hadoop job, beside a shell script (root)
-	go test -count=1 -v -tags machine,long -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e/recipes -args -hadoop-rounds $${ROUNDS:-3}
+	go test -count=1 -v -tags machine -timeout 60m -run '^$$' -benchtime 1x -bench '^BenchmarkHadoop$$' ./e2e/recipes -args -hadoop-rounds $${ROUNDS:-3}
 
 .PHONY: bench-workflow
 bench-workflow: ## Measure starting a workflow run with a full history, and what output adds to the Raft log

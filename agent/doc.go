@@ -14,3 +14,5 @@
 // An idle agent runs a full check and writes its status file once a minute. It repeats its proofs every five minutes, and more often
 // while an assumption is not proven.
 package agent
+
+//test:run race

@@ -12,3 +12,5 @@
 // The join token is written only to /etc/provisionr/bootstrap.json. Beacons carry a separate token derived from it, because they are
 // sent without verifying the server's certificate.
 package cloudinit
+
+//test:run ci

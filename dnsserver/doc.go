@@ -19,3 +19,5 @@
 // code is confined to mmsg.go). TCP uses one goroutine per connection (tcp.go). Slow work (transfers, online signing, the fallback)
 // runs in a bounded number of goroutines. Plain lookups do not allocate.
 package dnsserver
+
+//test:run race

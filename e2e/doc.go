@@ -13,10 +13,13 @@
 //	workflows  workflow runs
 //
 // Their tests need root, the Debian packages of tools/prerequisites and the build tag machine, and fail if a prerequisite is missing.
-// Long tests also need the tag long. To run one test:
+// Each test declares its tier and what it may run beside: see docs/contributing/testing.md. A whole package can take hours, so name the
+// test to run:
 //
 //	make build
-//	go test -v -tags machine,long -timeout 40m -run '^TestPool$' ./e2e/machines
+//	go test -v -tags machine -timeout 40m -run '^TestPool$' ./e2e/machines
 //
 // The other directories contain suites with their own set-up, and support contains fakes and helpers for tests in the whole repository.
 package e2e
+
+//test:run ci ./...

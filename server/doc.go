@@ -8,3 +8,5 @@
 // A member's data directory contains identity/ (key, certificate, sealing key, member identity), raft/ (log and snapshots), audit/ and
 // the providers' local data.
 package server
+
+//test:run race

@@ -3,10 +3,15 @@ name: CI
 on:
   push:
     branches: [main]
+    tags: ["v*"]
   pull_request:
   schedule:
     - cron: "17 4 * * 1"
   workflow_dispatch:
+    inputs:
+      gate:
+        description: Run the gate of a release, which includes all other tests of CI
+        type: boolean
 
 permissions:
   contents: read
@@ -20,7 +25,7 @@ jobs:
     if: github.event_name != 'schedule'
     # The job has root on the runner, so use only runners that are thrown away after one job.
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     container:
       # The tests need root on Debian 12, whose packages they install.
       image: python:3.15-bookworm
@@ -42,7 +47,7 @@ jobs:
       - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
         with:
           node-version: 26
-      - run: .ci/run
+      - run: ${{ (inputs.gate || github.ref_type == 'tag') && 'make test-release' || '.ci/run' }}
 
   # Vulnerabilities are found in code that has not changed, so this runs by the calendar.
   vulncheck:

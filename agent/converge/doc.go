@@ -23,3 +23,5 @@
 // Subpackage watch raises the events that reveal drift, vitals monitors the health of systemd units, and confirm rolls back a change
 // that makes the machine unreachable.
 package converge
+
+//test:run race

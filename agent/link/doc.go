@@ -13,3 +13,5 @@
 //
 // Subpackage identity stores the key, certificate and trusted roots with which it connects.
 package link
+
+//test:run race

@@ -14,3 +14,5 @@
 //
 // Owners and ACL entries are matched by name, because system accounts get different numbers on each machine. Numbers without a name stay.
 package transfer
+
+//test:run ci

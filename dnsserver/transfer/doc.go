@@ -14,3 +14,5 @@
 //   - The size of each zone's journal and the number of concurrent transfers are bounded. Each zone and secondary has at most one
 //     NOTIFY in flight and one queued, which covers all changes in between.
 package transfer
+
+//test:run race

@@ -3,3 +3,5 @@
 //
 // These are end-to-end tests, built on e2e/harness. e2e/doc.go says how to run them.
 package adoption
+
+//test:run booted released

@@ -13,6 +13,8 @@ import (
 
 // TestConsole runs the browser tests in e2e/console/ against a real server, a real OIDC issuer and local machines. CONSOLE_SUITE selects
 // another project of e2e/console/playwright.config.ts.
+//
+//test:run heavy
 func TestConsole(t *testing.T) {
 	t.Parallel()
 	suite := "tests"

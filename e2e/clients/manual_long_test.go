@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package clients
+
+//test:run long
 
 import (
 	"strings"
@@ -12,6 +14,8 @@ import (
 
 // TestGettingStarted runs the commands of the first tutorial on real machines, and then those of the pages that use the tutorial's
 // pool.
+//
+//test:run release
 func TestGettingStarted(t *testing.T) {
 	// This runs before t.Parallel, so that no other test uses the binaries during the build.
 	harness.RunOnHost(t, "bash", "-ec", strings.Join([]string{

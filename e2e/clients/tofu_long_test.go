@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package clients
+
+//test:run long
 
 import (
 	"fmt"

@@ -5,3 +5,5 @@
 // they cannot reach the host's network, and the kernel removes their processes and mounts when they end. Each server has a
 // further network namespace with its own address on a bridge.
 package controlplane
+
+//test:run alone seeded released

@@ -4,3 +4,5 @@
 // the same scenario, called the journey. Everything runs in an isolated network namespace. The tests need root and the build tags
 // machine and long.
 package guests
+
+//test:run long booted

@@ -11,6 +11,6 @@
 // Each cluster has its own directories, ports and subnets, so tests can run in parallel, also in separate processes. It is removed when
 // its test ends. [Servers] adds direct connections to three servers, and [UnmanagedMachine] is a machine that no cluster has launched.
 //
-// A package that uses the harness lies directly below e2e and calls [Main] from TestMain in main_test.go. The Makefile and tools/long
-// find the packages by that call. A helper that only one package needs belongs in that package.
+// A package that uses the harness lies directly below e2e and calls [Main] from TestMain in main_test.go. Its doc.go has the line
+// "//test:run booted". A helper that only one package needs belongs in that package.
 package harness

@@ -48,6 +48,8 @@ spec:
 // roll the change back by itself, report that in an event, and accept the next valid manifest.
 //
 // Safeguard: A change that cuts a machine off is undone.
+//
+//test:run waits
 func TestLockout(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)

@@ -1,6 +1,8 @@
-//go:build machine && power
+//go:build machine
 
 package machines
+
+//test:run long
 
 import (
 	"encoding/json"
@@ -18,7 +20,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/harness"
 )
 
-// TestPowerCut cuts a virtual machine's power while dpkg is running. It is slow, so it is run manually, with `make test-power`.
+// TestPowerCut cuts a virtual machine's power while dpkg is running.
 // Safeguard: An installation of packages that a power cut interrupted is finished, with its files intact.
 func TestPowerCut(t *testing.T) {
 	d := harness.StartCluster(t)

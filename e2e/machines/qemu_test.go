@@ -17,6 +17,8 @@ import (
 )
 
 // TestQemu boots a virtual machine through the real binaries. Without KVM it is emulated, and takes minutes.
+//
+//test:run waits
 func TestQemu(t *testing.T) {
 	t.Parallel()
 	testVirtualMachine(t, harness.StartCluster(t))

@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package machines
+
+//test:run long
 
 import (
 	"testing"
@@ -17,39 +19,37 @@ const (
 	images          = harness.HostCache + "/qemu"
 )
 
-// TestReleases repeats this package's main tests on the oldest and the newest supported release of Debian. The other tests use Debian
-// 12 by default.
-func TestReleases(t *testing.T) {
-	for _, r := range []rootfs.Release{rootfs.Releases()[2], rootfs.Releases()[0]} {
-		t.Run(r.Number, func(t *testing.T) {
-			debian := harness.DebianRelease{Number: r.Number, Codename: r.Codename}
-			// The subtests "files" and "image" fill the caches, because building them takes longer than the other subtests wait for a
-			// machine.
-			t.Run("files", func(t *testing.T) {
-				if _, err := archive.Open(archive.Config{}).Build(t.Context(), rootFileSystems, rootfs.Container(r)); err != nil {
-					t.Fatal(err)
-				}
-			})
-			t.Run("assumptions", func(t *testing.T) {
-				d := harness.StartCluster(t)
-				d.Debian = debian
-				testAssumptions(t, d)
-			})
-			t.Run("pool", func(t *testing.T) {
-				d := harness.StartCluster(t)
-				d.Debian = debian
-				testPoolLifecycle(t, d)
-			})
-			t.Run("image", func(t *testing.T) {
-				if _, err := (&image.Builder{Dir: images, Archive: archive.Open(archive.Config{})}).Ensure(t.Context(), r); err != nil {
-					t.Fatal(err)
-				}
-			})
-			t.Run("virtual machine", func(t *testing.T) {
-				d := harness.StartCluster(t)
-				d.Debian = debian
-				testVirtualMachine(t, d)
-			})
-		})
+// TestDebian13 repeats this package's main tests on the newest supported release of Debian. The other tests use Debian 12 by default.
+func TestDebian13(t *testing.T) {
+	testReleaseInContainers(t, rootfs.Releases()[2])
+	testReleaseOnQemu(t, rootfs.Releases()[2])
+}
+
+// TestDebian11 repeats them in containers on the oldest supported release.
+func TestDebian11(t *testing.T) { testReleaseInContainers(t, rootfs.Releases()[0]) }
+
+// TestDebian11OnQemu needs a mirror that still serves the kernel of Debian 11.
+func TestDebian11OnQemu(t *testing.T) { testReleaseOnQemu(t, rootfs.Releases()[0]) }
+
+// testReleaseInContainers first fills the cache, because that takes longer than the tests wait for a machine.
+func testReleaseInContainers(t *testing.T, r rootfs.Release) {
+	if _, err := archive.Open(archive.Config{}).Build(t.Context(), rootFileSystems, rootfs.Container(r)); err != nil {
+		t.Fatal(err)
 	}
+	t.Run("assumptions", func(t *testing.T) { testAssumptions(t, startClusterOf(t, r)) })
+	t.Run("pool", func(t *testing.T) { testPoolLifecycle(t, startClusterOf(t, r)) })
+}
+
+// testReleaseOnQemu first fills the cache, for the same reason.
+func testReleaseOnQemu(t *testing.T, r rootfs.Release) {
+	if _, err := (&image.Builder{Dir: images, Archive: archive.Open(archive.Config{})}).Ensure(t.Context(), r); err != nil {
+		t.Fatal(err)
+	}
+	t.Run("virtual machine", func(t *testing.T) { testVirtualMachine(t, startClusterOf(t, r)) })
+}
+
+func startClusterOf(t *testing.T, r rootfs.Release) *harness.Cluster {
+	d := harness.StartCluster(t)
+	d.Debian = harness.DebianRelease{Number: r.Number, Codename: r.Codename}
+	return d
 }

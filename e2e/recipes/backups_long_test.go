@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package recipes
+
+//test:run long
 
 import (
 	"testing"
@@ -11,6 +13,8 @@ import (
 
 // TestBackupsOfZooKeeper backs up a znode and deletes it. The backup must pass a drill (a trial restore), and the manual's restore
 // procedure must bring the znode back.
+//
+//test:run release
 func TestBackupsOfZooKeeper(t *testing.T) {
 	d := harness.StartCluster(t)
 	d.ApplyAndWait(harness.ExampleManifest(t, "zookeeper"))

@@ -35,6 +35,8 @@ type hadoop struct {
 }
 
 // TestHadoop runs a job on a master and one worker. TestHadoopLife covers upgrades, failures and resizing.
+//
+//test:run heavy
 func TestHadoop(t *testing.T) {
 	t.Parallel()
 	h := startHadoop(t)

@@ -18,6 +18,8 @@ import (
 // times, which the changing load of other tests would distort.
 //
 // Safeguard: A change that needs restarts keeps a real ensemble in service.
+//
+//test:run timed
 func TestDemo(t *testing.T) {
 	d := harness.NewCluster(t)
 	d.DataParent = filepath.Join(d.Dir, "demo")

@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package rollouts
+
+//test:run long
 
 import (
 	"errors"

@@ -31,6 +31,8 @@ const (
 
 // TestCluster checks that three servers accept writes through any of them, lose no acknowledged write when one is killed, and can
 // restore a snapshot.
+//
+//test:run quick alone
 func TestCluster(t *testing.T) {
 	t.Parallel()
 	d := harness.StartServers(t, "", 3)

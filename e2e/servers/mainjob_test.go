@@ -15,6 +15,8 @@ import (
 
 // TestMainJob is the test on booted machines that `make test` runs. It manages the tutorial's pool, with all defaults, on three
 // servers.
+//
+//test:run quick
 func TestMainJob(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t, "--servers", "3")

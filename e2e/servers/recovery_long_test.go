@@ -20,6 +20,8 @@ import (
 
 // TestGuideToRecovery rebuilds a cluster's only server from a backup that predates a replacement, a resize and a change.
 // Safeguard: A cluster that is rebuilt from an outdated backup keeps its machines and their data, and restarts no service.
+//
+//test:run release
 func TestGuideToRecovery(t *testing.T) {
 	d, mirrorOff := harness.StartClusterWithMirror(t)
 	d.SetSecret("postgres-replication", "0123456789abcdef\n")

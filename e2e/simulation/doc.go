@@ -21,3 +21,5 @@
 // Faults can hit any message, any call to the cloud and any fsync of a server or agent. The seed fixes the whole run, including the
 // order of goroutines: see docs/adr/0015-deterministic-simulation.md. A failure keeps the logs of all servers and agents.
 package simulation
+
+//test:run script

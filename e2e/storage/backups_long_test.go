@@ -205,6 +205,8 @@ func TestBackupRepositories(t *testing.T) {
 
 // TestBackupsFollowAMove checks that a pool with startFrom: self has its data after a move to another provider, and that switching to a
 // new repository resets the pool's backup status.
+//
+//test:run release
 func TestBackupsFollowAMove(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)

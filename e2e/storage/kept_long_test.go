@@ -75,6 +75,8 @@ func relayUpload() http.HandlerFunc {
 // so the test adopts two containers and simulates the disk.
 //
 // Safeguard: No service starts without its disk, and the files on the disk keep their owners on the next machine.
+//
+//test:run release
 func TestDiskOutlivesItsMachine(t *testing.T) {
 	t.Parallel()
 	network := harness.PrepareUnmanagedMachine(t, "t-kept", "")

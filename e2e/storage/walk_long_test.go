@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	walkSeed  = flag.Uint64("walk-seed", 1, "decides the steps of TestWalkOnBootedMachines")
+	walkSeed  = flag.Uint64("seed", 1, "decides the steps of TestWalkOnBootedMachines")
 	walkSteps = flag.Int("walk-steps", 100, "how many steps it takes at least")
 )
 
@@ -89,6 +89,8 @@ func randomSteps(r *rand.Rand, n int) (steps []walkStep) {
 
 // TestWalkOnBootedMachines is a model-based test. It runs a random sequence of operations on a pool with kept disks at two qemu
 // providers, and compares the machines with the model after every step. It boots nine machines.
+//
+//test:run seeded
 func TestWalkOnBootedMachines(t *testing.T) {
 	t.Parallel()
 	w := &walk{Cluster: harness.StartCluster(t), rand: rand.New(rand.NewPCG(*walkSeed, 0))}

@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package workflows
+
+//test:run long
 
 import (
 	"path/filepath"

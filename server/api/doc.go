@@ -20,3 +20,5 @@
 //
 // May import the rooms: provider, state, network, machine, cluster, pool, plan, workflow, access.
 package api
+
+//test:run race

@@ -1,6 +1,8 @@
-//go:build long
+//go:build machine
 
 package api
+
+//test:run long
 
 import (
 	"context"

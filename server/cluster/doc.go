@@ -14,3 +14,5 @@
 //
 // May import the rooms: provider, state, network, machine.
 package cluster
+
+//test:run race

@@ -16,3 +16,5 @@
 //
 // May import the rooms: provider.
 package state
+
+//test:run race

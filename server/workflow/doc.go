@@ -31,3 +31,5 @@
 //
 // May import the rooms: state, pool, plan.
 package workflow
+
+//test:run race

@@ -10,3 +10,5 @@
 // Confirmation is a single atomic file write, so a crash at any point leaves a change that is either confirmed or will be
 // undone. Undoing is idempotent.
 package confirm
+
+//test:run race

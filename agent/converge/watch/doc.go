@@ -5,3 +5,5 @@
 // queue overflow or a reconnect, requests a full check. An unavailable source is retried at least once a minute; meanwhile
 // the periodic full check finds the drift.
 package watch
+
+//test:run race

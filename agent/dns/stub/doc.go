@@ -12,3 +12,5 @@
 // At most 256 queries are in flight: up to 192 to servers outside the cluster, and up to 16 for the same question, which
 // breaks forwarding loops. The cache stores 1024 answers of at most 4 KiB. An idle stub runs no timers.
 package stub
+
+//test:run race

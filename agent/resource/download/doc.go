@@ -19,3 +19,5 @@
 // The agent records the size, times and hash of every file it installs. Check compares attributes every time and content at
 // most every ten minutes, less often for large downloads.
 package download
+
+//test:run ci

@@ -25,6 +25,7 @@ var notRun = map[string]string{
 	"make manual":           "is part of make test-all",
 	"make test-all":         "runs tests",
 	"make test-long":        "runs tests",
+	"make test-release":     "runs tests",
 	"make walk":             "runs tests",
 }
 
@@ -37,7 +38,7 @@ var (
 )
 
 // TestEveryCommandHasATest fails when one of the main pages gains a command that no test runs. It also resolves the references of
-// tests that only `make test-long` runs.
+// tests that CI does not run.
 func TestEveryCommandHasATest(t *testing.T) {
 	pages := []string{
 		"tutorial/first-pool.md", "tutorial/three-servers.md", "explanation/concepts.md", "explanation/repair.md", "explanation/kept-disks.md",

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/e2e/support/need"
 	"github.com/provisionr/provisionr/e2e/support/porttest"
 )
 
@@ -18,7 +19,7 @@ import (
 // the administrator's credentials: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 func Start(t testing.TB, env ...string) string {
 	dir, port := t.TempDir(), porttest.Reserve(t)
-	cmd := exec.CommandContext(t.Context(), "weed", "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false",
+	cmd := exec.CommandContext(t.Context(), findWeed(t), "-logtostderr", "server", "-dir=.", "-ip=127.0.0.1", "-master.telemetry=false",
 		"-master.peers=none",
 		"-master.volumeSizeLimitMB=64", "-volume.max=32", "-filer.localSocket=filer.sock",
 		"-s3", fmt.Sprint("-s3.port=", port), "-s3.port.iceberg=0", "-s3.localSocket=s3.sock")
@@ -32,7 +33,7 @@ func Start(t testing.TB, env ...string) string {
 	defer log.Close()
 	cmd.Dir, cmd.Stderr, cmd.Env = dir, log, append(os.Environ(), env...)
 	if err := cmd.Start(); err != nil {
-		t.Fatalf("%v; install SeaweedFS 4.18, for example from conda-forge", err)
+		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = cmd.Wait() })
 	address := fmt.Sprint("127.0.0.1:", port)
@@ -45,4 +46,13 @@ func Start(t testing.TB, env ...string) string {
 			t.Fatalf("%v\n%s", err, output)
 		}
 	}
+}
+
+// findWeed returns the path of SeaweedFS's program, from the PATH or else from conda-forge.
+func findWeed(t testing.TB) string {
+	find := exec.Command("sh", "-c", `"$(go list -m -f '{{.Dir}}')/tools/conda-forge" weed seaweedfs=4.18`)
+	find.Stderr = t.Output()
+	path, err := find.Output()
+	need.Available(t, "SeaweedFS", err)
+	return strings.TrimSpace(string(path))
 }

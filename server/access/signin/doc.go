@@ -11,3 +11,5 @@
 // nonce and code challenge are derived. Servers store nothing until the sign-in succeeds, and never store the issuer's tokens.
 // The issuer is contacted only during a sign-in, so its outage affects neither a server's start nor existing sessions.
 package signin
+
+//test:run ci

@@ -5,3 +5,5 @@
 // authorised, validated and audited like any other. It adds only features of HTTP and JSON: YAML manifests, the distinction between
 // absent and empty fields, ETags, and errors as problem documents (application/problem+json).
 package rest
+
+//test:run race

@@ -15,3 +15,5 @@
 //   - A server deletes only backups that carry its own cluster id and name, so servers and clusters can share a store.
 //   - The schedule is derived from the names in the store, so a restart neither skips nor repeats a backup.
 package backup
+
+//test:run ci

@@ -1,6 +1,8 @@
-//go:build long
+//go:build machine
 
 package backup
+
+//test:run long
 
 import (
 	"fmt"

@@ -22,3 +22,5 @@
 // Tokens are derived, never stored: every server computes the same token for a machine and launch attempt. A machine's beacon token, with
 // which it reports its boot progress, is derived from its join token but does not reveal it. All comparisons are in constant time.
 package ca
+
+//test:run race

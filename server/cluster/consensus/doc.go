@@ -16,3 +16,5 @@
 // With a full disk, a single voter keeps leading and serving reads. A member of a larger cluster gives up leadership and refuses requests
 // that need new entries.
 package consensus
+
+//test:run race

@@ -5,3 +5,5 @@
 // TLS configurations that the owner passes in: they must demand and verify a certificate of a server of this cluster and, when
 // dialling, of the intended member.
 package transport
+
+//test:run race

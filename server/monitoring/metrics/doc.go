@@ -4,3 +4,5 @@
 // machine's agent, so nothing is written to the log and scrapes work without a quorum. The size of /metrics grows with the
 // number of pools, not of machines: each machine is a target of its own.
 package metrics
+
+//test:run ci

@@ -1,6 +1,8 @@
-//go:build long
+//go:build machine
 
 package notify
+
+//test:run long
 
 import (
 	"crypto/x509"

@@ -13,3 +13,5 @@
 //
 // Serials never decrease (RFC 1982): after a restore, the old zones are served until the cluster has committed a new, higher serial base.
 package dnszone
+
+//test:run race

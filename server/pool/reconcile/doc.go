@@ -26,3 +26,5 @@
 //   - Leadership is verified before every call that changes something at a provider, under a deadline that started earlier. So no
 //     call of a deposed leader takes effect more than [planner.LaunchTimeout] after the new leader's first decision.
 package reconcile
+
+//test:run ci

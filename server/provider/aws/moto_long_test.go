@@ -1,6 +1,8 @@
-//go:build long
+//go:build machine
 
 package aws
+
+//test:run long
 
 import (
 	"context"

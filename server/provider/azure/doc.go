@@ -25,3 +25,5 @@
 // Rate limits. Every request waits for the account's rate limiter, and a request about a single VM also waits for that VM's token
 // buckets. The SDK's retries are disabled.
 package azure
+
+//test:run ci

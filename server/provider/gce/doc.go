@@ -31,3 +31,5 @@
 // report them. Labels are checked here rather than trusting filters. If request ids are ignored, names still prevent duplicate
 // launches, but a late launch may recreate a terminated machine.
 package gce
+
+//test:run ci

@@ -1,6 +1,8 @@
-//go:build long
+//go:build machine
 
 package gce_test
+
+//test:run long
 
 import (
 	"net/http"

@@ -23,3 +23,5 @@
 // Firewalls. Hetzner's firewalls filter only the public interface, so rules whose source is a pool or a single private address are left
 // out.
 package hetzner
+
+//test:run ci

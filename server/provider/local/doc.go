@@ -24,3 +24,5 @@
 //   - Disk writes are not synced: a machine's latest writes may be lost if the host crashes.
 //   - Terminate and Cleanup are idempotent and clean up any partial state.
 package local
+
+//test:run alone

@@ -45,3 +45,5 @@
 // Lost responses, throttling and server errors are injected in the provider's transport. Exhausted quota and capacity, duplicates and
 // leftover resources are real.
 package openstack
+
+//test:run ci

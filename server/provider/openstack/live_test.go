@@ -2,6 +2,8 @@
 
 package openstack
 
+//test:run script
+
 import (
 	"context"
 	"net/http"

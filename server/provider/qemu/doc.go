@@ -31,3 +31,5 @@
 // KVM is used where the processor has it and the distribution's kernel starts with it; otherwise machines are emulated (TCG), which
 // takes about a minute to boot.
 package qemu
+
+//test:run alone ./...

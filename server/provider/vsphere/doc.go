@@ -26,3 +26,5 @@
 //
 // The tests run against govmomi's simulator (e2e/support/vspheretest), which boots no guest.
 package vsphere
+
+//test:run ci

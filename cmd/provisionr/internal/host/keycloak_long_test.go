@@ -1,6 +1,8 @@
-//go:build long
+//go:build machine
 
 package host
+
+//test:run long
 
 import (
 	"cmp"

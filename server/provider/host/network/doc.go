@@ -8,3 +8,5 @@
 // Machines need a few host-wide sysctls raised, such as IP forwarding. These stay raised while any provider on the host uses them, and
 // the last provider to release them restores the original values.
 package network
+
+//test:run alone
