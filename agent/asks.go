@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/desired/programs"
 	"github.com/provisionr/provisionr/agent/facts"
+	"github.com/provisionr/provisionr/agent/resource/pkg"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
@@ -57,8 +58,10 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 	case *agentv1.Ask_SshAccess:
 		answer.Kind = &agentv1.Answer_SshStatus{SshStatus: a.sshStatus(ctx, kind.SshAccess)}
 	case *agentv1.Ask_ListVersions:
-		list := &agentv1.VersionList{}
-		if versions := a.config.Parts.Versions; versions != nil {
+		list := &agentv1.VersionList{All: kind.ListVersions.GetAll()}
+		if list.All {
+			list.Versions, err = pkg.InstalledVersions(ctx, a.config.Host)
+		} else if versions := a.config.Parts.Versions; versions != nil {
 			list.Versions, _ = versions.Get()
 		}
 		answer.Kind = &agentv1.Answer_Versions{Versions: list}

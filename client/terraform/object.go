@@ -179,6 +179,13 @@ func (r *object) read(ctx context.Context, req resource.ReadRequest, resp *resou
 func (r *object) refresh(prior tftypes.Value, live *provisionrv1.Object) tftypes.Value {
 	priorSpec := as[members](prior)["spec"]
 	want, err := r.parse(prior)
+	if pool := live.GetPool().GetSpec(); pool != nil && spec.LeavesLockToServers(pool) {
+		// Whether the servers have locked the pool by default is not drift.
+		pool.PackageLock = ""
+		if wanted := want.GetPool().GetSpec(); spec.LeavesLockToServers(wanted) {
+			pool.PackageLock = wanted.GetPackageLock()
+		}
+	}
 	if err != nil {
 		// After an import, there is only a name.
 		want = r.empty

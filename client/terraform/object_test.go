@@ -50,6 +50,24 @@ func TestExamplesSurviveAnImport(t *testing.T) {
 	}
 }
 
+func TestDefaultPackageLockIsNoDrift(t *testing.T) {
+	r := &newPool().(*poolResource).object
+	const manifest = "{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web}, spec: {size: 1, os: {distribution: debian, release: '12'}}}"
+	objects, err := spec.Parse("web.yaml", []byte(manifest))
+	if err != nil {
+		t.Fatal(err)
+	}
+	spec.Default(objects[0])
+	unlocked := r.refresh(emptyState(t, r), proto.CloneOf(objects[0]))
+	for lock, wantDrift := range map[string]bool{spec.DefaultLock: false, spec.AutoLock: true, spec.NoLock: true} {
+		live := proto.CloneOf(objects[0])
+		live.GetPool().Spec.PackageLock = lock
+		if drift := !r.refresh(unlocked, live).Equal(unlocked); drift != wantDrift {
+			t.Errorf("the stored packageLock %s shows drift: %t, want %t", lock, drift, wantDrift)
+		}
+	}
+}
+
 // emptyState returns a value of the resource whose attributes are all null.
 func emptyState(t *testing.T, r *object) tftypes.Value {
 	var resp resource.SchemaResponse

@@ -20,6 +20,7 @@ spec:
   size: 2
   os: {distribution: debian, release: "12"}
   osPolicy: {unattendedUpgrades: all}
+  packageLock: none # Only the machines of an unlocked pool upgrade themselves.
   checks:
     - {name: ssh, tcp: 22}
     - {name: whole, command: [test, "!", -e, /run/broken]}

@@ -54,6 +54,7 @@ spec:
   os: {distribution: debian, release: "12"}
   repositories: [{name: vendor, uris: ["http://apt.example.com:8091/"], suites: [stable], components: [main], signedBy: %q}]
   packages: [app]
+  packageLock: none # Only an unlocked pool depends on its repository and its download site.
   downloads: [{path: /opt/prices, urls: ["http://downloads.example.com:8092/prices"], sha256: "%x"}]
   services: [{name: app, content: "[Service]\nStateDirectory=app\nExecStartPre=touch /var/lib/app/rows\nExecStart=/usr/bin/app\n"}]
   checks: [{name: app, http: "http://localhost:8080/"}]

@@ -119,6 +119,9 @@ func (l *truthPool) boot(manifest string) {
 		manifest = strings.Replace(manifest, "sizeGib: 1, keep", "sizeGib: 2, keep", 1)
 		l.CLI("apply", "-f", l.WriteFile(l.pool+".yaml", manifest), "--yes", "--timeout", "5m")
 	}
+	if !l.virtual { // Some cases install packages by hand, and a new machine of a locked pool has no package lists yet.
+		l.CLI("exec", l.pool+"-1", "--", "apt-get", "-qq", "update")
+	}
 	if l.audit {
 		l.CLI("apply", "-f", l.WriteFile(l.pool+".yaml", manifest+"  mode: audit\n"), "--yes", "--timeout", "5m")
 	}

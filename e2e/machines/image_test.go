@@ -18,7 +18,7 @@ const bakedPool = `apiVersion: provisionr/v1
 kind: Pool
 metadata: {name: baked}
 spec:
-  size: 0
+  size: 1
   os: {distribution: debian, release: "12"}
   packages: [memcached, ssl-cert]
   users: [{name: memcache, system: true, uid: 997}] # systemd-resolved runs with this UID in the image.
@@ -45,8 +45,9 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	if described := awaitImage(d, "baked", 5*time.Minute); !strings.Contains(described, "each machine still installs ssl-cert;") {
 		t.Errorf("want ssl-cert to be left out of the image, but the pool is described as\n%s", described)
 	}
-	d.CLI("scale", "baked", "2", "--yes")
-	d.WaitReady("baked", 2)
+	// The first machine has resolved the packages for the image. The next two boot from it.
+	d.CLI("scale", "baked", "3", "--yes")
+	d.WaitReady("baked", 3)
 
 	images := filepath.Join(d.DataDir(), "s1", "local", "images", "*")
 	image, _ := filepath.Glob(filepath.Join(images, "upper"))
@@ -64,7 +65,7 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 			}
 		}
 	}
-	grep := exec.Command("grep", "-rlE", secret+"|baked-[12]|^-----BEGIN [A-Z ]*PRIVATE KEY-----$", image[0])
+	grep := exec.Command("grep", "-rlE", secret+"|baked-[123]|^-----BEGIN [A-Z ]*PRIVATE KEY-----$", image[0])
 	if out, _ := grep.CombinedOutput(); grep.ProcessState.ExitCode() != 1 {
 		t.Errorf("the image has a secret, a name of the pool or a key:\n%s", out)
 	}
@@ -72,20 +73,20 @@ func TestMachinesFromOneImageShareNoIdentity(t *testing.T) {
 	on := func(slot, script string) string { return d.CLI("exec", slot, "--", "sh", "-ec", script) }
 	// A container has no random seed.
 	const identities = "sha256sum /etc/machine-id /etc/ssh/ssh_host_ed25519_key /etc/ssl/private/ssl-cert-snakeoil.key"
-	first, second := on("baked-1", identities), on("baked-2", identities)
+	first, second := on("baked-2", identities), on("baked-3", identities)
 	for line := range strings.Lines(first) {
 		if strings.Contains(second, line) {
 			t.Errorf("both machines have %s", line)
 		}
 	}
-	if got := on("baked-1", "awk '$3 == \"install\" {print $4}' /var/log/dpkg.log"); strings.TrimSpace(got) != "ssl-cert:all" {
-		t.Errorf("baked-1 installed %q, want only ssl-cert", got)
+	if got := on("baked-2", "awk '$3 == \"install\" {print $4}' /var/log/dpkg.log"); strings.TrimSpace(got) != "ssl-cert:all" {
+		t.Errorf("baked-2 installed %q, want only ssl-cert", got)
 	}
 	// The manifest does not list the service, so nothing would restart memcached if it had started at boot with its default port.
-	if got := on("baked-1", "systemctl is-enabled memcached; ss -Hltn"); !strings.Contains(got, ":11333") {
+	if got := on("baked-2", "systemctl is-enabled memcached; ss -Hltn"); !strings.Contains(got, ":11333") {
 		t.Errorf("memcached did not wait for its file:\n%s", got)
 	}
-	if got := on("baked-1", "echo $(id -u memcache) $(stat -c %g /etc/ssl/private)"); strings.TrimSpace(got) != "997 900" {
+	if got := on("baked-2", "echo $(id -u memcache) $(stat -c %g /etc/ssl/private)"); strings.TrimSpace(got) != "997 900" {
 		t.Errorf("the packages' account and group have the IDs %q, want those of the manifest", got)
 	}
 

@@ -24,6 +24,7 @@ spec:
   size: %d
   os: {distribution: debian, release: "12"}
   bake: false
+  packageLock: none # Only the machines of an unlocked pool can differ.
   repositories: [{name: lab, uris: [%q], suites: [/, ./other/], signedBy: %q}]
   packages: [app]
   services: [app]

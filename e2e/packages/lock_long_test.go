@@ -28,6 +28,8 @@ spec:
 
 // TestPackageLock follows the manual's page on package locks. A lock records the versions of a pool's packages and stores their files
 // on the servers, so machines must get the same versions even after the repository changes or goes offline.
+//
+//test:run release
 func TestPackageLock(t *testing.T) {
 	d, mirrorOff := harness.StartClusterWithMirror(t)
 	repo := serveAptRepo(t, d.Subnet.Gateway()+":80")
@@ -46,7 +48,7 @@ func TestPackageLock(t *testing.T) {
 
 	nextStep(d, "a new machine gets the versions that were withdrawn", func(d *harness.Cluster) {
 		publishOnly("2.0")
-		d.ApplyAndWait(strings.Replace(fmt.Sprintf(lockedPool, "unlocked", repo.entry(), ""), "size: 1", "size: 0", 1))
+		d.ApplyAndWait(strings.Replace(fmt.Sprintf(lockedPool, "unlocked", repo.entry(), "none"), "size: 1", "size: 0", 1))
 		withLock, withoutLock := timeToScale(d, "web", 2), timeToScale(d, "unlocked", 1)
 		harness.PrintResult("ready_with_lock", withLock.Seconds(), "s", withoutLock.Round(time.Millisecond).Seconds())
 		expectVersion(d, "unlocked-1", "2.0")

@@ -18,7 +18,6 @@ spec:
   size: 1
   os: {distribution: debian, release: "12"}
   bake: false
-  packageLock: auto
   repositories: [%s]
   packages: [app, {name: libapp, version: %q}]
   services:

@@ -18,6 +18,7 @@ spec:
   size: 1
   os: {distribution: debian, release: "12"}
   bake: false
+  packageLock: none # Only an unlocked pool needs the repository to keep a version.
   repositories: [%s]
   packages: [{name: app, version: %q}]
   services: [app]

@@ -31,7 +31,8 @@ echo "$versions" | head -1`
 func TestUpdates(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
-	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(harness.PlainPoolManifest, 2, "")), "--yes")
+	// The subject is an unlocked pool, whose machines never fetch package lists for a query.
+	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(harness.PlainPoolManifest, 2, "packageLock: none")), "--yes")
 	d.CLI("apply", "-f", d.WriteManifest(fmt.Sprintf(harness.PlainPoolManifest, 2, "mode: audit")), "--yes")
 	sh := func(script string) string {
 		return strings.TrimSpace(d.CLI("exec", "plain-1", "--", "sh", "-ec", script))

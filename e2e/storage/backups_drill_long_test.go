@@ -25,7 +25,6 @@ spec:
   size: 1
   os: {distribution: debian, release: "12"}
   packages: [sqlite3]
-  packageLock: auto
   firewall: {disabled: true}
   files:
     - {path: /srv/app/data, directory: true}

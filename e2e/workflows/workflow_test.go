@@ -19,6 +19,7 @@ metadata: {name: app}
 spec:
   size: 2
   os: {distribution: debian, release: "12"}
+  packageLock: none # The workflow security-updates is for unlocked pools.
   users:
     - {name: rundeck, admin: true}
   files:

@@ -159,7 +159,7 @@ func TestApplyCoversAHandOverDuringItsPlan(t *testing.T) {
 				c.setPhase(c.beginLaunch("db", 1), provisionrv1.Phase_PHASE_LAUNCHING, provisionrv1.Phase_PHASE_CONVERGING)
 				c.markProven(id, 2)
 				if edited {
-					c.commit(c.poolWith("db", "provider: west, timezone: UTC"))
+					c.commitLocked(c.poolWith("db", "provider: west, timezone: UTC"))
 				}
 			}
 

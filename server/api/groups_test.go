@@ -26,7 +26,7 @@ func newClusterWithFirewallGroups(t *testing.T, pools ...*provisionrv1.Object) (
 	c.clouds.all = p
 	for _, o := range pools {
 		spec.Default(o)
-		c.commit(o)
+		c.commitLocked(o)
 	}
 	s := c.store.Read()
 	for pool := range s.Pools() {

@@ -17,6 +17,7 @@ func TestWarningOfReplacementThatCannotInstall(t *testing.T) {
 	pinned := func() *provisionrv1.Object {
 		o := pool("web", 1)
 		o.GetPool().Spec.Packages = []*provisionrv1.Package{{Name: "app", Version: "1"}}
+		o.GetPool().Spec.PackageLock = "none" // A locked pool's replacements need no repository.
 		return o
 	}
 	c.commit(pinned())

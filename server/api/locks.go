@@ -65,7 +65,7 @@ func (s *lockService) lockWithID(ctx context.Context, req *provisionrv1.GetLockR
 
 // lockOfRevision returns a generation's lock, or an error that explains why it has none.
 func lockOfRevision(snapshot *state.Snapshot, r *provisionrv1.Revision) (*provisionrv1.PackageLock, error) {
-	if r.GetSpec().GetPackageLock() == "" {
+	if !state.Locked(r.GetSpec()) {
 		return nil, errs.New(errs.NotFound, "generation %d of pool %s has no package lock", r.GetGeneration(), r.GetPool()).
 			WithHint("set `packageLock: auto` in the pool's spec and apply it")
 	}

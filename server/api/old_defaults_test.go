@@ -27,9 +27,9 @@ func TestOldDefaultsAreNoChange(t *testing.T) {
 		c.must(err)
 		return resp.Changes[0]
 	}
-	// commit stores a pool as an older release did, whereas apply goes through the current API.
-	c.commit(manifest("old", "0644", "0755", "root", "/bin/bash"))
-	c.commit(manifest("old-with-mode", "0640", "0755", "root", "/bin/bash"))
+	// commitLocked stores these values as an older release did, whereas apply goes through the current API.
+	c.commitLocked(manifest("old", "0644", "0755", "root", "/bin/bash"))
+	c.commitLocked(manifest("old-with-mode", "0640", "0755", "root", "/bin/bash"))
 	apply(manifest("new", "0644", "0755", "root", "/bin/bash"))
 	for range 15 { // More generations than are kept.
 		apply(manifest("often-changed", "0600", "0755", "root", "/bin/bash"))

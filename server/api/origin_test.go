@@ -35,7 +35,7 @@ func TestOriginSurvivesLaterChangesAndMentionsThem(t *testing.T) {
 			t.Errorf("origin after %s = %q, want web .yaml, with a mention of later changes: %t", after, got, changed)
 		}
 	}
-	c.commit(c.poolWith("web", ""))
+	c.commitLocked(c.poolWith("web", ""))
 	if change := c.applyFrom(origin.New("test", "web\n.yaml"), c.poolWith("web", "")); change.GetAction() != "none" || change.GetGeneration() != 1 {
 		t.Errorf("adding only an origin: got %v, want no change and generation 1", change)
 	}

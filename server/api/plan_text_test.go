@@ -36,7 +36,7 @@ func withReadyPool(t *testing.T, name, fields, predicted string) *cluster {
 	east.offer.Choices = []*provisionrv1.Choice{{Image: "debian-12-amd64", Type: "s1.large", PriceClass: "on-demand", Zone: "a"}}
 	west.offer = east.offer
 	pool := c.objectWith("Pool", name, fields)
-	c.commit(pool)
+	c.commitLocked(pool)
 	c.agents.connected = map[string]bool{}
 	for i := range pool.GetPool().GetSpec().GetSize() {
 		id := c.addRunningMachine(name, i+1)
@@ -110,7 +110,7 @@ func TestPlanDoesNotGrowWithThePool(t *testing.T) {
 func TestPlanReportsUnknownInterruptionsForDisconnectedAgents(t *testing.T) {
 	c := withReadyPool(t, "web", webServerSpec, "")
 	c.agents.connected = map[string]bool{}
-	got := c.planChanges(c.objectWith("Pool", "web", webServerSpec+", timezone: UTC"))[0]
+	got := c.planChanges(c.objectWith("Pool", "web", webServerSpec+", variables: {colour: red}"))[0]
 	wantLines(t, "interruptions", got.Overview.Interruptions,
 		"it is not known whether services are interrupted on web-[1-3]: the agent is not connected")
 }

@@ -26,8 +26,10 @@ func (c *cluster) mustDo(cmd *raftlogv1.Command) {
 }
 
 // markProven makes a machine READY, and records that it has passed the checks of a generation (numbered version) of its pool's spec.
+// The pool gets its package lock first, as it would from its first machine.
 func (c *cluster) markProven(id string, generation uint64) {
 	c.t.Helper()
+	c.resolveLock(c.store.Read().Machine(id).GetSpec().GetPool())
 	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id: id, From: []provisionrv1.Phase{c.store.Read().Machine(id).GetStatus().GetPhase()}, To: provisionrv1.Phase_PHASE_READY,
 		ProvenGeneration: generation,
@@ -258,6 +260,7 @@ func TestSecondUndoIsNoRedo(t *testing.T) {
 	apply := &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{bad}}
 	_, err := provisionrv1.NewManifestServiceClient(c.dialAs(operator)).Apply(t.Context(), apply)
 	c.must(err)
+	c.resolveLock("zk")
 	c.steerRollout(&raftlogv1.SteerRollout{Pool: "zk", Done: true})
 	for _, dryRun := range []bool{true, false} {
 		undone, err := api.UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "zk", DryRun: dryRun})

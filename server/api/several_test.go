@@ -36,7 +36,8 @@ func twoClouds(t *testing.T, options ...func(*Config)) (c *cluster, east, west *
 
 // addDBPool commits a pool db of two machines.
 func (c *cluster) addDBPool(fields string) {
-	c.commit(c.poolWith("db", fields))
+	c.commitLocked(c.poolWith("db", fields))
+	c.resolveLock("db")
 	c.addProvenDBMachine(1)
 	c.addProvenDBMachine(2)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/updates"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/fold"
@@ -60,7 +61,7 @@ func (s *machineService) GetUpdates(ctx context.Context, req *provisionrv1.GetUp
 			row = updates.Judge(q, list, m.GetStatus().GetFacts().GetRebootRequired() != "")
 		}
 		row.Machine, row.Pool = targets.NameOf(m), m.GetSpec().GetPool()
-		row.PackageLock = snapshot.Pool(row.Pool).GetSpec().GetPackageLock()
+		row.PackageLock = spec.EffectiveLock(snapshot.Pool(row.Pool).GetSpec())
 		table.add(row, list.GetPackages())
 	})
 	return table.response(), nil

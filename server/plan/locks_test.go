@@ -65,3 +65,21 @@ func TestWaitForLock(t *testing.T) {
 		}
 	}
 }
+
+// A cluster that can still return to the previous release stores nothing that this release would take for the ID of a lock.
+func TestDefaultLockBeginsWithItsFeatureLevel(t *testing.T) {
+	for level, want := range map[uint32]string{state.LevelSafeDefaults - 1: "", state.LevelSafeDefaults: "default"} {
+		store := state.New()
+		tx := store.Begin()
+		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level})
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		store.Publish()
+		exported := &provisionrv1.PoolSpec{Os: &provisionrv1.OperatingSystem{Distribution: "debian"}, PackageLock: "default"}
+		lockByDefault(store.Read(), []*provisionrv1.Object{state.ObjectOf(&provisionrv1.Pool{Spec: exported})})
+		if exported.PackageLock != want {
+			t.Errorf("level %d: got packageLock %q, want %q", level, exported.PackageLock, want)
+		}
+	}
+}

@@ -20,7 +20,7 @@ type Request struct {
 	// Undo marks an Apply as a rollback, and Origins records where its manifests came from. Both are optional.
 	Undo    *provisionrv1.Undo
 	Origins map[string]*provisionrv1.Origin
-	// PackageLocks maps pool names to the IDs of new package locks. It applies to the pools in Apply that have packageLock: auto.
+	// PackageLocks maps pool names to the IDs of new package locks. It applies to the pools in Apply that resolve their own lock.
 	PackageLocks map[string]string
 
 	Before *state.Snapshot
@@ -95,6 +95,10 @@ func Make(ctx context.Context, request Request) (*Plan, error) {
 }
 
 func (r *Plan) planApply(ctx context.Context) (err error) {
+	// An undo returns to the earlier spec as it was.
+	if r.Undo == nil {
+		lockByDefault(r.Before, r.Apply)
+	}
 	if r.Objects, err = admit(ctx, r.Before, r.Apply); err != nil {
 		return err
 	}

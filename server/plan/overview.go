@@ -32,6 +32,7 @@ func markAsDetail(c *provisionrv1.Change, sentence string) string {
 func describeFields(c *provisionrv1.Change) {
 	bare := state.ObjectOf(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: c.Name}, Spec: &provisionrv1.PoolSpec{}})
 	spec.Default(bare)
+	bare.GetPool().Spec.PackageLock = spec.DefaultLock
 	defaults := byKey(spec.Diff(nil, bare), (*provisionrv1.FieldChange).GetPath)
 	overview := OverviewOf(c)
 	var notable []*provisionrv1.FieldChange

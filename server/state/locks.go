@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -40,7 +41,13 @@ func (s *Snapshot) LockOf(p *provisionrv1.Pool) *provisionrv1.PackageLock {
 }
 
 // Locked reports whether a spec asks for a package lock.
-func Locked(spec *provisionrv1.PoolSpec) bool { return spec.GetPackageLock() != "" }
+func Locked(p *provisionrv1.PoolSpec) bool { return spec.EffectiveLock(p) != "" }
+
+// HasAdoptedMachines reports whether a pool uses a static provider, whose machines already existed and were added ("adopted") by an
+// operator.
+func (s *Snapshot) HasAdoptedMachines(p *provisionrv1.PoolSpec) bool {
+	return slices.ContainsFunc(spec.Providers(p), func(name string) bool { return s.Provider(name).GetSpec().GetStatic() != nil })
+}
 
 // LockPending reports whether the packages of a pool, which may come from [Snapshot.PoolAt], have yet to be resolved.
 func (s *Snapshot) LockPending(p *provisionrv1.Pool) bool {

@@ -125,8 +125,9 @@ func (s *Snapshot) Roles(p *provisionrv1.Pool) []string {
 // SameOnMachines reports whether two revisions give machines the same spec, providers, lock, values of secrets and settings of the network.
 func SameOnMachines(a, b *provisionrv1.Revision) bool {
 	one, other := machineFields(a.GetSpec()), machineFields(b.GetSpec())
-	if a.GetPackageLock() != "" {
-		one.PackageLock = other.PackageLock // Machines cannot tell whether a lock was named or inherited.
+	// Machines cannot tell whether a lock was named or inherited, or why they have none.
+	if a.GetPackageLock() != "" || !Locked(one) && !Locked(other) {
+		one.PackageLock = other.PackageLock
 	}
 	return sameInputs(a, b) && proto.Equal(one, other)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/shebang"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
@@ -413,7 +414,7 @@ func (p *machinePlanner) recordResult(out outcome) {
 func (p *machinePlanner) command() (command, error) {
 	s, r := p.current(), p.unmaskingRenderer(p.record)
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
-	if lock := p.snapshot.Pool(p.record.GetSpec().GetPool()).GetSpec().GetPackageLock(); lock != "" {
+	if lock := spec.EffectiveLock(p.snapshot.Pool(p.record.GetSpec().GetPool()).GetSpec()); lock != "" {
 		env["PACKAGE_LOCK"] = lock
 	}
 	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}

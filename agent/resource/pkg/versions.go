@@ -68,6 +68,16 @@ func (v *Versions) Refresh(ctx context.Context, s *desired.State, h *host.Host) 
 	return nil
 }
 
+// InstalledVersions returns the version of every package that dpkg has installed, by name.
+func InstalledVersions(ctx context.Context, h *host.Host) (map[string]string, error) {
+	all, err := dpkgDependencies(ctx, h)
+	versions := make(map[string]string, len(all))
+	for name, p := range all {
+		versions[name] = p.Version
+	}
+	return versions, err
+}
+
 func dpkgDependencies(_ context.Context, h *host.Host) (dpkg.Packages, error) {
 	file, err := conffile.Open(h, dpkg.StatusPath)
 	if err != nil {

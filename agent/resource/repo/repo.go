@@ -64,10 +64,10 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, clientErr: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
 	r.locked = s.Pool.GetPackageLock().GetId() != ""
-	// A locked pool installs from the servers, so it need not wait for apt's lists. Audit mode only reports differences.
+	// A locked pool installs from the servers, so it need not wait for apt's lists, and an audit does not count their absence as a difference.
 	if r.locked && !s.Pool.GetAudit() {
 		list = append(list, &backgroundListUpdater{listUpdater: newListUpdater(s, h)})
-	} else if len(r.repos) > 0 && l == aptLayout {
+	} else if !r.locked && len(r.repos) > 0 && l == aptLayout {
 		list = append(list, newListUpdater(s, h))
 	}
 	return list

@@ -326,7 +326,9 @@ func (x *ReplacedCode) GetFile() string {
 
 // ListVersions asks the agent for the versions behind Facts.packages_digest.
 type ListVersions struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Asks for all packages that dpkg has installed instead.
+	All           bool `protobuf:"varint,1,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,10 +363,19 @@ func (*ListVersions) Descriptor() ([]byte, []int) {
 	return file_agent_v1_updates_proto_rawDescGZIP(), []int{4}
 }
 
+func (x *ListVersions) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
 type VersionList struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The installed versions of the pool's listed packages and of all that they depend on, by name.
-	Versions      map[string]string `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Versions map[string]string `protobuf:"bytes,1,rep,name=versions,proto3" json:"versions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Set if versions has all installed packages, as ListVersions.all asks. Agents of 0.5.0 ignore that request.
+	All           bool `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -406,6 +417,13 @@ func (x *VersionList) GetVersions() map[string]string {
 	return nil
 }
 
+func (x *VersionList) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
 var File_agent_v1_updates_proto protoreflect.FileDescriptor
 
 const file_agent_v1_updates_proto_rawDesc = "" +
@@ -435,10 +453,12 @@ const file_agent_v1_updates_proto_rawDesc = "" +
 	"\x05older\x18\a \x01(\bR\x05older\"6\n" +
 	"\fReplacedCode\x12\x12\n" +
 	"\x04unit\x18\x01 \x01(\tR\x04unit\x12\x12\n" +
-	"\x04file\x18\x02 \x01(\tR\x04file\"\x0e\n" +
-	"\fListVersions\"\x8b\x01\n" +
+	"\x04file\x18\x02 \x01(\tR\x04file\" \n" +
+	"\fListVersions\x12\x10\n" +
+	"\x03all\x18\x01 \x01(\bR\x03all\"\x9d\x01\n" +
 	"\vVersionList\x12?\n" +
-	"\bversions\x18\x01 \x03(\v2#.agent.v1.VersionList.VersionsEntryR\bversions\x1a;\n" +
+	"\bversions\x18\x01 \x03(\v2#.agent.v1.VersionList.VersionsEntryR\bversions\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\x1a;\n" +
 	"\rVersionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B9Z7github.com/provisionr/provisionr/proto/agent/v1;agentv1b\x06proto3"

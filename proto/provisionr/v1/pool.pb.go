@@ -1258,9 +1258,12 @@ type PoolSpec struct {
 	// start it on Fedora. Other installed packages are left alone.
 	Packages []*Package `protobuf:"bytes,11,rep,name=packages,proto3" json:"packages,omitempty"`
 	// Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the
-	// downloads. With auto, the versions are resolved once and stay until the manifest, `provisionr lock update` or an automatic
-	// upgrade changes them. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that
-	// lock. Only for Debian and Ubuntu. Default: each machine installs what the repositories offer at the time.
+	// downloads. The versions are resolved once, and stay until the manifest, `provisionr lock update` or an automatic upgrade changes
+	// them. If omitted, it is stored as default in a pool on Debian or Ubuntu, unless that audits or adopts its machines. Such a lock
+	// begins at the versions that the machines run, and takes over their image's automatic security upgrades. With auto, the first lock
+	// may change installed packages, and only osPolicy.unattendedUpgrades turns automatic upgrades on. With the ID of a stored lock, such
+	// as the one that a staging pool has proven, the pool gets exactly that lock. With none, each machine installs what the repositories
+	// offer at the time.
 	PackageLock string `protobuf:"bytes,90,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
 	// Files, directories and symbolic links.
 	Files []*File `protobuf:"bytes,12,rep,name=files,proto3" json:"files,omitempty"`
@@ -2760,7 +2763,7 @@ type PoolStatus struct {
 	Backups *BackupStatus `protobuf:"bytes,26,opt,name=backups,proto3" json:"backups,omitempty"`
 	// Available, UpToDate, Settled and Stalled, in this order. To wait for one of them, call Wait.
 	Conditions []*Condition `protobuf:"bytes,30,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	// Set if the pool has spec.packageLock.
+	// Set if the pool has a package lock.
 	PackageLock *PackageLockStatus `protobuf:"bytes,40,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
 	// Where the pool's machines differ in their packages or running kernels. Empty while the pool changes, and in watches.
 	Differences   []*VersionDifference `protobuf:"bytes,70,rep,name=differences,proto3" json:"differences,omitempty"`

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -165,7 +166,7 @@ func (c change) checkDemand() error {
 // lock's files. Without downloads or extra repositories any lock is allowed, because the distribution's packages are public.
 func (c change) checkLock() error {
 	is := c.after.GetSpec()
-	if !state.Locked(is) || is.PackageLock == "auto" || len(is.Downloads)+len(is.Repositories) == 0 {
+	if !state.Locked(is) || spec.EffectiveLock(is) == spec.AutoLock || len(is.Downloads)+len(is.Repositories) == 0 {
 		return nil
 	}
 	for _, g := range c.rights.Grants() {

@@ -14160,7 +14160,7 @@ components:
           $ref: '#/components/schemas/OsPolicy'
           description: Automatic upgrades, reboots, SELinux and AppArmor.
         packageLock:
-          description: 'Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the downloads. With auto, the versions are resolved once and stay until the manifest, `provisionr lock update` or an automatic upgrade changes them. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that lock. Only for Debian and Ubuntu. Default: each machine installs what the repositories offer at the time.'
+          description: Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the downloads. The versions are resolved once, and stay until the manifest, `provisionr lock update` or an automatic upgrade changes them. If omitted, it is stored as default in a pool on Debian or Ubuntu, unless that audits or adopts its machines. Such a lock begins at the versions that the machines run, and takes over their image's automatic security upgrades. With auto, the first lock may change installed packages, and only osPolicy.unattendedUpgrades turns automatic upgrades on. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that lock. With none, each machine installs what the repositories offer at the time.
           type: string
         packages:
           description: Packages to install or remove, in one transaction. On Debian and Ubuntu, a newly installed package starts its daemons only after the pool's files, firewall and services are in place. List a daemon under services to keep it running or stopped, or to start it on Fedora. Other installed packages are left alone.
@@ -14514,7 +14514,7 @@ components:
             - type: "null"
           description: Automatic upgrades, reboots, SELinux and AppArmor.
         packageLock:
-          description: 'Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the downloads. With auto, the versions are resolved once and stay until the manifest, `provisionr lock update` or an automatic upgrade changes them. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that lock. Only for Debian and Ubuntu. Default: each machine installs what the repositories offer at the time.'
+          description: Gives every machine the same versions of the packages and their dependencies, from files that the servers keep along with the downloads. The versions are resolved once, and stay until the manifest, `provisionr lock update` or an automatic upgrade changes them. If omitted, it is stored as default in a pool on Debian or Ubuntu, unless that audits or adopts its machines. Such a lock begins at the versions that the machines run, and takes over their image's automatic security upgrades. With auto, the first lock may change installed packages, and only osPolicy.unattendedUpgrades turns automatic upgrades on. With the ID of a stored lock, such as the one that a staging pool has proven, the pool gets exactly that lock. With none, each machine installs what the repositories offer at the time.
           maxLength: 64
           type:
             - string
@@ -14790,7 +14790,7 @@ components:
           type: array
         packageLock:
           $ref: '#/components/schemas/PackageLockStatus'
-          description: Set if the pool has spec.packageLock.
+          description: Set if the pool has a package lock.
         places:
           description: The providers and networks in which the pool has or may launch machines, sorted.
           items:
@@ -14903,7 +14903,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/PackageLockStatusInput'
             - type: "null"
-          description: Set if the pool has spec.packageLock.
+          description: Set if the pool has a package lock.
         places:
           description: The providers and networks in which the pool has or may launch machines, sorted.
           items:

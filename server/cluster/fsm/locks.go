@@ -107,7 +107,7 @@ func (a *applier) forgetLocks(ids []string) {
 
 // namedLock returns the ID of the lock that a pool's spec or the request chooses for it, or "".
 func (a *applier) namedLock(pool *provisionrv1.Pool) string {
-	if id := pool.GetSpec().GetPackageLock(); id != spec.AutoLock {
+	if id := spec.EffectiveLock(pool.GetSpec()); id != spec.AutoLock {
 		return id
 	}
 	return a.request.GetCommand().GetApplyObjects().GetPackageLocks()[pool.GetMetadata().GetName()]

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -26,6 +28,8 @@ const (
 	agentPollInterval = 200 * time.Millisecond
 	// maxPassInterval is the longest time between two passes.
 	maxPassInterval = 10 * time.Minute
+	// maxCause limits the bytes of a failure's cause, so that the opt-out after it still fits into the stored reason.
+	maxCause = 3500
 )
 
 // task identifies a job of the loop: resolving the package versions of a pending generation, which has no package lock yet, or, if
@@ -98,7 +102,7 @@ func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
 			continue
 		}
 		// Automatic upgrades are suspended while the cluster waits to be resumed after a restore (Recovering).
-		if wantsAutoUpgrades(p) && !s.Recovering() {
+		if autoUpgrades(s, p) != "" && !s.Recovering() {
 			needed[t] = true
 			if l.isDue(t, maxUpgrading) && mayUpgrade(s, p) && len(candidates(s, p, connected())) > 0 {
 				l.start(ctx, t, func(ctx context.Context) error { return l.upgrade(ctx, p) })
@@ -183,11 +187,23 @@ func (r *Resolver) resolvePending(ctx context.Context, p *provisionrv1.Pool, fai
 	// A recorded failure makes clients that wait for the pool give up. So if the first attempt only lost its connection to the agent,
 	// retry before recording anything.
 	interrupted := failures == 0 && (errs.Is(err, errs.Canceled) || errs.Is(err, errs.Unavailable))
-	if err == nil || ctx.Err() != nil || interrupted || errorWithHint(err) == r.Store.Read().CurrentRevision(p).GetLockFailure() {
+	if err == nil || ctx.Err() != nil || interrupted {
 		return err
 	}
-	record := &raftlogv1.RecordLockFailure{Pool: name, Generation: p.GetMetadata().GetGeneration(), Reason: errorWithHint(err)}
+	reason := failureReason(p, err)
+	if reason == r.Store.Read().CurrentRevision(p).GetLockFailure() {
+		return err
+	}
+	record := &raftlogv1.RecordLockFailure{Pool: name, Generation: p.GetMetadata().GetGeneration(), Reason: reason}
 	return errors.Join(err, r.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordLockFailure{RecordLockFailure: record}}))
+}
+
+// failureReason says why a pool's packages cannot be resolved. If its manifest did not ask for a lock, the reason names the opt-out.
+func failureReason(p *provisionrv1.Pool, err error) string {
+	if p.GetSpec().GetPackageLock() != spec.DefaultLock {
+		return errorWithHint(err)
+	}
+	return text.Clip(errorWithHint(err), maxCause) + "; to do without a lock, set `packageLock: none`"
 }
 
 // errorWithHint formats an error and its hint on one line.

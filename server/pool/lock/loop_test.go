@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -89,6 +90,39 @@ func TestAutomaticUpgradeNeedsAPoolAtRest(t *testing.T) {
 			}
 			if got := runLoop(t, w, 47*time.Hour, (*raftlogv1.Command).GetApplyObjects); len(got) != want {
 				t.Errorf("%s: got %d upgrades by the end of the second day, want %d", name, len(got), want)
+			}
+		})
+	}
+}
+
+// A lock stops the upgrades that an image with unattended-upgrades installs by itself.
+// Safeguard: Security upgrades keep arriving in a pool that is locked by default.
+func TestDefaultLockContinuesTheSecurityUpgradesOfTheImage(t *testing.T) {
+	for _, test := range []struct {
+		lock, policy, inImage string
+		want                  int
+	}{
+		{spec.DefaultLock, "", "unattended-upgrades", 1},
+		{spec.DefaultLock, "security", "less", 1},
+		{spec.DefaultLock, "", "less", 0},
+		{spec.DefaultLock, "off", "unattended-upgrades", 0},
+		{spec.AutoLock, "", "unattended-upgrades", 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newFixture(t)
+			w.pool.Spec.PackageLock, w.pool.Spec.OsPolicy = test.lock, &provisionrv1.OsPolicy{UnattendedUpgrades: test.policy}
+			w.answerWith(w.resolution(w.vendor, "stable", "app 1"))
+			old := must(w.resolveLock(t))
+			old.Packages = append(old.Packages, &provisionrv1.LockedPackage{Name: test.inImage, Version: "1"})
+			w.useLock(old)
+			w.answer = func(_ string, q *agentv1.ResolvePackages) (*agentv1.Resolution, error) {
+				if q.Upgrade != securityUpgrades {
+					t.Errorf("%v: the machine is asked for %s", test, q.Upgrade)
+				}
+				return w.resolution(w.vendor, "stable", "app 2"), nil
+			}
+			if got := runLoop(t, w, 47*time.Hour, (*raftlogv1.Command).GetApplyObjects); len(got) != test.want {
+				t.Errorf("%v: got %d upgrades by the end of the second day", test, len(got))
 			}
 		})
 	}

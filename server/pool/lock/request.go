@@ -32,7 +32,8 @@ func (s store) completeRequest(
 	}
 	lines := state.LockInputs(p.GetSpec())
 	in := parseInputs(lines)
-	if len(request.Names) == 0 && hasAdoptedMachines(snapshot, p) {
+	// On adopted machines, only the pool's own packages may be locked or upgraded.
+	if len(request.Names) == 0 && snapshot.HasAdoptedMachines(p.GetSpec()) {
 		request.Names = ownPackages(in, previous)
 	}
 	if previous == nil {
@@ -72,17 +73,6 @@ func (s store) clearUntrustedFiles(ctx context.Context, offered *agentv1.Package
 		}
 	}
 	return err
-}
-
-// hasAdoptedMachines reports whether a pool uses a static provider, whose machines already existed and were added ("adopted") by an
-// operator. On such machines, only the pool's own packages may be locked or upgraded.
-func hasAdoptedMachines(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	for provider := range s.Providers() {
-		if provider.GetSpec().GetStatic() != nil && state.UsesProvider(p, provider.GetMetadata().GetName()) {
-			return true
-		}
-	}
-	return false
 }
 
 // ownPackages returns the names of a pool's packages and of their known dependencies.

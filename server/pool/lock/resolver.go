@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -23,8 +24,6 @@ const (
 	resolveTimeout = 30 * time.Minute
 	// maxMachinesPerAttempt is the number of machines that are tried before an attempt counts as failed.
 	maxMachinesPerAttempt = 2
-	// minAgentLevel is the feature level from which agents resolve packages.
-	minAgentLevel = 8
 )
 
 // Resolver creates package locks, which fix the package versions and files of a pool. It has one of the pool's agents resolve the
@@ -130,6 +129,11 @@ func (r *Resolver) resolve(ctx context.Context, p *provisionrv1.Pool, q *agentv1
 		// The previous lock still matches the spec, and the result has no new versions.
 		case state.LockFits(previous, p.GetSpec()) && !hasUpgrades(previous, lock):
 			return previous, nil
+		case previous == nil && p.GetSpec().GetPackageLock() == spec.DefaultLock:
+			if err := r.checkRunningVersions(ctx, p, lock); err != nil {
+				return nil, err
+			}
+			return lock, r.save(ctx, lock)
 		default:
 			return lock, r.save(ctx, lock)
 		}
@@ -144,10 +148,6 @@ func (r *Resolver) resolveOn(
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	answer, err := r.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_ResolvePackages{ResolvePackages: q}})
-	if agent := m.GetStatus().GetAgent(); err != nil && agent != nil && agent.Level < minAgentLevel {
-		return nil, errs.New(errs.Unsupported, "the agent of %s is too old to resolve packages", m.Spec.GetSlot()).
-			WithHint("run `provisionr agents upgrade %s`", m.Spec.GetPool())
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package lock
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -15,12 +16,22 @@ import (
 // upgradeEvery is the time between two automatic upgrades of a pool, and upgradeRetry the pause after one that failed.
 const upgradeEvery, upgradeRetry = 24 * time.Hour, time.Hour
 
-// wantsAutoUpgrades reports whether the servers periodically renew a pool's package lock, which lists the exact package versions that
-// its machines install. The manifest must enable unattended upgrades and set packageLock to "auto". If it names a specific lock
-// instead, the versions change only when the manifest does.
-func wantsAutoUpgrades(p *provisionrv1.Pool) bool {
+// autoUpgrades returns the upgrades with which the servers periodically renew a pool's package lock: "security", "all" or "" for none.
+// If the manifest names a specific lock, the versions change only when the manifest does.
+func autoUpgrades(s *state.Snapshot, p *provisionrv1.Pool) string {
 	policy := p.GetSpec().GetOsPolicy().GetUnattendedUpgrades()
-	return p.GetSpec().GetPackageLock() == spec.AutoLock && (policy == "security" || policy == "all")
+	switch {
+	case spec.EffectiveLock(p.GetSpec()) != spec.AutoLock, policy == "off", p.GetSpec().GetMode() == "audit":
+		return ""
+	// An image with this package installs security upgrades by itself. A lock stops that, which a default must not do.
+	case policy == "" && p.GetSpec().GetPackageLock() == spec.DefaultLock && hasPackage(s.LockOf(p), "unattended-upgrades"):
+		return "security"
+	}
+	return policy
+}
+
+func hasPackage(lock *provisionrv1.PackageLock, name string) bool {
+	return slices.ContainsFunc(lock.GetPackages(), func(p *provisionrv1.LockedPackage) bool { return p.GetName() == name })
 }
 
 // mayUpgrade reports whether a pool's current generation is proven, its rollout is neither halted nor paused, and its package lock is
@@ -35,7 +46,7 @@ func mayUpgrade(s *state.Snapshot, p *provisionrv1.Pool) bool {
 // generation.
 func (r *Resolver) upgrade(ctx context.Context, p *provisionrv1.Pool) error {
 	name := p.GetMetadata().GetName()
-	lock, err := r.Update(ctx, p, p.GetSpec().GetOsPolicy().GetUnattendedUpgrades() == "security", nil)
+	lock, err := r.Update(ctx, p, autoUpgrades(r.Store.Read(), p) != "all", nil)
 	if err != nil {
 		event := &provisionrv1.Event{Reason: "LockFailed", Warning: true, Pool: name, Message: "the automatic upgrade failed: " + errorWithHint(err)}
 		record := &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: event}}}

@@ -124,6 +124,8 @@ type fixture struct {
 	files  directory
 	pool   *provisionrv1.Pool
 	answer func(machine string, q *agentv1.ResolvePackages) (*agentv1.Resolution, error)
+	// installed has the package versions of each machine. A machine without an entry answers as an agent of 0.5.0 does.
+	installed map[string]map[string]string
 
 	mu       sync.Mutex
 	commands []*raftlogv1.Command
@@ -174,6 +176,10 @@ func (w *fixture) Connected() (map[string]bool, bool) {
 }
 
 func (w *fixture) Ask(_ context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	if ask.GetListVersions() != nil {
+		versions, known := w.installed[id]
+		return &agentv1.Answer{Kind: &agentv1.Answer_Versions{Versions: &agentv1.VersionList{Versions: versions, All: known}}}, nil
+	}
 	resolution, err := w.answer(id, ask.GetResolvePackages())
 	return &agentv1.Answer{Kind: &agentv1.Answer_Resolution{Resolution: resolution}}, err
 }

@@ -17,7 +17,7 @@ import (
 // check would be meaningless because the successor has another system or other package sources.
 func PackagesToCheck(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) []*provisionrv1.Package {
 	next := pool.GetSpec()
-	if len(next.GetPackages()) == 0 || next.GetPackageLock() != "" || next.GetMode() == "audit" {
+	if len(next.GetPackages()) == 0 || state.Locked(next) || next.GetMode() == "audit" {
 		return nil
 	}
 	proven := s.Revision(m.GetSpec().GetPool(), m.GetStatus().GetProvenGeneration())
