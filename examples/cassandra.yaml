@@ -19,7 +19,6 @@ spec:
     convergeDeadline: 12h # a new node first streams its share of the data
 
   packages: [openjdk-17-jre-headless]
-  packageLock: auto
   downloads:
     - path: /opt/cassandra
       urls:

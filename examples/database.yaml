@@ -15,7 +15,6 @@ spec:
   skipInContainers: true # the local provider ignores the disk
   locale: en_US.UTF-8
   packages: [postgresql-15]
-  packageLock: auto
   variables: {workMemory: 8MB}
   certificates: [{path: /etc/postgresql/tls, owner: postgres}]
 

@@ -19,7 +19,6 @@ spec:
   verify: {profiles: [hadoop], hadoopConfig: /etc/hadoop}
 
   packages: [openjdk-17-jre-headless, curl, jq]
-  packageLock: auto
   downloads:
     - path: /opt/hadoop
       urls:

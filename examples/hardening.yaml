@@ -9,7 +9,6 @@ spec:
   os: {distribution: debian, release: "12"}
   osPolicy: {unattendedUpgrades: security, reboot: coordinated}
   packages: [libpam-pwquality, {name: telnetd, absent: true}, {name: rsh-server, absent: true}]
-  packageLock: auto
   users: [{name: admin, admin: true}]
   variables: {passwordDays: "90"}
 

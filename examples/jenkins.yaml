@@ -13,7 +13,6 @@ spec:
   os: {distribution: debian, release: "13"}
   hardware: {cpus: 2, memoryMib: 4096}
   packages: [openjdk-21-jre-headless, curl, jq, git]
-  packageLock: auto
   users: [{name: jenkins, system: true, uid: 804, home: /var/lib/jenkins}]
   files:
     - {path: /var/lib/jenkins, directory: true, owner: jenkins, group: jenkins}

@@ -15,7 +15,6 @@ spec:
   safety: {protect: true, keepAtLeast: 3, maxUnavailable: 1} # raise keepAtLeast with the size: shrinking does not move partitions
 
   packages: [openjdk-17-jre-headless, kcat, jq]
-  packageLock: auto
   downloads:
     - path: /opt/kafka
       urls:

@@ -8,7 +8,6 @@ spec:
   size: 2
   os: {distribution: debian, release: "12"}
   packages: [nginx-light]
-  packageLock: auto
   files:
     - {path: /var/www/html/index.html, template: "{{ .Machine.Name }}\n"}
   services: [nginx]
@@ -23,7 +22,6 @@ spec:
   size: 2
   os: {distribution: debian, release: "12"}
   packages: [haproxy, keepalived]
-  packageLock: auto
   variables:
     address: 10.213.0.200 # unused, and in the machines' network
     timeout: 1m

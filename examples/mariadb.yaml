@@ -11,7 +11,6 @@ spec:
   safety: {protect: true} # lift this before you delete or shrink the pool
   os: {distribution: debian, release: "12"}
   packages: [mariadb-server]
-  packageLock: auto
   variables: {connections: 40}
   files:
     - {path: /var/backups/wiki, directory: true, mode: "0700"}

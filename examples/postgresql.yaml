@@ -14,7 +14,6 @@ spec:
   filesystems: [{path: /srv/postgres, disk: 1}]
   skipInContainers: true # the local provider ignores the disk
   packages: [postgresql-15]
-  packageLock: auto
 
   variables:
     primary: postgres-1

@@ -13,7 +13,6 @@ spec:
     protect: true # lift this before you delete or shrink the pool
     keepAtLeast: 3 # fewer Sentinels cannot agree on a failover when a machine is lost
   packages: [redis-server, redis-sentinel]
-  packageLock: auto
   variables: {memoryMib: "256"}
 
   # Both programs rewrite their file at a failover, so these are only how a new machine begins.

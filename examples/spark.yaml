@@ -13,7 +13,6 @@ spec:
   hardware: {cpus: 2, memoryMib: 4096}
 
   packages: [openjdk-17-jre-headless, procps]
-  packageLock: auto
   downloads:
     - path: /opt/spark
       urls:

@@ -11,9 +11,8 @@ spec:
   # The least that each machine gets. The provider chooses a type that fits.
   # hardware: {cpus: 2, memoryMib: 2048, diskGib: 20}
 
+  # On Debian and Ubuntu, every machine gets the same versions. `provisionr lock update` brings newer ones.
   packages: [nginx-light]
-  # Every machine gets the same versions, until you run `provisionr lock update`. Only for Debian and Ubuntu.
-  packageLock: auto
 
   # Templates read these as .Vars. A change reaches the machines in waves, and stops if a machine fails.
   variables:

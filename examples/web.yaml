@@ -10,7 +10,6 @@ spec:
   size: 2
   os: {distribution: debian, release: "12"}
   packages: [nginx-light]
-  packageLock: auto
   files:
     - path: /var/www/html/index.html
       template: |

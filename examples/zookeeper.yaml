@@ -17,7 +17,6 @@ spec:
 
   # zookeeperd would start with a placeholder ID, so the agent delays it until the files exist.
   packages: [zookeeperd, netcat-openbsd, dnsutils]
-  packageLock: auto
 
   variables:
     clientPort: "2181"

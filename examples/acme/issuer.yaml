@@ -8,7 +8,6 @@ spec:
   size: 1
   os: {distribution: debian, release: "12"}
   packages: [lego, ca-certificates, curl, openssl]
-  packageLock: auto
   variables:
     domains: [example.com, "*.example.com"]
     email: admin@example.com

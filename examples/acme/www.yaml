@@ -6,7 +6,6 @@ spec:
   size: 2
   os: {distribution: debian, release: "12"}
   packages: [nginx-light, openssl]
-  packageLock: auto
   files:
     # One secret holds the chain and the key, so that no machine gets one without the other.
     - {path: /etc/nginx/www.pem, secret: www-tls, mode: "0600"}
