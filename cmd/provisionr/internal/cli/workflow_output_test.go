@@ -13,11 +13,8 @@ import (
 )
 
 // GetWorkflowOutput streams the chunks of output after the requested offsets. If the client follows the output, the stream breaks after
-// a chunk of standard error, as if the server had died. Without chunks, the method is unimplemented, as in version 0.2.0.
+// a chunk of standard error, as if the server had died.
 func (r *runs) GetWorkflowOutput(req *provisionrv1.GetWorkflowOutputRequest, stream provisionrv1.WorkflowService_GetWorkflowOutputServer) error {
-	if r.outputChunks == nil {
-		return status.Error(codes.Unimplemented, "unknown method")
-	}
 	for _, p := range r.outputChunks {
 		if len(p.GetData()) > 0 && p.GetOffset() <= req.GetOffsets()[p.GetLog()] {
 			continue
@@ -78,8 +75,8 @@ func TestRawOutputIsExact(t *testing.T) {
 	}
 }
 
-// An older server cannot stream output, so the CLI prints the output that is stored in the run itself.
-func TestOutputOfAnOlderServer(t *testing.T) {
+// A run of release 0.2.0 has its output in its record.
+func TestOutputThatIsStoredInTheRun(t *testing.T) {
 	machine := &provisionrv1.MachineRun{Name: "web-1", Results: []*provisionrv1.CommandResult{{Command: "make", Output: "done\n"}}}
 	serveRun(t, &provisionrv1.WorkflowRun{State: "running", Steps: []*provisionrv1.StepRun{{Name: "a", Machines: []*provisionrv1.MachineRun{machine}}}})
 	out, err := runWorkflow(t.Context(), "logs", "patch-1")

@@ -8,7 +8,6 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/runplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -60,7 +59,6 @@ func newWorkflowAnswer(o *session.Options, approve bool) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVarP(&comment, "reason", "m", "", "reason to record with the run")
-	usage.Renamed(cmd, "message", "reason")
 	if approve {
 		session.RegisterYes(cmd, &yes)
 		cmd.Flags().StringVar(&reviewedFingerprint, "plan", "", "approve only if the plan has this fingerprint, which workflow show prints")

@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	"github.com/provisionr/provisionr/internal/text"
@@ -76,7 +76,7 @@ func newWorkflowTriggers(o *session.Options) *cobra.Command {
 				}
 				for i, trigger := range w.GetSpec().GetTriggers() {
 					what, next := trigger.GetEvent(), render.Cell{Text: "-"}
-					if times, err := meaning.Stored(w).Schedule(trigger); err == nil {
+					if times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone()); err == nil {
 						what = trigger.GetSchedule() + " " + cmp.Or(trigger.GetTimezone(), "UTC")
 						next = nextCell(w, triggerstate.Next(w, times, time.Now()))
 					}
@@ -113,7 +113,7 @@ func newWorkflowInstall(o *session.Options) *cobra.Command {
 				return err
 			}
 			return o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
-				plan, err := preview.Request(ctx, c, objects)
+				plan, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
 				if err != nil {
 					return err
 				}
@@ -149,18 +149,13 @@ func newWorkflowDelete(o *session.Options) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a workflow; its runs continue and stay in the history", Args: cobra.ExactArgs(1), ValidArgsFunction: object.CompleteNames(o, "workflows"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			req := &provisionrv1.DeleteWorkflowRequest{Name: args[0], RequestId: session.RequestID()}
-			printer, deletions := preview.Text{Full: true}, []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
-			if !yes && session.IsInteractive(o.Streams) {
-				question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
-				approved, err := preview.ConfirmDeletion(ctx, c, o.Streams, printer, deletions, nil, false, question)
-				if err != nil {
-					return err
-				}
-				req.Fingerprint = approved[0]
-			} else if !yes {
-				// In a script, only log the losses. An error in doing so must not fail the script.
-				_, _ = preview.ShowLosses(ctx, c, o.Streams, printer, &provisionrv1.PlanRequest{Deletions: deletions})
+			deletions := []*provisionrv1.Deletion{{Kind: "Workflow", Name: args[0]}}
+			question := fmt.Sprintf("delete workflow %s, with its triggers?", args[0])
+			approved, err := preview.ConfirmDeletion(ctx, c, o.Streams, preview.Text{Full: true}, deletions, nil, yes, question)
+			if err != nil {
+				return err
 			}
+			req.Fingerprint = approved[0]
 			if _, err := c.Workflows.DeleteWorkflow(ctx, req); err != nil {
 				return err
 			}

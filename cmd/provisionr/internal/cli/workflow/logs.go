@@ -72,10 +72,6 @@ func printPieces(ctx context.Context, c *session.Client, s render.Streams, req *
 			missing = errs.New(errs.NotFound, "the output of step %s is incomplete: %s", p.GetStep(), p.GetMissing())
 		}
 	})
-	if errs.Is(errs.FromRPC(err), errs.Unsupported) {
-		return errs.New(errs.Unsupported, "this server has output only as part of the run").
-			WithHint("use `provisionr workflow show %s -o json`, or upgrade the servers", req.GetName())
-	}
 	if err = cmp.Or(err, failed, missing); err != nil || !req.GetFollow() {
 		return err
 	}

@@ -148,9 +148,9 @@ func (f followFlags) watch(ctx context.Context, c *session.Client, s render.Stre
 				break
 			}
 			// The output stream has ended. Continue with the revisions alone, unless the error is unexpected.
-			switch kind := errs.KindOf(errs.FromRPC(errOutput)); {
-			case errOutput == nil, kind == errs.Unsupported: // A server of 0.2.0 has the output in the run.
-			case kind == errs.Denied:
+			switch {
+			case errOutput == nil:
+			case errs.Is(errs.FromRPC(errOutput), errs.Denied):
 				fmt.Fprintf(s.Err, "the output is not shown: %s\n", render.Clean(errs.FromRPC(errOutput).Error()))
 			default:
 				return nil, errOutput
