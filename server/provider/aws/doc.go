@@ -30,3 +30,5 @@
 //   - Check sends no dry runs of mutating actions, because the server might ignore DryRun and make the change.
 //   - An image or type is not rejected for attributes that the response omits.
 package aws
+
+//test:run ci
