@@ -39,6 +39,9 @@ type Config struct {
 	Token string
 	// Dial opens a connection to a server. Default: TCP, with the proxy of the environment.
 	Dial func(ctx context.Context, address string) (net.Conn, error) `json:"-" yaml:"-"`
+	// SkipReleaseCheck saves the call with which a client first checks that the cluster is not too old for it. [LoadConfig] sets it if
+	// the provisionr command has already found that out.
+	SkipReleaseCheck bool
 }
 
 // LoadConfig returns the connection settings that the provisionr command has saved for the named context, or for the current context if
@@ -75,22 +78,12 @@ type Client struct {
 //
 // In a Go struct, a forgotten field looks the same as 0 or an empty list, so the client's Manifests.Apply guards against two mistakes.
 // It refuses to shrink a pool to size 0 unless the context comes from [AllowEmpty]. It also refuses to remove a restriction such as
-// sshFrom by leaving its list empty, unless the context comes from [AllowUnrestricted]. Servers before version 0.5.0 make neither
-// check.
-func Connect(config Config) (*Client, error) {
-	c, err := New(config)
-	if err != nil {
-		return nil, err
-	}
-	c.refuseEmpty = true
-	return c, nil
-}
-
-// New is like [Connect], but without its safety checks. Apply treats an omitted size as 0, which deletes the pool's machines, and
-// treats an empty sshFrom as allowing any source.
+// sshFrom by leaving its list empty, unless the context comes from [AllowUnrestricted]. Pools.ScalePool also needs [AllowEmpty] for a
+// size of 0.
 //
-// Deprecated: Use [Connect], with [AllowEmpty] where you mean a size of 0.
-func New(config Config) (*Client, error) {
+// The client supports clusters of its own release and of the previous one. With an older cluster, every call fails with
+// codes.Unimplemented and a [Hint].
+func Connect(config Config) (*Client, error) {
 	conn, err := newConn(config)
 	if err != nil {
 		return nil, err
@@ -128,7 +121,7 @@ func IfAbsent(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "if-none-match", "*")
 }
 
-// AllowEmpty returns a context in which Apply may set the size of a pool to 0, which deletes its machines.
+// AllowEmpty returns a context in which Apply or ScalePool may set the size of a pool to 0, which deletes its machines.
 func AllowEmpty(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "allow-empty", "true")
 }

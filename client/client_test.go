@@ -32,7 +32,7 @@ func connect(t *testing.T, handlers ...grpc.StreamHandler) *Client {
 	authority, key := must(pki.NewAuthority("c-test", time.Now())), must(pki.NewKey())
 	leaf := must(authority.Issue(pki.Leaf{ID: pki.ID{Cluster: "c-test", Kind: pki.Server, Name: "a"}, Key: &key.PublicKey, TTL: time.Hour}, time.Now()))
 	transport := credentials.NewTLS(&tls.Config{Certificates: []tls.Certificate{*must(pki.TLSCertificate(pki.EncodeCerts(leaf), key))}})
-	config := Config{CA: pki.EncodeCerts(authority.Cert), Token: "secret"}
+	config := Config{CA: pki.EncodeCerts(authority.Cert), Token: "secret", SkipReleaseCheck: true}
 	for _, handler := range handlers {
 		listener := must(net.Listen("tcp", "127.0.0.1:0"))
 		t.Cleanup(func() { listener.Close() })
@@ -43,7 +43,7 @@ func connect(t *testing.T, handlers ...grpc.StreamHandler) *Client {
 			t.Cleanup(server.Stop)
 		}
 	}
-	c := must(New(config))
+	c := must(Connect(config))
 	t.Cleanup(func() { c.Close() })
 	return c
 }

@@ -52,8 +52,8 @@ type Conn struct {
 	channels    []*grpc.ClientConn
 	current     atomic.Int32 // index of the channel in use
 	activeCalls atomic.Int32
-	// refuseEmpty asks the servers to refuse an Apply that needs [AllowEmpty] or [AllowUnrestricted] and lacks it.
-	refuseEmpty bool
+	// supported is set once the cluster is known to be recent enough for this client.
+	supported atomic.Bool
 }
 
 func newConn(config Config) (*Conn, error) {
@@ -78,6 +78,7 @@ func newConn(config Config) (*Conn, error) {
 		}
 	}
 	c := &Conn{}
+	c.supported.Store(config.SkipReleaseCheck)
 	for _, group := range groups {
 		names := manual.NewBuilderWithScheme("provisionr")
 		names.InitialState(resolver.State{Endpoints: group})
@@ -148,14 +149,20 @@ func (b bearer) RequireTransportSecurity() bool { return true }
 
 // Invoke makes a unary call. If the call fails with codes.Unavailable, Invoke retries it on other servers a limited number of times.
 func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
+	if err := c.checkRelease(ctx); err != nil {
+		return err
+	}
+	return c.invoke(ctx, method, req, resp, options...)
+}
+
+func (c *Conn) invoke(ctx context.Context, method string, req, resp any, options ...grpc.CallOption) error {
 	c.activeCalls.Add(1)
 	defer c.activeCalls.Add(-1)
 	if m, ok := req.(proto.Message); ok {
 		req = withIdempotencyKey(m)
 	}
-	if c.refuseEmpty {
-		ctx = metadata.AppendToOutgoingContext(ctx, "allow-empty", "false", "allow-unrestricted", "false")
-	}
+	// Without these keys, servers of 0.5.0 only warn. A value "true" from [AllowEmpty] or [AllowUnrestricted] takes precedence.
+	ctx = metadata.AppendToOutgoingContext(ctx, "allow-empty", "false", "allow-unrestricted", "false")
 	// An error from a server is more useful than a failure to reach another one.
 	var lastServerErr error
 	for attempt := 1; ; attempt++ {
@@ -180,6 +187,9 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 // NewStream starts a streaming call. A stream that breaks after it has begun is not retried. Use [Client.Watch] for a watch that
 // resumes.
 func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	if err := c.checkRelease(ctx); err != nil {
+		return nil, err
+	}
 	channel := c.channels[c.current.Load()]
 	if channel.GetState() != connectivity.Ready {
 		channel = c.channels[0]

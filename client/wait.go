@@ -23,8 +23,6 @@ const maxWaitCall = 30 * time.Second
 // Unlike Pools.Wait, it accepts a timeout of any length. With no timeout it waits until ctx ends, and with a timeout of 0 it returns
 // the current result immediately. If a server fails, Wait continues on another server. It returns an error for an outage only if the
 // outage outlasts the timeout.
-//
-// With servers before version 0.5.0, Wait always waits for the condition Settled, and the response has no conditions.
 func (c *Client) Wait(ctx context.Context, req *provisionrv1.WaitRequest) (*provisionrv1.WaitResponse, error) {
 	began, limit := time.Now(), time.Duration(math.MaxInt64)
 	if req.GetTimeout() != nil {
@@ -38,9 +36,6 @@ func (c *Client) Wait(ctx context.Context, req *provisionrv1.WaitRequest) (*prov
 	for failures := 0; ; {
 		channelIndex := c.current.Load()
 		resp, err := c.Pools.Wait(ctx, next)
-		if errs.Is(err, errs.Unsupported) {
-			resp, err = c.waitOnOlderServer(ctx, next)
-		}
 		left := limit - time.Since(began)
 		finished := err == nil && resp.GetResult() != provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT
 		switch {

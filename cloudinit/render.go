@@ -90,6 +90,9 @@ func Render(s Seed) ([]byte, error) {
 		writeFile(&b, f)
 	}
 	b.WriteString("- path: " + FirstBootPath + "\n")
+	if s.Audit {
+		b.WriteString("- path: " + AuditPath + "\n  permissions: '0600'\n")
+	}
 	// One command enables both units, because each systemd reload adds a quarter of a second to the boot. Without --no-block the rest
 	// of the boot would wait for the download.
 	b.WriteString("runcmd:\n")

@@ -35,6 +35,8 @@ type Seed struct {
 	ProviderKind string
 	// Bake makes the machine bake an image instead of joining the cluster.
 	Bake bool
+	// Audit makes the user-data from [Render] create [AuditPath], so that the agent changes nothing until an operator enforces the pool.
+	Audit bool
 	// Address is the machine's expected IP address. If it is set, the script from [Adopt] warns when the host does not have it.
 	Address string
 }

@@ -1,6 +1,6 @@
 # Extra DNS records, a secondary server and DNSSEC. See docs/how-to/pools/dns.md.
 #
-#   tsig-keygen ns2.example.org | sed -n 's/.*secret "\(.*\)".*/\1/p' | provisionr secret set ns2 - --trim-newline
+#   tsig-keygen ns2.example.org | sed -n 's/.*secret "\(.*\)".*/\1/p' | provisionr secret set ns2 -
 #   provisionr apply -f examples/dns.yaml --ssh-key ~/.ssh/id_ed25519.pub
 #   provisionr dns records --zone lab.example.org
 #   provisionr dns ds lab.example.org                # for the parent zone

@@ -50,6 +50,8 @@ func TestStatic(t *testing.T) {
 	if err != nil || !strings.Contains(out, "this machine joins as db-1.") || strings.Contains(out, "does not have address") {
 		t.Fatalf("want root to join as db-1 without sudo or a warning about the address: %v\n%s\n%s", err, installCommand, out)
 	}
+	d.WaitForOutput("only audits", "get", "machines")
+	d.CLI(append(doctest.Args(t, "reference/providers/static.md: machine enforce"), "--yes")...)
 	d.WaitReady("db", 1)
 	d.WaitProven("db")
 	if got := d.CLI("exec", "db-1", "--", "cat", "/etc/motd"); !strings.Contains(got, "db-1.provisionr.internal") {

@@ -302,7 +302,7 @@ func checkTokenLimits(t *testing.T, d *harness.Cluster) (secrets []string) {
 	_, err = provisionrv1.NewPoolServiceClient(d.Dial(d.APIAddress(1), nil, grpc.WithPerRPCCredentials(bearer(shortLived)))).
 		ListPools(t.Context(), &provisionrv1.ListPoolsRequest{})
 	expectRefused(t, "an expired token over gRPC", errs.FromRPC(err), errs.Unauthenticated)
-	d.CLI("token", "delete", "viewer")
+	d.CLI("token", "delete", "viewer", "--yes")
 	status, body = callREST(t, d, http.MethodGet, "/v1/pools", "", nil, viewer)
 	expectRefusedREST(t, status, body, http.StatusUnauthorized, errs.Unauthenticated)
 	return []string{viewer, strings.TrimPrefix(viewer, "pvr_viewer_"), shortLived, strings.TrimPrefix(shortLived, "pvr_short_")}

@@ -35,7 +35,7 @@ func TestGettingStarted(t *testing.T) {
 		d.FollowPage(t, page, strings.NewReplacer())
 	}
 	d.RunLine(t, t.TempDir(), cleanUp)
-	d.RunScript(t, doctest.Line(t, "tutorial/first-pool.md: dev down")+" --data $DATA && test ! -e $DATA")
+	d.RunScript(t, doctest.Line(t, "tutorial/first-pool.md: dev down")+" --yes --data $DATA && test ! -e $DATA")
 }
 
 // TestGuideToABadChange follows the manual's example of a change that names an unknown package: the apply fails, and an undo restores

@@ -105,7 +105,7 @@ func TestTwoTeams(t *testing.T) {
 		d.ExpectOutput("password-of-"+own, harness.ShellArgs(own+"-1", "cat /etc/pw")...)
 		expectDenied(d, harness.ShellArgs(other+"-1", "cat /etc/pw")...)
 		expectDenied(d, "secret", "set", other+"-pw", "--from-file", d.WriteFile("value", "another"))
-		expectDenied(d, "secret", "delete", other+"-pw")
+		expectDenied(d, "secret", "delete", other+"-pw", "--yes")
 		expectDenied(d, applyArgs(d, strings.Replace(teamPool, "POOL-pw", other+"-pw", 1), own)...)
 		expectDenied(d, applyArgs(d, teamPool, other)...)
 	})
@@ -156,7 +156,7 @@ func TestTwoTeams(t *testing.T) {
 		// The team's grant allows at most two machines.
 		expectDenied(d, "scale", own, "3")
 		expectDenied(d, applyArgs(d, strings.Replace(teamPool, "size: 1", "size: 3", 1), own)...)
-		expectDenied(d, "scale", other, "2")
+		expectDenied(d, "scale", other, "2", "--yes")
 		d.CLI("scale", own, "2")
 	})
 }

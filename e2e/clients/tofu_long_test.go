@@ -81,7 +81,7 @@ func (f *tofu) checkImport() {
 }
 
 func (f *tofu) checkDriftRepair() {
-	f.CLI("scale", "web", "3")
+	f.CLI("scale", "--yes", "web", "3")
 	f.WaitReady("web", 3)
 	f.CLI("workflow", "delete", "reload")
 	f.expectExit(2, planChanges, "size = 3 -> 2", "1 to add, 1 to change", "machine web-3 is deleted")
@@ -94,7 +94,7 @@ func (f *tofu) checkDriftRepair() {
 func (f *tofu) checkStalePlanIsRefused() {
 	f.config = strings.Replace(f.config, `"prod"`, `"test"`, 1)
 	f.expectExit(0, "plan -out saved")
-	f.CLI("scale", "web", "3")
+	f.CLI("scale", "--yes", "web", "3")
 	f.WaitReady("web", 3)
 	f.expectExit(1, "apply saved", "has changed since the plan", "machine web-3 is deleted")
 	f.expectExit(0, applyChanges, "size = 3 -> 2")
@@ -116,11 +116,11 @@ func (f *tofu) checkStalePlanKeepsNewMachines() {
 	upgraded := *f
 	upgraded.config = strings.Replace(f.config, `"12"`, `"13"`, 1)
 	upgraded.expectExit(0, "plan -out saved", `machine_losses = "replace web-`)
-	f.CLI("scale", "web", "3", "--wait")
+	f.CLI("scale", "--yes", "web", "3", "--wait")
 	upgraded.expectExit(1, "apply saved", "inconsistent final plan", "machine_losses")
 
 	f.expectExit(0, "plan -destroy -out saved")
-	f.CLI("scale", "web", "4", "--wait")
+	f.CLI("scale", "--yes", "web", "4", "--wait")
 	f.expectExit(1, "apply saved", "has changed since the plan", "delete web-4")
 	f.expectExit(0, applyChanges, "web-4.shop.internal")
 }

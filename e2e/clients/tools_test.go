@@ -49,6 +49,8 @@ func TestTools(t *testing.T) {
 	d.CLI("apply", "-f", d.WriteManifest(machine.Subnet.Fill(staticWebPoolManifest)), "--yes", "--no-wait")
 	d.CLI("wait", "machine/web-1", "--for", "status.launch.attempt=1", "--timeout", "5m")
 	machine.Boot(t, d.CLI("machine", "userdata", "web-1", "--address", machine.Address))
+	d.CLI("wait", "machine/web-1", "--for", "status.failure.subject=audit", "--timeout", "5m")
+	d.CLI("machine", "enforce", "web-1", "--yes")
 	d.CLI("wait", "pool/web", "--timeout", "8m")
 
 	t.Run("cloud-init", func(t *testing.T) {
@@ -122,11 +124,11 @@ func checkRedactedBundle(t *testing.T, d *harness.Cluster) {
 	}
 }
 
-// watchDeletion checks `get --watch`, `wait` and `why` while web-1 is deleted and its slot gets a new machine.
+// watchDeletion checks `get --follow`, `wait` and `why` while web-1 is deleted and its slot gets a new machine.
 func watchDeletion(t *testing.T, d *harness.Cluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), 8*time.Minute)
 	defer cancel()
-	watch := exec.CommandContext(ctx, harness.Binary("provisionr"), "get", "machines", "-l", "env=prod", "--watch")
+	watch := exec.CommandContext(ctx, harness.Binary("provisionr"), "get", "machines", "-l", "env=prod", "--follow")
 	watch.Env, watch.Stderr = d.Env(), t.Output()
 	out, err := watch.StdoutPipe()
 	if err == nil {

@@ -36,7 +36,7 @@ test("sign in through OpenID Connect", async ({ page, expectedErrors }) => {
 test("an open page closes when its credential is revoked or expires", async ({ page, context }) => {
   const { name, secret } = newToken("viewer");
   await signIn(page, secret, "/pools/zk");
-  cli(["token", "delete", name]);
+  cli(["token", "delete", name, "--yes"]);
   await shows(page, "Your session has ended");
 
   // Signing in with so short a token would race with its expiry.

@@ -21,7 +21,8 @@ var statedExit = regexp.MustCompile(` # .*exits with (\d+)`)
 
 var statedOutput = regexp.MustCompile(` # .*prints "([^"]+)"`)
 
-var needsConfirmation = regexp.MustCompile(`^provisionr (apply|unprotect|delete \w+|rollout undo|machine (remove|replace)|backup restore)`)
+var needsConfirmation = regexp.MustCompile(
+	`^provisionr (apply|unprotect|scale|delete \w+|token delete|user revoke-cert|rollout undo|machine (remove|replace)|backup restore)`)
 
 // FollowPage tests a page of the manual by doing what a reader would: it saves the page's manifests and runs its shell commands, in a
 // directory with copies of the examples that the page mentions. page is relative to docs/. edit adapts the page and the examples to the

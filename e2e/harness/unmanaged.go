@@ -108,7 +108,7 @@ func (b *UnmanagedMachine) AdoptNewMachines(t *testing.T, c *Cluster, pool strin
 	for n := 1; n <= size; n++ {
 		machine := b.BootNeighbour(t, n, cloudConfig)
 		machine.WaitForBoot(t, c)
-		machine.Shell(t, c.CLI("machine", "adopt", fmt.Sprint(pool, "-", n), "--address", machine.Address))
+		machine.Shell(t, c.CLI("machine", "adopt", fmt.Sprint(pool, "-", n), "--address", machine.Address, "--audit=false"))
 	}
 	c.CLI("wait", "pool/"+pool, "--timeout", "15m")
 }

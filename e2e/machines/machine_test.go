@@ -66,11 +66,11 @@ func killServerDuringApply(t *testing.T, d *harness.Cluster) {
 	for round, phase := range []string{"pending", "launching", "booting", "joining"} {
 		size := 2 + round%2
 		// Alternate between growing to three machines and shrinking to two, and reverse the change after each crash.
-		d.CLI("scale", "plain", strconv.Itoa(5-size))
+		d.CLI("scale", "--yes", "plain", strconv.Itoa(5-size))
 		awaitPhase(t, d, phase, 20*time.Second)
 		d.Kill()
 		d.Start()
-		d.CLI("scale", "plain", strconv.Itoa(size))
+		d.CLI("scale", "--yes", "plain", strconv.Itoa(size))
 	}
 	d.WaitReady("plain", 3)
 	expectNoLeakedMachines(t, d)

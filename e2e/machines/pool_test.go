@@ -102,7 +102,7 @@ func testPoolLifecycle(t *testing.T, d *harness.Cluster) {
 	t.Run("a killed server finds its machines again", func(t *testing.T) { checkMachinesSurviveServerCrash(t, d, "web", 3) })
 	t.Run("shrink", func(t *testing.T) {
 		d.DrainQuickly()
-		d.CLI("scale", "web", "1")
+		d.CLI("scale", "--yes", "web", "1")
 		d.WaitReady("web", 1)
 		if _, ok := d.MachinesBySlot("web")["web-1"]; !ok {
 			t.Errorf("web-1 should have stayed: %v", d.Machines("web"))

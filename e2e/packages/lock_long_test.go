@@ -175,7 +175,7 @@ func lockID(d *harness.Cluster, pool string) (id string) {
 func timeToScale(d *harness.Cluster, pool string, size int) time.Duration {
 	d.T.Helper()
 	began := time.Now()
-	d.CLI("scale", pool, fmt.Sprint(size), "--wait")
+	d.CLI("scale", "--yes", pool, fmt.Sprint(size), "--wait")
 	return time.Since(began)
 }
 

@@ -136,7 +136,7 @@ func (h *hadoop) wordCount(slot string) {
 
 func (h *hadoop) expectShrinkRefused(size string) {
 	h.T.Helper()
-	if code, out := h.CLIExitCode("scale", hadoopWorkers, size); code == 0 || !strings.Contains(out, "keepAtLeast") {
+	if code, out := h.CLIExitCode("scale", "--yes", hadoopWorkers, size); code == 0 || !strings.Contains(out, "keepAtLeast") {
 		h.T.Fatalf("scaling below the replication factor: want a refusal, got exit %d: %s", code, out)
 	}
 }

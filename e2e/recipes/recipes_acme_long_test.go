@@ -92,7 +92,7 @@ func TestRecipeACME(t *testing.T) {
 	}
 
 	// With the certificate authority down, a scheduled renewal fails, and `status` reports it.
-	a.CLI("scale", "pebble", "0", "--wait")
+	a.CLI("scale", "--yes", "pebble", "0", "--wait")
 	a.WaitReady("pebble", 0)
 	a.applyIssuer("[example.com, ", "[", `"43 4 * * *"`, `"* * * * *", parameters: {days: "9999"}`)
 	a.WaitForOutput("step issue failed", "status")

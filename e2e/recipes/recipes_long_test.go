@@ -31,7 +31,7 @@ func TestRecipePostgreSQL(t *testing.T) {
 
 	// The failover of docs/how-to/recipes/postgresql.md.
 	d.CLI("unprotect", "postgres", "--yes")
-	d.CLI("scale", "postgres", "0", "--wait")
+	d.CLI("scale", "--yes", "postgres", "0", "--wait")
 	d.WaitReady("postgres", 0)
 	d.CLI(harness.PsqlArgs("postgres-standby-1", "SELECT pg_promote()")...)
 	d.ApplyAndWait(strings.NewReplacer(

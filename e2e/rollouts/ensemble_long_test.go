@@ -73,7 +73,7 @@ func TestEnsembleLong(t *testing.T) {
 		}, check: "grep -q purgeInterval=12 /etc/zookeeper/conf/zoo.cfg"},
 		{name: "from 5 to 3 machines", machines: 3, begin: func() {
 			d.CLI("unprotect", "zk", "--yes")
-			d.CLI("scale", "zk", "3")
+			d.CLI("scale", "--yes", "zk", "3")
 		}, check: "! grep -q ^server.4= /etc/zookeeper/conf/zoo.cfg"},
 		{name: "another environment", machines: 3, begin: func() {
 			apply("      enabled: true\n", "      enabled: true\n      override: \"[Service]\\nEnvironment=EDITION=2\\n\"\n")

@@ -33,7 +33,7 @@ func changeEnsemble(t *testing.T, d *harness.Cluster) {
 		before := e.runOnEach(process)
 		d.ExpectFailure("provisionr unprotect zk", "delete", "pool", "zk", "--yes")
 		d.CLI("unprotect", "zk", "--yes")
-		d.ExpectFailure("quorum", "scale", "zk", "2")
+		d.ExpectFailure("quorum", "scale", "--yes", "zk", "2")
 		d.CLI("protect", "zk")
 		d.CLI("wait", "pool/zk", "--for", "ready")
 		if after := e.runOnEach(process); after != before {

@@ -145,7 +145,7 @@ func TestClusterChanges(t *testing.T) {
 	for n, h := range r.hosts {
 		r.runOn(n, "systemctl stop provisionr; "+fmt.Sprintf(filter, "ip saddr "+h.Subnet.Gateway()+" tcp dport 7443 drop"))
 	}
-	r.CLI("context", "delete", "prod")
+	r.CLI("context", "delete", "prod", "--yes")
 	r.expectSuccess(clusterUp, "commands go through ssh")
 	r.expectServers(1, 3, 4)
 

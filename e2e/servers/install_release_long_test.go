@@ -77,7 +77,7 @@ func (i *installation) adopt(machine siteHost, address string) {
 	i.site.t.Helper()
 	i.machine = machine
 	i.apply("adopted", "--no-wait")
-	i.site.runOn(machine, i.await("machine adopt db-1 --address "+address+" 2>/dev/null"))
+	i.site.runOn(machine, i.await("machine adopt db-1 --audit=false --address "+address+" 2>/dev/null"))
 	i.runCLI("wait pool/db --timeout 15m")
 	i.expectProven("adopted")
 }

@@ -55,7 +55,7 @@ func (m diskMachine) await(script string) {
 
 func (m diskMachine) join() {
 	m.t.Helper()
-	m.Shell(m.t, m.d.CLI("machine", "adopt", "db-1", "--address", m.Address))
+	m.Shell(m.t, m.d.CLI("machine", "adopt", "db-1", "--address", m.Address, "--audit=false"))
 }
 
 // relayUpload returns a handler that stores an uploaded body and serves it to the next GET request.

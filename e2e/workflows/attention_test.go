@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -48,7 +50,11 @@ func TestFailingWorkflowIsNoticed(t *testing.T) {
 		}
 	}))
 	t.Cleanup(service.Close)
-	d := harness.StartCluster(t, "--no-local", "--notify", "googlechat+"+service.URL+"/chat", "--notify", service.URL+"/other")
+	targets := filepath.Join(t.TempDir(), "targets")
+	if err := os.WriteFile(targets, []byte("googlechat+"+service.URL+"/chat\n"+service.URL+"/other\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d := harness.StartCluster(t, "--no-local", "--notify-file", targets)
 	expectContains := func(got, want string) {
 		t.Helper()
 		if !strings.Contains(got, want) {

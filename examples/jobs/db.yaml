@@ -1,7 +1,7 @@
 # The two PostgreSQL servers that the jobs in this directory work on. Which one is the primary is in their data, not in this manifest.
 # Clients name both, and ask for the one that accepts writes: host=db-1,db-2 target_session_attrs=read-write.
 # They cannot write for the few seconds of a switchover. To try the jobs, add a second operator to approve them, and run:
-#   openssl rand -hex 24 | provisionr secret set db-replication - --trim-newline
+#   openssl rand -hex 24 | provisionr secret set db-replication -
 #   provisionr apply -f examples/jobs
 #   provisionr workflow run deploy -p version=1.0
 apiVersion: provisionr/v1

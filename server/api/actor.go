@@ -13,7 +13,6 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan"
-	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
@@ -122,9 +121,6 @@ func (a *Actor) Preview(ctx context.Context, who *provisionrv1.Caller, p workflo
 	}
 	if r.Ask != nil {
 		s.addInterruptions(ctx, planned)
-	}
-	for _, c := range planned.Changes {
-		state.Lower(c, current.FeatureLevel()) // An approval request stores the changes, so all servers must know their fields.
 	}
 	applied := slices.DeleteFunc(slices.Clone(p.Earlier), func(earlier *provisionrv1.Object) bool {
 		return slices.ContainsFunc(p.Objects, func(o *provisionrv1.Object) bool { return workflow.NameOf(o) == workflow.NameOf(earlier) })

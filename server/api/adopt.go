@@ -56,14 +56,20 @@ func (s *machineService) AdoptMachine(ctx context.Context, req *provisionrv1.Ado
 	}
 	command := adoption.command()
 	// sh -s passes the mode as an argument to the join script: audit only reports differences, and enforce applies the manifest even if
-	// that locks users out.
+	// that locks users out. Without an argument, the machine audits for as long as its pool does.
 	switch {
-	case req.Audit:
+	case req.Audit, !req.AllowLockout && poolEnforces(snapshot, m):
 		command += " -s audit"
 	case req.AllowLockout:
 		command += " -s enforce"
 	}
-	return &provisionrv1.AdoptMachineResponse{Command: command, Machine: m, Audit: req.Audit}, nil
+	return &provisionrv1.AdoptMachineResponse{Command: command, Machine: m}, nil
+}
+
+// poolEnforces reports whether a machine's pool corrects differences, as opposed to only reporting them. An existing machine that joins
+// such a pool starts in its own audit mode, so that an operator sees which ports and logins it would lose.
+func poolEnforces(snapshot *state.Snapshot, m *provisionrv1.Machine) bool {
+	return snapshot.Pool(m.GetSpec().GetPool()).GetSpec().GetMode() != "audit"
 }
 
 // wantsAdoptedMachine reports whether a pool with a static provider should have this slot. The slot gets its machine's record a moment
@@ -161,7 +167,7 @@ func usableAddress(n *provisionrv1.NetworkSpec, a netip.Addr) bool {
 }
 
 // GetUserData returns a machine's cloud-init user-data. Its tokens are redacted, unless the machine is waiting to be adopted, in which
-// case AdoptMachine would reveal them too.
+// case AdoptMachine would reveal them too. Such a machine audits first, like any adopted machine.
 func (s *machineService) GetUserData(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.GetUserDataResponse, error) {
 	m, err := s.find(ctx, req.Consistency, req.Name)
 	if err != nil {
@@ -179,6 +185,7 @@ func (s *machineService) GetUserData(ctx context.Context, req *provisionrv1.GetM
 		if adoption, err = s.issueAdoption(ctx, m); err != nil {
 			return nil, err
 		}
+		adoption.Seed.Audit = poolEnforces(snapshot, m)
 	}
 	data, err := cloudinit.Render(adoption.Seed)
 	if err != nil {

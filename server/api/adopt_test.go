@@ -7,14 +7,14 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// AdoptMachine returns a join command only for a static machine that is waiting to join, and only with a usable, unique address.
-func TestAdoptMachine(t *testing.T) {
+func newClusterWithStaticNetwork(t *testing.T) *cluster {
 	c := newCluster(t)
 	metal := providerOf("metal", &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Static{Static: &provisionrv1.StaticProvider{}}})
 	metal.GetProvider().ApiVersion, metal.GetProvider().Kind = "provisionr/v1", "Provider"
@@ -23,6 +23,12 @@ func TestAdoptMachine(t *testing.T) {
 		ApiVersion: "provisionr/v1", Kind: "Network", Metadata: &provisionrv1.Metadata{Name: "dc"},
 		Spec: &provisionrv1.NetworkSpec{Provider: "metal", Cidr: "192.0.2.0/24", Gateway: "192.0.2.1"},
 	}}})
+	return c
+}
+
+// AdoptMachine returns a join command only for a static machine that is waiting to join, and only with a usable, unique address.
+func TestAdoptMachine(t *testing.T) {
+	c := newClusterWithStaticNetwork(t)
 	c.commit(poolAt("db", 2, "metal"))
 	c.commit(pool("web", 1))
 	api := provisionrv1.NewMachineServiceClient(c.dialAs(admin))
@@ -66,7 +72,7 @@ func TestAdoptMachine(t *testing.T) {
 	r, err := adopt("db-1", "192.0.2.7")
 	c.must(err)
 	want := "(curl -sSk --pinnedpubkey 'sha256//47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=' -H 'X-Provisionr-Token: token-1'" +
-		" 'https://192.0.2.1:7443/boot/v1/adopt/" + id + "' || echo exit 1) | $([ $(id -u) = 0 ] || echo sudo) sh"
+		" 'https://192.0.2.1:7443/boot/v1/adopt/" + id + "' || echo exit 1) | $([ $(id -u) = 0 ] || echo sudo) sh -s audit"
 	if diff := cmp.Diff(want, r.Command); diff != "" {
 		t.Error(diff)
 	}
@@ -88,6 +94,34 @@ func TestAdoptMachine(t *testing.T) {
 	c.must(err)
 	if _, err := adopt("db-2", "192.0.2.8"); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("adoption right after the slot's machine was deleted: got %v, want Unavailable, which clients retry", err)
+	}
+}
+
+// Safeguard: A machine that is adopted into a pool that enforces only audits at first, whether it joins by a command or by user-data.
+func TestAdoptedMachineAuditsFirst(t *testing.T) {
+	for _, test := range []struct {
+		mode         string
+		allowLockout bool
+		wantEnding   string
+	}{{"enforce", false, "sh -s audit"}, {"enforce", true, "sh -s enforce"}, {"audit", false, " sh"}} {
+		c := newClusterWithStaticNetwork(t)
+		db := poolAt("db", 1, "metal")
+		db.GetPool().Spec.Mode = test.mode
+		c.commit(db)
+		c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginLaunch{BeginLaunch: &raftlogv1.BeginLaunch{
+			Launch: &provisionrv1.LaunchRequest{MachineId: c.addMachine("db", 1), Attempt: 1, Seed: &provisionrv1.Seed{}},
+		}}})
+		api := provisionrv1.NewMachineServiceClient(c.dialAs(admin))
+		r, err := api.AdoptMachine(t.Context(), &provisionrv1.AdoptMachineRequest{Name: "db-1", Address: "192.0.2.7", AllowLockout: test.allowLockout})
+		c.must(err)
+		if !strings.HasSuffix(r.Command, test.wantEnding) {
+			t.Errorf("%+v: got the command %s", test, r.Command)
+		}
+		data, err := api.GetUserData(t.Context(), &provisionrv1.GetMachineRequest{Name: "db-1"})
+		c.must(err)
+		if audits := strings.Contains(data.UserData, "- path: "+cloudinit.AuditPath+"\n"); audits != (test.mode == "enforce") {
+			t.Errorf("%+v: the user-data makes the machine audit by itself: %t", test, audits)
+		}
 	}
 }
 

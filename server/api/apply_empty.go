@@ -2,46 +2,49 @@ package api
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"google.golang.org/grpc/metadata"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-const emptyHint = "set size, or keep_size to leave it as it is; if you mean 0, use client.AllowEmpty in Go or the metadata allow-empty: true"
+const allowEmptyHint = "if you mean 0, use client.AllowEmpty in Go or the metadata allow-empty: true"
 
-// checkEmptiedPools guards against a gRPC client that empties a pool by accident: over gRPC, an omitted size reads as 0. If a pool
-// would shrink to 0, the result depends on the gRPC metadata allow-empty:
-//
-//   - "true": the change is accepted.
-//   - any other value: the request is rejected.
-//   - absent: a warning is added to the plan, because a client that predates the key may intend the change.
+// checkEmptiedPools guards against a gRPC client that empties a pool by accident: over gRPC, an omitted size reads as 0. It refuses a
+// plan that shrinks a pool to 0, unless the gRPC metadata allow-empty is "true".
 func checkEmptiedPools(ctx context.Context, p *plan.Plan) error {
-	allowed := metadata.ValueFromIncomingContext(ctx, "allow-empty")
-	if !overGRPC(ctx) || slices.Contains(allowed, "true") {
+	if meansZeroValues(ctx, "allow-empty") {
 		return nil
 	}
 	for i, o := range p.Apply {
-		wanted, change := o.GetPool().GetSpec(), p.Changes[i]
+		wanted, name := o.GetPool().GetSpec(), p.Changes[i].Name
 		keepsMachines := wanted.GetSize() > 0 || wanted.GetKeepSize() || wanted.GetScaling() != nil
-		if wanted == nil || keepsMachines {
-			continue
+		if wanted != nil && !keepsMachines && p.Before.Pool(name).GetSpec().GetSize() > 0 {
+			return errs.New(errs.Invalid, "cannot apply pool %s: its size is omitted or 0, which would delete all its machines", name).
+				WithHint("set size, or keep_size to leave it as it is; " + allowEmptyHint)
 		}
-		size := p.Before.Pool(change.Name).GetSpec().GetSize()
-		if size == 0 {
-			continue
-		}
-		if len(allowed) > 0 {
-			return errs.New(errs.Invalid, "cannot apply pool %s: its size is omitted or 0, which would delete all its machines", change.Name).
-				WithHint(emptyHint)
-		}
-		change.Warnings = append(change.Warnings, fmt.Sprintf("the size is omitted or 0, so the pool shrinks from %d to 0: %s", size, emptyHint))
 	}
 	return nil
+}
+
+// checkScaleToZero is the guard of checkEmptiedPools for a request to scale.
+func checkScaleToZero(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.ScalePoolRequest) error {
+	if req.Size > 0 || snapshot.Pool(req.Name).GetSpec().GetSize() == 0 || meansZeroValues(ctx, "allow-empty") {
+		return nil
+	}
+	return errs.New(errs.Invalid, "cannot scale pool %s: the size is omitted or 0, which would delete all its machines", req.Name).
+		WithHint("set size; " + allowEmptyHint)
+}
+
+// meansZeroValues reports whether a 0 or an empty list in a request is known to be intended. A gRPC client says so with the value "true"
+// for a metadata key. REST, the console and workflows have already told omitted fields from empty ones.
+func meansZeroValues(ctx context.Context, key string) bool {
+	return !overGRPC(ctx) || slices.Contains(metadata.ValueFromIncomingContext(ctx, key), "true")
 }
 
 // overGRPC reports whether a call came from a gRPC client, rather than from REST, the console or a workflow.

@@ -134,7 +134,7 @@ func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Comma
 	} else {
 		requestID = call.CallersID(caller, requestID)
 	}
-	if err := call.AttachConditions(ctx, b.State.Read(), cmd); err != nil {
+	if err := call.AttachConditions(ctx, cmd); err != nil {
 		return nil, err
 	}
 	return b.Proposer.Do(ctx, caller, requestID, cmd)
@@ -144,7 +144,7 @@ func (b *base) write(ctx context.Context, requestID string, cmd *raftlogv1.Comma
 // Methods call it before side effects that could not be undone if the write failed.
 func (b *base) checkPreconditions(ctx context.Context, cmd *raftlogv1.Command) error {
 	snapshot := b.State.Read()
-	if err := call.AttachConditions(ctx, snapshot, cmd); err != nil || cmd.Precondition == nil {
+	if err := call.AttachConditions(ctx, cmd); err != nil || cmd.Precondition == nil {
 		return err
 	}
 	_, err := b.Future(snapshot, auth.CallerOf(ctx), cmd)

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/cloudinit"
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -160,6 +161,11 @@ func fakeAdoption(_ *state.Snapshot, m *provisionrv1.Machine) (Adoption, error) 
 	return Adoption{
 		URL: "https://192.0.2.1:7443/boot/v1/adopt/" + m.GetMetadata().GetName(), Pin: "47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU=",
 		Token: fmt.Sprintf("token-%d", m.GetStatus().GetAttempt()),
+		Seed: cloudinit.Seed{
+			ClusterID: "c-test", MachineID: "m-abcdefghijklmnop", Attempt: 1, FQDN: "db-1.provisionr.internal",
+			JoinToken: strings.Repeat("j", 43), BeaconToken: strings.Repeat("b", 43), CAPins: []string{"47DEQpj8HBSa+/TImW+5JCeuQeRkm5NMpJWZG3hSuFU="},
+			APIEndpoints: []string{"192.0.2.1:7443"}, AgentEndpoints: []string{"192.0.2.1:7444"}, AgentSHA256: map[string]string{"amd64": strings.Repeat("0a", 32)},
+		},
 	}, nil
 }
 

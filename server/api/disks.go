@@ -73,10 +73,8 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 	last := isLastDisk(snapshot, providerName, disk, listed)
 
 	// This write does not use the request's ID, so that a retry after a failure at the provider is validated again.
-	if snapshot.FeatureLevel() >= state.LevelLosses {
-		if _, err := s.write(ctx, "", p.Command); err != nil {
-			return nil, err
-		}
+	if _, err := s.write(ctx, "", p.Command); err != nil {
+		return nil, err
 	}
 	if err := s.deleteAtProvider(ctx, snapshot, providerName, disk.GetId()); err != nil {
 		return nil, diskError("delete disk "+req.Name, err)

@@ -147,7 +147,7 @@ func checkREST(c *cluster, what string, want errs.Kind) func(int, []byte) {
 			}
 			return
 		}
-		if b := c.errorBody(data); b.Kind != want || b.Code != code || code != want.HTTPStatus() || b.Message == "" {
+		if b := c.errorBody(data); b.Kind != want || b.Status != code || code != want.HTTPStatus() || b.Detail == "" {
 			c.t.Errorf("REST %s: %d %s, want %s", what, code, data, want)
 		}
 	}
@@ -169,8 +169,8 @@ func TestOnlyThePublicAPI(t *testing.T) {
 		t.Error("an unknown method answers")
 	}
 	client := c.httpClient(c.cert(pki.User, "admin"))
-	if code, _ := c.request(client, http.MethodPost, "/v1/pools", "{}"); code != http.StatusNotImplemented {
-		t.Errorf("POST /v1/pools: status %d, want 501", code)
+	if code, _ := c.request(client, http.MethodPost, "/v1/pools", "{}"); code != http.StatusMethodNotAllowed {
+		t.Errorf("POST /v1/pools: status %d, want 405", code)
 	}
 	if code, data := c.request(client, http.MethodGet, "/v1/nothing", ""); code != http.StatusNotFound || c.errorBody(data).Kind != errs.NotFound {
 		t.Errorf("GET /v1/nothing: %d %s, want 404", code, data)

@@ -17,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 const (
@@ -28,8 +27,6 @@ const (
 	maxAgentMessageBytes = 1024
 	// maxEnforcingLosses bounds the losses that are listed for one pool. Further losses are only counted.
 	maxEnforcingLosses = 1000
-	// levelAdoption is the feature level from which agents can report their losses and leave a pool.
-	levelAdoption = 7
 )
 
 // truncateAgentMessages limits the number and length of the messages that an agent sent.
@@ -94,8 +91,6 @@ func (s *manifestService) enforcingLosses(ctx context.Context, after *state.Snap
 		switch {
 		case auth.FromContext(ctx).RoleOn(pool) < provisionrv1.Role_ROLE_OPERATOR:
 			p.Losses = []string{unknown + "asking needs the role operator"}
-		case predatesAdoption(after.Machine(p.Id)):
-			p.Losses = []string{unknown + "the agent is too old: run `" + feature.UpgradeCommand(pool) + "`"}
 		case p.Error == "": // An error means that the plan deletes or replaces the machine.
 			if s.previewMachine(ctx, after, p, &bytesLeft, false); p.Error != "" {
 				p.Losses = []string{unknown + "the agent does not answer"}
@@ -119,10 +114,4 @@ func (s *manifestService) enforcingLosses(ctx context.Context, after *state.Snap
 		lines = append(lines, "on "+fold.Names(slotsByLoss[loss])+", "+loss)
 	}
 	return lines
-}
-
-// predatesAdoption reports whether the machine's agent is known to be older than levelAdoption.
-func predatesAdoption(m *provisionrv1.Machine) bool {
-	reported := m.GetStatus().GetAgent()
-	return reported != nil && reported.GetLevel() < levelAdoption
 }

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"strings"
 	"sync"
@@ -40,11 +39,8 @@ func (s *machineService) Exec(req *provisionrv1.ExecRequest, stream grpc.ServerS
 	if err := stream.SendHeader(chosen.Header()); err != nil {
 		return err
 	}
-	// The request may be forwarded to the server that an agent is connected to, together with the target machine's ID. The selector is
-	// unused there, but older servers require one, so "several" is a placeholder.
-	forwarded := &provisionrv1.ExecRequest{
-		Selector: cmp.Or(req.Selector, "several"), Command: req.Command, Stdin: req.Stdin, Timeout: durationpb.New(timeout),
-	}
+	// The request may be forwarded to the server that an agent is connected to, together with the target machine's ID.
+	forwarded := &provisionrv1.ExecRequest{Command: req.Command, Stdin: req.Stdin, Timeout: durationpb.New(timeout)}
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	out := &sender[provisionrv1.ExecResponse]{stream: stream, fail: cancel}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
-	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
@@ -26,10 +25,6 @@ func (s *rolloutService) AdoptImage(ctx context.Context, req *provisionrv1.Adopt
 	snapshot, pool, err := s.readActivePool(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, req.Pool, 0)
 	if err != nil {
 		return nil, err
-	}
-	if snapshot.FeatureLevel() < state.LevelImages {
-		return nil, errs.New(errs.Unsupported, "cannot adopt an image: the cluster is at feature level %s and pins none",
-			version.Level(snapshot.FeatureLevel())).WithHint(state.LevelHint)
 	}
 	selectors, err := selectorsFor(snapshot, pool, req)
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/api/call"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // joinService admits new servers as members of the Raft cluster.
@@ -69,10 +68,7 @@ func (s *joinService) Join(ctx context.Context, req *memberv1.JoinRequest) (*mem
 		DnsAddress: req.Member.DnsAddress, SealingKey: req.Member.SealingKey, FeatureLevel: req.Member.FeatureLevel,
 		Version: req.Member.Version, NetworkHosts: req.Member.NetworkHosts, KeyFingerprint: fingerprint, NonVoting: req.Member.NonVoting,
 	}
-	put := &raftlogv1.PutMember{Member: member}
-	if snapshot.FeatureLevel() >= state.LevelRevocations {
-		put.JoinToken = req.TokenId
-	}
+	put := &raftlogv1.PutMember{Member: member, JoinToken: req.TokenId}
 	if _, err := s.Proposer.Do(ctx, caller, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: put}}); err != nil {
 		return nil, err
 	}

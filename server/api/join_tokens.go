@@ -26,11 +26,10 @@ func (s *clusterService) DeleteJoinToken(ctx context.Context, req *provisionrv1.
 	}})
 }
 
-// joinTokenHolders returns the users to record as knowing a new join token: the calling user, or nobody if the caller is not a user or
-// the cluster's feature level is too low to record it.
+// joinTokenHolders returns the users to record as knowing a new join token: the calling user, or nobody if the caller is not a user.
 func (s *clusterService) joinTokenHolders(ctx context.Context) []string {
 	caller := auth.CallerOf(ctx)
-	if caller.GetKind() != "user" || s.State.Read().FeatureLevel() < state.LevelJoinTokens {
+	if caller.GetKind() != "user" {
 		return nil
 	}
 	return []string{caller.GetName()}
@@ -50,12 +49,12 @@ func (s *clusterService) rotateJoinKey(ctx context.Context, req *provisionrv1.Ro
 }
 
 // issueAdoption returns the join token and script location for adopting an existing machine. It first records that the caller knows the
-// token, if the cluster's feature level allows that.
+// token.
 func (s *machineService) issueAdoption(ctx context.Context, m *provisionrv1.Machine) (Adoption, error) {
 	snapshot := s.State.Read()
 	caller := auth.CallerOf(ctx)
 	id := m.GetMetadata().GetName()
-	if snapshot.FeatureLevel() < state.LevelJoinTokens || slices.Contains(snapshot.AdoptionToken(id).GetHolders(), caller.GetName()) {
+	if slices.Contains(snapshot.AdoptionToken(id).GetHolders(), caller.GetName()) {
 		return s.Adoption(snapshot, m)
 	}
 	// Bypass s.write, because the request's ID and precondition apply to the command that sets the machine's address, not to this

@@ -10,7 +10,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 // leaveTimeout limits the wait for an agent to finish its current work and to restore the machine's original settings.
@@ -54,8 +53,7 @@ func (s *machineService) LeaveMachine(ctx context.Context, req *provisionrv1.Lea
 	return &provisionrv1.LeaveMachineResponse{Notes: truncateAgentMessages(answer.GetLeft().GetNotes()), Version: version}, nil
 }
 
-// findAdopted returns the named machine. It fails unless the machine was adopted, has joined, and has an agent that supports the
-// Enforce and Leave requests.
+// findAdopted returns the named machine. It fails unless the machine was adopted and has joined.
 func (s *machineService) findAdopted(ctx context.Context, name string) (*provisionrv1.Machine, error) {
 	m, err := s.find(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER, name)
 	switch slot := m.GetSpec().GetSlot(); {
@@ -66,9 +64,6 @@ func (s *machineService) findAdopted(ctx context.Context, name string) (*provisi
 			WithHint("this is only for machines of a static provider")
 	case !m.GetStatus().GetSessionSeen():
 		return nil, errs.New(errs.Conflict, "no machine has joined as %s", slot).WithHint("`provisionr describe machine %s` shows its state", slot)
-	case predatesAdoption(m):
-		return nil, errs.New(errs.Unsupported, "the agent of %s is too old for this", slot).
-			WithHint("run `%s` first", feature.UpgradeCommand(m.GetSpec().GetPool()))
 	}
 	return m, nil
 }

@@ -7,7 +7,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/lasting"
 )
 
@@ -29,12 +28,8 @@ func unknownUser(name string) error {
 		WithHint("check the spelling; `provisionr audit trail --method DeleteUser` shows who was deleted")
 }
 
-// recordAttribution records that the caller received something, such as a certificate, of which the state has no other record. It does
-// nothing if the cluster's feature level is too low.
+// recordAttribution records that the caller received something, such as a certificate, of which the state has no other record.
 func (b *base) recordAttribution(ctx context.Context, row *raftlogv1.Attribution) error {
-	if b.State.Read().FeatureLevel() < state.LevelLeaving {
-		return nil
-	}
 	_, err := b.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_Attribute{Attribute: row}})
 	return err
 }

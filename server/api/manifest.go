@@ -82,13 +82,7 @@ func (s *manifestService) planForDisplay(ctx context.Context, snapshot *state.Sn
 			c.Outlook = append(c.Outlook, recipe.Changes(snapshot, p.After, c.GetName(), p.CannotBake[c.GetName()])...)
 		}
 	}
-	resp := newPlanResponse(snapshot)
-	resp.Changes, resp.Fingerprint = p.Changes, p.Fingerprint()
-	return resp, nil
-}
-
-func newPlanResponse(snapshot *state.Snapshot) *provisionrv1.PlanResponse {
-	return &provisionrv1.PlanResponse{Version: snapshot.Version(), Binding: snapshot.FeatureLevel() >= state.LevelPremises}
+	return &provisionrv1.PlanResponse{Changes: p.Changes, Version: snapshot.Version(), Fingerprint: p.Fingerprint()}, nil
 }
 
 func (s *manifestService) Apply(ctx context.Context, req *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
@@ -162,7 +156,7 @@ func checkMayApply(caller *provisionrv1.Caller, objects []*provisionrv1.Object) 
 // planDeletions plans each deletion as if it were the only one. The fingerprints are valid if the deletions are made in the given
 // order, because each omits the losses of pools that were deleted before it.
 func (s *manifestService) planDeletions(ctx context.Context, snapshot *state.Snapshot, deletions []*provisionrv1.Deletion) (*provisionrv1.PlanResponse, error) {
-	resp := newPlanResponse(snapshot)
+	resp := &provisionrv1.PlanResponse{Version: snapshot.Version()}
 	deletedPools := map[string]bool{}
 	disks := s.diskLister(ctx, snapshot, diskTimeout)
 	for _, d := range deletions {

@@ -4,8 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/origin"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -57,19 +55,6 @@ func TestOriginSurvivesLaterChangesAndMentionsThem(t *testing.T) {
 	c.applyFrom(&provisionrv1.Origin{}, c.poolWith("web", ""))
 	if c.store.Read().Pool("web").GetOrigin() != nil {
 		t.Error("applying with an empty origin did not remove the pool's origin")
-	}
-}
-
-func TestOlderClustersApplyWithoutTheOrigin(t *testing.T) {
-	c := newCluster(t)
-	c.putUser("operator", operator)
-	older, tx := proto.CloneOf(c.store.Read().Cluster()), c.store.Begin()
-	older.FeatureLevel = 5
-	tx.PutCluster(older)
-	c.must(tx.Commit())
-	c.store.Publish()
-	if c.applyFrom(origin.New("test", "web.yaml"), pool("web", 1)).GetAction() != "create" || c.store.Read().Pool("web").GetOrigin() != nil {
-		t.Errorf("pool = %v, want it created without an origin", c.store.Read().Pool("web"))
 	}
 }
 

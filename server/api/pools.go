@@ -92,6 +92,9 @@ func (s *poolService) ScalePool(ctx context.Context, req *provisionrv1.ScalePool
 	if err != nil {
 		return nil, err
 	}
+	if err := checkScaleToZero(ctx, snapshot, req); err != nil {
+		return nil, err
+	}
 	p, err := plan.Make(ctx, s.planRequest(ctx, snapshot, plan.Request{Scale: scale}))
 	if err != nil {
 		return nil, err

@@ -32,11 +32,20 @@ func TestScaleNeedsASize(t *testing.T) {
 	c.expect(200, `POST /v1/pools/web:scale {"size": 0}`)
 }
 
-// Safeguard: An empty list in JSON is refused if, and only if, it would lift a restriction of the pool.
+// Safeguard: sshFrom: [] in JSON does not open a new pool's SSH to everybody.
+func TestEmptySSHFromIsRefusedForANewPool(t *testing.T) {
+	c := newRESTCaller(t)
+	got := c.errorBody(c.expect(400, "POST /v1/apply "+fmt.Sprintf(webJSON, `"firewall": {"sshFrom": []},`))).Detail
+	if !strings.Contains(got, "spec.firewall.sshFrom: is an empty list") {
+		t.Errorf("got %q, want a refusal of sshFrom", got)
+	}
+}
+
+// Safeguard: An empty list in JSON is refused if it would lift a restriction of the pool.
 func TestEmptyListsAreRefusedOnlyIfTheyLiftARestriction(t *testing.T) {
 	c := newRESTCaller(t)
 	const (
-		unset  = `"providers": [], "firewall": {"sshFrom": [], "egress": []}, "rollout": {"windows": []},`
+		unset  = `"providers": [], "firewall": {"egress": []}, "rollout": {"windows": []},`
 		daily  = `{"days": [], "from": "02:00", "to": "03:00"}`
 		weekly = `{"days": ["sun"], "from": "04:00", "to": "06:00"}`
 		closed = `"firewall": {"sshFrom": ["192.0.2.1"], "egress": [{"name": "dns", "ports": ["53"], "to": ["any"]}]},`

@@ -139,7 +139,7 @@ func TestIdempotencyKey(t *testing.T) {
 func TestErrorsAreProblemDetails(t *testing.T) {
 	c := newRESTCaller(t)
 	const message = `cannot find pool "web"`
-	want := auth.Body{Type: "/docs#problem-not_found", Title: "Not Found", Status: 404, Detail: message, Code: 404, Kind: errs.NotFound, Message: message}
+	want := auth.Body{Type: "/docs#problem-not_found", Title: "Not Found", Status: 404, Detail: message, Kind: errs.NotFound}
 	if got := c.errorBody(c.expect(404, "GET /v1/pools/web")); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -149,6 +149,15 @@ func TestErrorsAreProblemDetails(t *testing.T) {
 		}
 	}
 	c.expect(400, "DELETE /v1/pools/%ff")
+}
+
+func TestWrongMethodNamesTheRightOnes(t *testing.T) {
+	c := newRESTCaller(t)
+	for request, want := range map[string]string{"POST /v1/pools": "GET", "PUT /v1/pools/web": "GET, DELETE", "GET /v1/apply": "POST"} {
+		if resp := c.open(request); resp.StatusCode != 405 || resp.Header.Get("Allow") != want {
+			t.Errorf("%s: got %d with Allow: %s, want 405 with %s", request, resp.StatusCode, resp.Header.Get("Allow"), want)
+		}
+	}
 }
 
 // Safeguard: Writing one DNS record leaves the zone's other records as they are.

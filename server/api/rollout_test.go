@@ -411,7 +411,7 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 	end := &raftlogv1.EndTurn{Id: machines[0], Since: c.store.Read().Machine(machines[0]).GetStatus().GetTurn().GetSince()}
 	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: end}})
 	for _, id := range machines {
-		c.setAgentStatus(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true})
+		c.setAgentStatus(id, &provisionrv1.AgentStatus{Converged: true, TakesTurns: true, Level: c.store.Read().FeatureLevel()})
 	}
 	c.agents.connected, c.agents.justConnected = map[string]bool{machines[0]: true}, machines[1:2]
 	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {

@@ -140,16 +140,7 @@ func (s *workflowService) SteerWorkflowRun(ctx context.Context, req *provisionrv
 	if err != nil {
 		return nil, err
 	}
-	snapshot := s.State.Read()
-	takeOver := req.Action != "pause" && snapshot.StarterLostRight(run)
-	// Older servers cannot record a takeover, so until they are upgraded the run can only be cancelled.
-	if takeOver && snapshot.FeatureLevel() < state.LevelRunRights {
-		if req.Action != "cancel" {
-			return nil, errs.New(errs.Conflict, "cannot take over run %s before the upgrade of the servers is complete", req.Name).
-				WithHint("`provisionr workflow cancel %s` ends it without its undo steps", req.Name)
-		}
-		takeOver = false
-	}
+	takeOver := req.Action != "pause" && s.State.Read().StarterLostRight(run)
 	ctx = withCallerScope(ctx, run.GetScope())
 	_, err = s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: &raftlogv1.SteerRun{
 		Run: req.Name, Action: req.Action, Reason: req.Reason, TakeOver: takeOver,

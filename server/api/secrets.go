@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"context"
 	"crypto/subtle"
 	"slices"
@@ -54,6 +55,10 @@ func visibleSecrets(ctx context.Context, snapshot *state.Snapshot) []*provisionr
 
 // PutSecret encrypts the value before proposing it, so that no log entry or snapshot contains the plain text.
 func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecretRequest) (*provisionrv1.WriteResponse, error) {
+	if len(bytes.Trim(req.Value, "\r\n")) == 0 && !req.AllowEmpty {
+		return nil, errs.New(errs.Invalid, "cannot set secret %s: the value is empty or missing", req.Name).
+			WithHint("to store an empty value, set allow_empty, or use `provisionr secret set --allow-empty`")
+	}
 	uid := newID()
 	for try := 1; ; try++ {
 		// The first attempt uses the local state, which saves a round trip to the leader: if that state is outdated, the command is
@@ -81,10 +86,6 @@ func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecr
 		if err == nil {
 			hidden := func(r *provisionrv1.RolloutStatus) bool { return !auth.Sees(ctx, r.GetPool()) }
 			resp.Rollouts = slices.DeleteFunc(why.RolloutsOfSecret(s.State.Read(), req.Name, time.Now()), hidden)
-			// An empty value is allowed, and Protocol Buffers do not distinguish it from a missing one.
-			if len(req.Value) == 0 {
-				resp.Note = "the value was empty or missing, so the secret is now empty; if that is a mistake, set it again"
-			}
 		}
 		// Do not retry a request with an ID, because the same ID always returns its first result.
 		if !errs.Is(err, errs.Conflict) || req.RequestId != "" || try == secretTries {
@@ -96,7 +97,7 @@ func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecr
 // hasValue reports whether the secret's current value is known to equal value.
 func (s *secretService) hasValue(snapshot *state.Snapshot, name string, value []byte) bool {
 	secret := snapshot.Secret(name)
-	if secret == nil || snapshot.FeatureLevel() < state.LevelBrakes {
+	if secret == nil {
 		return false
 	}
 	current, err := s.Authority.OpenSecret(secret)

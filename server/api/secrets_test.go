@@ -106,15 +106,17 @@ func TestRESTDoesNotRepeatRefusedSecret(t *testing.T) {
 	}
 }
 
-func TestRESTWarnsOfEmptySecret(t *testing.T) {
-	c := newCluster(t)
-	web := c.httpClient(c.cert(pki.User, "admin"))
-	for body, warns := range map[string]bool{`{}`: true, `{"value": null}`: true, `{"value": ""}`: true, `{"value": "dg=="}`: false} {
-		status, data := c.request(web, http.MethodPut, "/v1/secrets/db", body)
-		if status != http.StatusOK || strings.Contains(string(data), "the secret is now empty") != warns {
-			t.Errorf("%s: got %d %s, want 200 and a warning: %t", body, status, data, warns)
-		}
+// Safeguard: A value that is missing, empty or only a newline replaces no secret, unless the request allows it.
+func TestEmptySecretIsRefused(t *testing.T) {
+	c := newRESTCaller(t)
+	c.expect(200, `PUT /v1/secrets/db {"value": "dg=="}`)
+	for _, body := range []string{`{}`, `{"value": null}`, `{"value": ""}`, `{"value": "Cg=="}`, `{"value": "DQo="}`} {
+		c.expect(400, "PUT /v1/secrets/db "+body)
 	}
+	if revision := c.store.Read().Secret("db").GetRevision(); revision != 1 {
+		t.Errorf("the secret has revision %d, want 1", revision)
+	}
+	c.expect(200, `PUT /v1/secrets/db {"allowEmpty": true}`)
 }
 
 func TestSecretsOverREST(t *testing.T) {

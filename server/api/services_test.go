@@ -160,7 +160,7 @@ func TestRESTAppliesListsAndReportsErrors(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			code, data := c.request(client, tt.method, tt.path, tt.body)
-			if b := c.errorBody(data); b.Kind != tt.kind || b.Code != code || code != tt.kind.HTTPStatus() {
+			if b := c.errorBody(data); b.Kind != tt.kind || b.Status != code || code != tt.kind.HTTPStatus() {
 				t.Errorf("got %d %.200s, want kind %s", code, data, tt.kind)
 			}
 		})

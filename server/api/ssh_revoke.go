@@ -28,21 +28,11 @@ const (
 	maxSSHText   = 300
 )
 
-// readForSSHRevocations returns the leader's state, or an error if the cluster's feature level is too low to revoke SSH certificates.
-func (s *accessService) readForSSHRevocations(ctx context.Context) (*state.Snapshot, error) {
-	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
-	if err == nil && snapshot.FeatureLevel() < state.LevelSSHRevocations {
-		return nil, errs.New(errs.Conflict, "no ssh certificate is revoked before the cluster has feature level %d", state.LevelSSHRevocations).
-			WithHint("finish the upgrade of all servers, or end all certificates with `provisionr cluster rotate-authority ssh`")
-	}
-	return snapshot, err
-}
-
 // RevokeSshCertificates revokes all SSH certificates that have been issued to a user so far.
 func (s *accessService) RevokeSshCertificates(
 	ctx context.Context, req *provisionrv1.RevokeSshCertificatesRequest,
 ) (*provisionrv1.WriteResponse, error) {
-	snapshot, err := s.readForSSHRevocations(ctx)
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +48,7 @@ func (s *accessService) RevokeSshCertificates(
 // GetSshStatus sends the current SSH revocations to all machines. It reports which machines did not confirm them, and which SSH logins
 // are still open.
 func (s *accessService) GetSshStatus(ctx context.Context, req *provisionrv1.GetSshStatusRequest) (*provisionrv1.GetSshStatusResponse, error) {
-	snapshot, err := s.readForSSHRevocations(ctx)
+	snapshot, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
 	if err != nil {
 		return nil, err
 	}
@@ -116,9 +106,6 @@ func addSSHStatus(resp *provisionrv1.GetSshStatusResponse, machine, user string,
 
 // querySSHStatus sends the revocations to a machine's agent and returns its status. On failure, the status's Problem explains why.
 func (s *accessService) querySSHStatus(ctx context.Context, m *provisionrv1.Machine, access *state.SSHAccess) *agentv1.SshStatus {
-	if agent := m.GetStatus().GetAgent(); agent != nil && agent.GetLevel() < state.LevelSSHRevocations {
-		return &agentv1.SshStatus{Problem: "its agent is too old to revoke certificates: run `provisionr agents upgrade`"}
-	}
 	ask := &agentv1.Ask{Kind: &agentv1.Ask_SshAccess{SshAccess: access.For(m.GetSpec().GetPool())}}
 	switch answer, err := s.Agents.Ask(ctx, m.GetMetadata().GetName(), ask); {
 	case answer.GetSshStatus() != nil:

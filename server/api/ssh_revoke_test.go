@@ -15,7 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // signedPrincipals returns the principals of a new ssh certificate.
@@ -99,22 +99,16 @@ func TestSSHCertificateOfAnOwnerOpensOnlyOwnedPools(t *testing.T) {
 	}
 }
 
-func TestSSHStatusNamesOldAndSilentAgents(t *testing.T) {
+func TestSSHStatusNamesSilentAgents(t *testing.T) {
 	c := newTenants(t)
-	c.commit(pool("app", 2))
-	// Agents support revocations from feature level 8 on.
-	for i, level := range []uint32{7, 8} {
-		report := &raftlogv1.ReportMachine{Id: c.addRunningMachine("app", uint32(i+1)), Agent: &provisionrv1.AgentStatus{Level: level}}
-		c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
-	}
+	c.commit(pool("app", 1))
+	c.setAgentStatus(c.addRunningMachine("app", 1), &provisionrv1.AgentStatus{Level: fsm.Level})
 	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
 		return nil, errs.New(errs.Unavailable, "away")
 	}
 	resp, err := provisionrv1.NewAccessServiceClient(c.dialAs(operator)).GetSshStatus(t.Context(), &provisionrv1.GetSshStatusRequest{})
 	c.must(err)
-	for i, want := range []string{"app-1: its agent is too old", "app-2: its agent is not connected"} {
-		if m := resp.Unconfirmed[i]; !strings.HasPrefix(m.Machine+": "+m.Reason, want) {
-			t.Errorf("got %v, want %q", m, want)
-		}
+	if m := resp.Unconfirmed[0]; m.Machine != "app-1" || !strings.HasPrefix(m.Reason, "its agent is not connected") {
+		t.Errorf("got %v, want app-1, whose agent is not connected", m)
 	}
 }

@@ -21,8 +21,6 @@ import (
 )
 
 const (
-	// levelUpdates is the feature level from which agents list their updates.
-	levelUpdates = 7
 	// updatesFanOut is the number of machines that are queried at a time. It lets 10,000 machines that need four seconds each respond
 	// within updatesTimeout. Machines that respond later are reported as unknown.
 	updatesFanOut  = 1024
@@ -82,9 +80,6 @@ func checkUpdatesRequest(req *provisionrv1.GetUpdatesRequest) error {
 // queryUpdates returns a machine's list of updates, or the reason why it is unavailable. The reason omits the machine's name, so that
 // machines with the same reason can be grouped.
 func (s *machineService) queryUpdates(ctx context.Context, m *provisionrv1.Machine, q *agentv1.ListUpdates) (*agentv1.UpdateList, string) {
-	if agent := m.GetStatus().GetAgent(); agent != nil && agent.GetLevel() < levelUpdates {
-		return nil, "its agent is too old to tell: see `provisionr agents upgrade`"
-	}
 	answer, err := s.Agents.Ask(ctx, m.GetMetadata().GetName(), &agentv1.Ask{Kind: &agentv1.Ask_ListUpdates{ListUpdates: q}})
 	switch {
 	case answer.GetUpdates() != nil:

@@ -13,7 +13,6 @@ import (
 	"github.com/provisionr/provisionr/internal/status/updates"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
 // A user with a grant on only pool web sees the package updates of that pool, and is denied any other selector.
@@ -40,21 +39,19 @@ func TestUpdatesHonourGrants(t *testing.T) {
 
 func TestUpdatesWithoutAnAnswerAreUnknown(t *testing.T) {
 	c := newCluster(t)
-	c.commit(pool("web", 5))
+	c.commit(pool("web", 4))
 	failures := map[string]error{
 		c.addRunningMachine("web", 1): errs.New(errs.Unavailable, "away"),
 		c.addRunningMachine("web", 2): errs.New(errs.Timeout, "slow"),
 		c.addRunningMachine("web", 3): errs.New(errs.Conflict, "web-3: cannot run rpm"),
 		c.addRunningMachine("web", 4): nil,
 	}
-	old := &raftlogv1.ReportMachine{Id: c.addRunningMachine("web", 5), Agent: &provisionrv1.AgentStatus{Level: 6}}
-	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: old}})
 	c.agents.ask = func(_ context.Context, id string, _ *agentv1.Ask) (*agentv1.Answer, error) { return nil, failures[id] }
 	resp, err := provisionrv1.NewMachineServiceClient(c.dialAs(viewer)).GetUpdates(t.Context(), &provisionrv1.GetUpdatesRequest{
 		Package: "a", OlderThan: "1",
 	})
 	c.must(err)
-	for i, want := range []string{"not connected", "did not answer", "cannot run rpm", "did not answer", "too old"} {
+	for i, want := range []string{"not connected", "did not answer", "cannot run rpm", "did not answer"} {
 		if m := resp.Machines[i]; m.State != updates.Unknown || !strings.Contains(m.Unknown, want) {
 			t.Errorf("got %v, want %q", m, want)
 		}

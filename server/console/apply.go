@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/status/origin"
 	"github.com/provisionr/provisionr/internal/status/plantext"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -72,10 +71,8 @@ func (r *request) pinVersions(
 ) (concurrentChanges []*provisionrv1.FieldChange, _ error) {
 	// The draft creates new pools.
 	if d.Pool == "" {
-		if r.info.GetCluster().GetFeatureLevel() >= origin.Level {
-			for _, pool := range poolsOf(objects) {
-				pool.Metadata.Version = &provisionrv1.Version{} // An empty version means that the pool must not exist yet.
-			}
+		for _, pool := range poolsOf(objects) {
+			pool.Metadata.Version = &provisionrv1.Version{} // An empty version means that the pool must not exist yet.
 		}
 		return nil, r.refuseExisting(ctx, poolsOf(objects)...)
 	}

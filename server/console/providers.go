@@ -14,9 +14,6 @@ import (
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
-// levelOutages is the feature level from which the leader records that a provider does not answer.
-const levelOutages = 6
-
 type providerCard struct {
 	*provisionrv1.Provider
 	Type, Region, Owner, Health string
@@ -47,7 +44,7 @@ func providersPage(ctx context.Context, r *request) (*page, error) {
 		machinesAt[m.GetSpec().GetProvider()] = append(machinesAt[m.GetSpec().GetProvider()], m)
 	}
 	sharesAt := poolShares(pools.GetPools())
-	outagesRecorded := !r.leaderless && r.info.GetCluster().GetFeatureLevel() >= levelOutages
+	outagesRecorded := !r.leaderless
 	var cards []providerCard
 	for _, p := range providers.GetProviders() {
 		name := nameOf(p)

@@ -61,15 +61,13 @@ components:
     Problem:
       description: Problem details (RFC 9457).
       type: object
-      required: [type, title, status, detail, kind, code, message]
+      required: [type, title, status, detail, kind]
       properties:
         type: {type: string, format: uri-reference, description: Where this server explains the kind of problem.}
         title: {type: string, description: The name of the HTTP status.}
         status: {type: integer, description: The HTTP status.}
         detail: {type: string, description: What went wrong.}
         hint: {type: string, description: What a person can do about it.}
-        code: {type: integer, description: The same as status.}
-        message: {type: string, description: The same as detail.}
         kind:
           type: string
           description: How a program should react.

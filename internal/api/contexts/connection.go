@@ -13,6 +13,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	"github.com/provisionr/provisionr/internal/version"
 )
 
 // Choose loads the user's configuration file and returns one context, which is a cluster's addresses and credentials. It selects the
@@ -38,18 +39,20 @@ func Choose(name string) (*Context, error) {
 // Connection contains a context's settings, with the certificates and the token loaded from their files. It can be converted to
 // client.Config, which documents the fields.
 type Connection struct {
-	Servers     []string
-	CA          []byte
-	Cluster     string
-	Certificate *tls.Certificate
-	Token       string
-	Dial        func(ctx context.Context, address string) (net.Conn, error)
+	Servers          []string
+	CA               []byte
+	Cluster          string
+	Certificate      *tls.Certificate
+	Token            string
+	Dial             func(ctx context.Context, address string) (net.Conn, error)
+	SkipReleaseCheck bool
 }
 
 // Connection loads the files that the context refers to. The argument is the cached information that the servers reported earlier: its
 // addresses are appended to the configured addresses, and its CA certificates are trusted in addition to the configured CA.
 func (c *Context) Connection(learned Learned) (Connection, error) {
 	conn := Connection{Servers: slices.Clone(c.Servers), Cluster: c.Cluster, Token: cmp.Or(c.envToken, c.Token)}
+	conn.SkipReleaseCheck = learned.FeatureLevel >= version.Previous.Level
 	for _, s := range learned.Servers {
 		if !slices.Contains(conn.Servers, s) {
 			conn.Servers = append(conn.Servers, s)

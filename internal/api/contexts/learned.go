@@ -20,6 +20,8 @@ type Learned struct {
 	Servers []string `json:"servers"`
 	// CA holds the cluster's CA certificates in PEM.
 	CA string `json:"ca"`
+	// FeatureLevel is the cluster's feature level, which never falls.
+	FeatureLevel uint32 `json:"featureLevel"`
 	// At is when the servers reported this.
 	At time.Time `json:"at"`
 }

@@ -93,7 +93,7 @@ func TestValuesFileIsReportedLikeAManifest(t *testing.T) {
 		"":                          "warning: v.yaml: the file sets no variables",
 		"---\n# s: y\n":             "warning: v.yaml: the file sets no variables",
 		"{}":                        "warning: v.yaml: the file sets no variables",
-		"s: a\ns: b\n":              "warning: v.yaml:2:1: s: is given twice, so the value on line 1 is ignored (remove",
+		"s: a\ns: b\n":              "v.yaml:2:1: s: is given twice, here and on line 1 (remove",
 		"s: {k: a, k: b}":           `v.yaml:1:11: spec.variables["s"]: is given twice`,
 		"\n- s\n":                   "v.yaml:2:1: the variables are not a YAML map (write",
 		"s: a\n---\ns: b\n":         "v.yaml:3:1: the file has more than one YAML document (remove",

@@ -66,6 +66,7 @@ func (d *document) refuseEmpty(s *provisionrv1.PoolSpec) {
 // stored returns the existing pools by name.
 //
 // The API and generated clients write [] for an unset list, so [] is rejected only if it would lift a restriction of the stored pool.
+// The exception is sshFrom, which the API never returns empty, and which is always rejected.
 func CompleteFromJSON(o *provisionrv1.Object, written any, stored func() (map[string]*provisionrv1.Pool, error)) error {
 	s := o.GetPool().GetSpec()
 	if s == nil {
@@ -76,6 +77,10 @@ func CompleteFromJSON(o *provisionrv1.Object, written any, stored func() (map[st
 	d.recordJSONFields(written, o.GetPool().ProtoReflect().Descriptor(), "")
 	s.KeepSize = s.KeepSize || !d.hasField("spec.size")
 	for _, l := range d.emptyLists(s) {
+		if l.path == sshFromPath {
+			d.addProblem(l.path, l.hint, "is an empty list")
+			continue
+		}
 		pools, err := stored()
 		if err != nil {
 			return err

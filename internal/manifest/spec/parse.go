@@ -97,7 +97,7 @@ func ParseVariables(s Source, warn func(Problem)) ([]compose.Variable, error) {
 			p.Message, p.Hint = "the variables are not a YAML map", hint
 		default:
 			variables = compose.Variables(root)
-			warnOfDuplicateVariables(s.Name, root, warn)
+			problems = append(problems, duplicateVariables(s.Name, root)...)
 			continue
 		}
 		problems = append(problems, p)
@@ -108,17 +108,20 @@ func ParseVariables(s Source, warn func(Problem)) ([]compose.Variable, error) {
 	return variables, problems.err()
 }
 
-// warnOfDuplicateVariables reports each key that repeats an earlier key in a file's map of variables. The last value is the one used.
-func warnOfDuplicateVariables(file string, variables *yaml.Node, warn func(Problem)) {
+// duplicateVariables returns a problem for each key that repeats an earlier key in a file's map of variables.
+func duplicateVariables(file string, variables *yaml.Node) (problems Problems) {
 	previousLine := map[string]int{}
 	for pair := range slices.Chunk(variables.Content, 2) {
 		key := pair[0]
 		if line, repeated := previousLine[key.Value]; repeated {
-			message := fmt.Sprintf("is given twice, so the value on line %d is ignored", line)
-			warn(Problem{File: file, Line: key.Line, Column: key.Column, Path: key.Value, Message: message, Hint: "remove one of them"})
+			problems = append(problems, Problem{
+				File: file, Line: key.Line, Column: key.Column, Path: key.Value,
+				Message: fmt.Sprintf("is given twice, here and on line %d", line), Hint: "remove one of them",
+			})
 		}
 		previousLine[key.Value] = key.Line
 	}
+	return problems
 }
 
 // decodeDocuments decodes files. It returns the problems of the files as a whole; each document holds its own.

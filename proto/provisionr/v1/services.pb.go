@@ -553,10 +553,7 @@ type PlanResponse struct {
 	Version *Version `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	// Identifies the plan's effects, for Apply or ScalePool. Deletions are separate requests, so each of their changes has its own
 	// fingerprint.
-	Fingerprint string `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// True if every server checks the fingerprint atomically with the write, which is the case from feature level 7. Below that level,
-	// older servers may ignore fingerprints.
-	Binding       bool `protobuf:"varint,4,opt,name=binding,proto3" json:"binding,omitempty"`
+	Fingerprint   string `protobuf:"bytes,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -610,13 +607,6 @@ func (x *PlanResponse) GetFingerprint() string {
 		return x.Fingerprint
 	}
 	return ""
-}
-
-func (x *PlanResponse) GetBinding() bool {
-	if x != nil {
-		return x.Binding
-	}
-	return false
 }
 
 type ApplyRequest struct {
@@ -4353,10 +4343,10 @@ type AdoptMachineRequest struct {
 	// The machine's address in its network. Required unless one is already recorded.
 	Address   string `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
 	RequestId string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The machine only reports differences until EnforceMachine, whatever its pool's mode.
+	// The machine only reports differences until EnforceMachine, even after its pool leaves audit mode. In a pool that enforces, this is
+	// the default.
 	Audit bool `protobuf:"varint,4,opt,name=audit,proto3" json:"audit,omitempty"`
-	// Enforce the pool's spec even if that locks people out of the machine. Otherwise such a machine only reports differences until
-	// EnforceMachine is called.
+	// Enforce the pool's spec at once, even if that closes ports or locks people out of the machine. Ignored with audit.
 	AllowLockout  bool `protobuf:"varint,5,opt,name=allow_lockout,json=allowLockout,proto3" json:"allow_lockout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4430,10 +4420,8 @@ func (x *AdoptMachineRequest) GetAllowLockout() bool {
 type AdoptMachineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A command line to run as root on the machine. It contains the machine's one-time join token.
-	Command string   `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
-	Machine *Machine `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
-	// True if the server honored the request's audit field. Servers before 0.4.0 ignore that field.
-	Audit         bool `protobuf:"varint,3,opt,name=audit,proto3" json:"audit,omitempty"`
+	Command       string   `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	Machine       *Machine `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4480,13 +4468,6 @@ func (x *AdoptMachineResponse) GetMachine() *Machine {
 		return x.Machine
 	}
 	return nil
-}
-
-func (x *AdoptMachineResponse) GetAudit() bool {
-	if x != nil {
-		return x.Audit
-	}
-	return false
 }
 
 type EnforceMachineRequest struct {
@@ -8010,7 +7991,7 @@ type PutSecretRequest struct {
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Value     []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	RequestId string                 `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Store the value even if it is empty. Otherwise an empty value is refused.
+	// Store the value even if it is empty or has only line breaks. Otherwise such a value is refused.
 	AllowEmpty    bool `protobuf:"varint,4,opt,name=allow_empty,json=allowEmpty,proto3" json:"allow_empty,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -13245,12 +13226,11 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\t_scale_to\";\n" +
 	"\bDeletion\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x1b\n" +
-	"\x04name\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04name\"\xad\x01\n" +
+	"\x04name\x18\x02 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04name\"\xa2\x01\n" +
 	"\fPlanResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.provisionr.v1.ChangeR\achanges\x120\n" +
 	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12 \n" +
-	"\vfingerprint\x18\x03 \x01(\tR\vfingerprint\x12\x18\n" +
-	"\abinding\x18\x04 \x01(\bR\abinding\"\xf1\x02\n" +
+	"\vfingerprint\x18\x03 \x01(\tR\vfingerprintJ\x04\b\x04\x10\x05R\abinding\"\xf1\x02\n" +
 	"\fApplyRequest\x12<\n" +
 	"\aobjects\x18\x01 \x03(\v2\x15.provisionr.v1.ObjectB\v\xbaH\b\x92\x01\x05\b\x01\x10\xe8\aR\aobjects\x12&\n" +
 	"\n" +
@@ -13583,11 +13563,10 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x14\n" +
 	"\x05audit\x18\x04 \x01(\bR\x05audit\x12#\n" +
-	"\rallow_lockout\x18\x05 \x01(\bR\fallowLockout\"x\n" +
+	"\rallow_lockout\x18\x05 \x01(\bR\fallowLockout\"o\n" +
 	"\x14AdoptMachineResponse\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x120\n" +
-	"\amachine\x18\x02 \x01(\v2\x16.provisionr.v1.MachineR\amachine\x12\x14\n" +
-	"\x05audit\x18\x03 \x01(\bR\x05audit\"\x7f\n" +
+	"\amachine\x18\x02 \x01(\v2\x16.provisionr.v1.MachineR\amachineJ\x04\b\x03\x10\x04R\x05audit\"\x7f\n" +
 	"\x15EnforceMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x129\n" +

@@ -89,38 +89,39 @@ const ProblemJSON = "application/problem+json"
 
 // Body is the REST response to a failed call, in the format of problem details (RFC 9457).
 type Body struct {
-	Type   string `json:"type"`
-	Title  string `json:"title"`
-	Status int    `json:"status"`
-	Detail string `json:"detail"`
-	// Code and Message repeat Status and Detail for clients of earlier releases.
-	Code    int       `json:"code"`
-	Kind    errs.Kind `json:"kind"`
-	Message string    `json:"message"`
-	Hint    string    `json:"hint,omitempty"`
+	Type   string    `json:"type"`
+	Title  string    `json:"title"`
+	Status int       `json:"status"`
+	Detail string    `json:"detail"`
+	Kind   errs.Kind `json:"kind"`
+	Hint   string    `json:"hint,omitempty"`
 }
 
 // BodyOf describes an error for REST. It hides the text of an error that has no kind.
 func BodyOf(err error) Body {
 	kind := errs.KindOf(err)
-	b := Body{Code: kind.HTTPStatus(), Kind: kind, Hint: errs.HintOf(err), Message: err.Error()}
-	if _, own := errors.AsType[*errs.Error](err); !own && kind == errs.Internal {
-		b.Message = "internal error"
+	status := kind.HTTPStatus()
+	b := Body{
+		Type: "/docs#problem-" + string(kind), Title: http.StatusText(status), Status: status, Detail: err.Error(), Kind: kind, Hint: errs.HintOf(err),
 	}
-	b.Type, b.Title, b.Status, b.Detail = "/docs#problem-"+string(kind), http.StatusText(b.Code), b.Code, b.Message
+	if _, own := errors.AsType[*errs.Error](err); !own && kind == errs.Internal {
+		b.Detail = "internal error"
+	}
 	return b
 }
 
 // WriteError answers a REST request that failed.
-func WriteError(w http.ResponseWriter, err error) {
-	b := BodyOf(err)
-	if b.Code == http.StatusUnauthorized {
+func WriteError(w http.ResponseWriter, err error) { BodyOf(err).Write(w) }
+
+// Write sends b as the response.
+func (b Body) Write(w http.ResponseWriter) {
+	if b.Status == http.StatusUnauthorized {
 		// Basic would make the browser show its own dialog instead of the console's form.
 		w.Header().Set("WWW-Authenticate", `Bearer realm="provisionr"`)
 	}
 	w.Header().Set("Content-Type", ProblemJSON)
 	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(b.Code)
+	w.WriteHeader(b.Status)
 	// The status is sent already: a failure to write the rest means that the client is gone.
 	_ = json.NewEncoder(w).Encode(b)
 }

@@ -190,15 +190,12 @@ func (c *conditions) useKey(method protoreflect.MethodDescriptor, req proto.Mess
 }
 
 // AttachConditions adds the call's conditions, if it has any, to its command.
-func AttachConditions(ctx context.Context, snapshot *state.Snapshot, cmd *raftlogv1.Command) error {
+func AttachConditions(ctx context.Context, cmd *raftlogv1.Command) error {
 	c, ok := ctx.Value(conditionsKey{}).(*conditions)
 	if !ok {
 		return nil
 	}
-	// Until all servers support fingerprints, keys still work, but their reuse for a different request is not detected.
-	if snapshot.FeatureLevel() >= state.LevelConditions {
-		cmd.Fingerprint = c.fingerprint
-	}
+	cmd.Fingerprint = c.fingerprint
 	if p := proto.CloneOf(c.precondition); p != nil {
 		if p.Kind, p.Name = changedBy(cmd); p.Name == "" {
 			return errPreconditionUnsupported()

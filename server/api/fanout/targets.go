@@ -17,8 +17,7 @@ import (
 )
 
 const (
-	// leftOutHeader is the response header that lists the selected slots in which the call reaches no machine. It is a header because
-	// older clients would treat an extra stream message as a failure.
+	// leftOutHeader is the response header that lists the selected slots in which the call reaches no machine.
 	leftOutHeader = "provisionr-left-out"
 	// maxLeftOut bounds the names in that header. A longer list is abbreviated to a single value.
 	maxLeftOut = 50

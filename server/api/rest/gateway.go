@@ -161,7 +161,7 @@ func requireSize(r *http.Request) error {
 func routingError(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, r *http.Request, code int) {
 	switch code {
 	case http.StatusMethodNotAllowed:
-		auth.WriteError(w, errs.New(errs.Unsupported, "cannot %s this path", r.Method).WithHint("see /openapi.json"))
+		refuseMethod(w, r)
 	case http.StatusNotFound:
 		auth.WriteError(w, errs.New(errs.NotFound, "cannot find this path").WithHint("see /openapi.json"))
 	default:

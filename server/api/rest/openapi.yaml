@@ -4505,12 +4505,12 @@ components:
             - string
             - "null"
         allowLockout:
-          description: Enforce the pool's spec even if that locks people out of the machine. Otherwise such a machine only reports differences until EnforceMachine is called.
+          description: Enforce the pool's spec at once, even if that closes ports or locks people out of the machine. Ignored with audit.
           type:
             - boolean
             - "null"
         audit:
-          description: The machine only reports differences until EnforceMachine, whatever its pool's mode.
+          description: The machine only reports differences until EnforceMachine, even after its pool leaves audit mode. In a pool that enforces, this is the default.
           type:
             - boolean
             - "null"
@@ -4521,9 +4521,6 @@ components:
       type: object
     AdoptMachineResponse:
       properties:
-        audit:
-          description: True if the server honored the request's audit field. Servers before 0.4.0 ignore that field.
-          type: boolean
         command:
           description: A command line to run as root on the machine. It contains the machine's one-time join token.
           type: string
@@ -4531,7 +4528,6 @@ components:
           $ref: '#/components/schemas/Machine'
       required:
         - command
-        - audit
       type: object
     AgentStatus:
       description: AgentStatus is what the agent last reported.
@@ -13673,9 +13669,6 @@ components:
       type: object
     PlanResponse:
       properties:
-        binding:
-          description: True if every server checks the fingerprint atomically with the write, which is the case from feature level 7. Below that level, older servers may ignore fingerprints.
-          type: boolean
         changes:
           items:
             $ref: '#/components/schemas/Change'
@@ -13689,7 +13682,6 @@ components:
       required:
         - changes
         - fingerprint
-        - binding
       type: object
     PlannedAction:
       description: PlannedAction is one command, script, request, manifest, action or wait.
@@ -15529,7 +15521,7 @@ components:
       additionalProperties: false
       properties:
         allowEmpty:
-          description: Store the value even if it is empty. Otherwise an empty value is refused.
+          description: Store the value even if it is empty or has only line breaks. Otherwise such a value is refused.
           type:
             - boolean
             - "null"

@@ -8,11 +8,11 @@ import (
 
 // firstGenerationOutcomes simulates a race for the CLI's script tests: the CLI applies generation (version) 1 of a pool, and generation
 // 2 already exists when the CLI first polls for the result. The CLI must still report the result of its own change. A script selects a
-// case by the pool's name, and fakeServer.GetRollout returns the mapped outcome for generation 1.
-var firstGenerationOutcomes = map[string]provisionrv1.OutcomeState{
-	"undone":    provisionrv1.OutcomeState_OUTCOME_STATE_ROLLED_BACK,
-	"overtaken": provisionrv1.OutcomeState_OUTCOME_STATE_SUPERSEDED,
-	"followed":  provisionrv1.OutcomeState_OUTCOME_STATE_PROVEN,
+// case by the pool's name, and fakeServer.Wait returns the mapped result for generation 1.
+var firstGenerationOutcomes = map[string]provisionrv1.WaitResult{
+	"undone":    provisionrv1.WaitResult_WAIT_RESULT_ROLLED_BACK,
+	"overtaken": provisionrv1.WaitResult_WAIT_RESULT_SUPERSEDED,
+	"followed":  provisionrv1.WaitResult_WAIT_RESULT_REACHED,
 }
 
 // nginxFailure returns the failure of a slot on which nginx does not start because of a typo in its configuration.

@@ -1,6 +1,7 @@
 package cli_test
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -80,9 +81,26 @@ func (f *fakeServer) GetRollout(_ context.Context, r *provisionrv1.GetRolloutReq
 	if f.pools[r.Pool] == nil {
 		return nil, errs.New(errs.NotFound, "cannot find pool %q", r.Pool)
 	}
-	out := f.rollout(r.Pool)
-	if state := firstGenerationOutcomes[r.Pool]; state != 0 && r.Generation == 1 {
-		out.Outcome = &provisionrv1.GenerationOutcome{Generation: 1, State: state, EndedBy: 2, Failure: nginxFailure(r.Pool + "-1")}
+	return f.rollout(r.Pool), nil
+}
+
+// Wait reports the result of a change at once. It follows the scenarios of rollout and firstGenerationOutcomes.
+func (f *fakeServer) Wait(_ context.Context, r *provisionrv1.WaitRequest) (*provisionrv1.WaitResponse, error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	p := f.pools[r.Pool]
+	if p == nil {
+		return nil, errs.New(errs.NotFound, "cannot find pool %q", r.Pool)
+	}
+	out := &provisionrv1.WaitResponse{Generation: cmp.Or(r.Generation, p.Metadata.Generation), Result: provisionrv1.WaitResult_WAIT_RESULT_TIMED_OUT}
+	switch rollout := f.rollout(r.Pool); {
+	case firstGenerationOutcomes[r.Pool] != 0 && out.Generation == 1:
+		out.Result, out.EndedBy, out.Failure = firstGenerationOutcomes[r.Pool], 2, nginxFailure(r.Pool+"-1")
+	case rollout.State == "halted":
+		out.Result = provisionrv1.WaitResult_WAIT_RESULT_HALTED
+	case r.Pool == "mute": // Its machine is ready, but the agent is silent.
+	case rollout.State == "done" && f.poolWithStatus(p).Status.State == "ready":
+		out.Result = provisionrv1.WaitResult_WAIT_RESULT_REACHED
 	}
 	return out, nil
 }

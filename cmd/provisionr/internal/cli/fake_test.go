@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -54,6 +55,8 @@ type fakeServer struct {
 	servers []string
 	// rolloutPolls counts the calls of ListRollouts.
 	rolloutPolls int
+	// level is the cluster's feature level.
+	level uint32
 }
 
 const clusterID = "c-test"
@@ -71,6 +74,7 @@ func newFake(t *testing.T) *fakeServer {
 		zoneKeys:        []*provisionrv1.ZoneKeyInfo{zoneKey(1111, "active", "signs")},
 		authority:       authority,
 		index:           1,
+		level:           version.Previous.Level,
 		pools:           map[string]*provisionrv1.Pool{},
 		machines:        map[string]*provisionrv1.Machine{},
 		snapshot:        []byte("state"),
@@ -167,8 +171,16 @@ func (f *fakeServer) changes(objects []*provisionrv1.Object) []*provisionrv1.Cha
 	return out
 }
 
-// Plan previews a request. Scripts trigger special cases with a size of 33, which exceeds the quota, and the pool names "growing" and
-// "bound". Only "bound" gets a fingerprint, the value with which Apply detects that the pool has changed since the plan.
+// fingerprint identifies a plan for the named object. It changes with the size of that pool.
+func (f *fakeServer) fingerprint(name string) string {
+	if name == "growing" {
+		return fmt.Sprint(f.index)
+	}
+	return fmt.Sprint(f.pools[name].GetSpec().GetSize())
+}
+
+// Plan previews a request. Scripts trigger special cases with a size of 33, which exceeds the quota, the pool name "growing", and the
+// deletion of a zone, which is refused, or of a network, which cannot be planned.
 func (f *fakeServer) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*provisionrv1.PlanResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -183,26 +195,24 @@ func (f *fakeServer) Plan(_ context.Context, r *provisionrv1.PlanRequest) (*prov
 			c.Losses, c.Warnings = []string{"its machines go"}, []string{"pool shop refers to it"}
 		case "Zone":
 			c.Errors = []string{"zone " + d.Name + " is in use"}
-		default: // An older server sees an empty request.
-			return nil, errs.New(errs.Invalid, "objects: must have at least 1 item")
+		case "Network":
+			return nil, errs.New(errs.Timeout, "the provider does not answer")
 		}
 		changes = append(changes, c)
 	}
-	if len(changes) > 0 && changes[0].Name == "growing" { // Simulate a pool that gains a machine between any two plans.
+	for _, c := range changes {
+		c.Fingerprint = f.fingerprint(c.Name)
+	}
+	if changes[0].Name == "growing" { // Simulate a pool that gains a machine right after each plan.
 		f.index++
-		changes[0].Losses = []string{fmt.Sprintf("machine growing-%d is deleted", f.index)}
 	}
-	plan := &provisionrv1.PlanResponse{Changes: changes, Version: f.version()}
-	if len(changes) > 0 && changes[0].Name == "bound" { // Other pools get no fingerprint, as from a server before 0.4.0.
-		plan.Binding, plan.Fingerprint = true, fmt.Sprint(f.pools["bound"].GetSpec().GetSize())
-	}
-	return plan, nil
+	return &provisionrv1.PlanResponse{Changes: changes, Version: f.version(), Fingerprint: changes[0].Fingerprint}, nil
 }
 
 func (f *fakeServer) Apply(_ context.Context, r *provisionrv1.ApplyRequest) (*provisionrv1.ApplyResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if r.Fingerprint != "" && r.Fingerprint != fmt.Sprint(f.pools["bound"].GetSpec().GetSize()) {
+	if r.Fingerprint != "" && r.Fingerprint != f.fingerprint(spec.Name(r.Objects[0])) {
 		return nil, errs.New(errs.Stale, "the plan has changed")
 	}
 	changes := f.changes(r.Objects)
@@ -395,9 +405,6 @@ func (f *fakeServer) VerifyPool(_ context.Context, r *provisionrv1.VerifyPoolReq
 // Exec streams canned output. A journal query for the unit zk-3 or zk-16 gets no entry or one entry. The selector "zk-1" echoes the
 // input and then times out. Other valid selectors get interleaved output from two machines, of which zk-2 exits with 7.
 func (f *fakeServer) Exec(r *provisionrv1.ExecRequest, stream grpc.ServerStreamingServer[provisionrv1.ExecResponse]) error {
-	if r.Selector == "" {
-		return errs.New(errs.Invalid, "cannot accept the request: selector: must be at least 1 characters")
-	}
 	if r.Selector == "nobody" {
 		return errs.New(errs.NotFound, "cannot find a running machine in %q", r.Selector)
 	}
@@ -514,7 +521,7 @@ func (f *fakeServer) Watch(_ *provisionrv1.WatchRequest, stream grpc.ServerStrea
 
 func (f *fakeServer) GetCluster(context.Context, *provisionrv1.GetClusterRequest) (*provisionrv1.GetClusterResponse, error) {
 	return &provisionrv1.GetClusterResponse{
-		Cluster: &provisionrv1.Cluster{Id: clusterID, Name: "test", FeatureLevel: 5}, ServerVersion: "devel", Leader: "s1", Version: &provisionrv1.Version{Index: 4},
+		Cluster: &provisionrv1.Cluster{Id: clusterID, Name: "test", FeatureLevel: f.level}, ServerVersion: "devel", Leader: "s1", Version: &provisionrv1.Version{Index: 4},
 		Caller:  &provisionrv1.Caller{Name: "ann", Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN},
 		Servers: f.servers,
 		Authorities: []*provisionrv1.AuthorityStatus{{

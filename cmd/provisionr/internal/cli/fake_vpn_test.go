@@ -24,7 +24,7 @@ type fakeAccessState struct {
 
 	peers   map[string]*provisionrv1.VpnPeer
 	secrets map[string][]byte
-	// signer is the SSH certificate authority. If it is nil, the fake acts like an older server, which has none.
+	// signer is the SSH certificate authority. If it is nil, the fake signs nothing.
 	signer ssh.Signer
 	// role is the role of the calling user.
 	role string
@@ -47,7 +47,7 @@ func (f *fakeServer) enableSSHAuthority(role string) error {
 	return err
 }
 
-// facts returns the facts that each machine reports: an SSH host key, or nothing if the fake acts like an older version.
+// facts returns the facts that each machine reports: an SSH host key, or nothing if the fake has no SSH authority.
 func (f *fakeServer) facts() *provisionrv1.Facts {
 	if f.signer == nil {
 		return nil
@@ -59,7 +59,7 @@ func (f *fakeServer) SignSshKey(_ context.Context, r *provisionrv1.SignSshKeyReq
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.signer == nil {
-		return f.UnimplementedAccessServiceServer.SignSshKey(context.Background(), r)
+		return nil, errs.New(errs.Denied, "your role does not allow ssh")
 	}
 	if f.role == "viewer" {
 		return nil, errs.New(errs.Denied, "it needs the role operator")
@@ -82,11 +82,11 @@ func (f *fakeServer) SignSshKey(_ context.Context, r *provisionrv1.SignSshKeyReq
 }
 
 func (f *fakeServer) GetSshAuthorities(_ context.Context,
-	r *provisionrv1.GetSshAuthoritiesRequest) (*provisionrv1.GetSshAuthoritiesResponse, error) {
+	_ *provisionrv1.GetSshAuthoritiesRequest) (*provisionrv1.GetSshAuthoritiesResponse, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.signer == nil {
-		return f.UnimplementedAccessServiceServer.GetSshAuthorities(context.Background(), r)
+		return &provisionrv1.GetSshAuthoritiesResponse{}, nil
 	}
 	line := ssh.MarshalAuthorizedKey(f.signer.PublicKey())
 	return &provisionrv1.GetSshAuthoritiesResponse{PublicKeys: []string{string(line[:len(line)-1])}, Domains: []string{"provisionr.internal", "example.org"}}, nil

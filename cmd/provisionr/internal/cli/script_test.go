@@ -99,6 +99,12 @@ func TestScripts(t *testing.T) {
 			return nil
 		},
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
+			// `old-server` starts a fake server of a release that is no longer supported.
+			"old-server": func(ts *testscript.TestScript, _ bool, _ []string) {
+				f := newFake(t)
+				f.level--
+				f.addContext(t, ts.Getenv("PROVISIONR_CONFIG"))
+			},
 			// `server [ROLE]` starts a fake server and writes a context for it. With a role, the server also signs SSH keys.
 			"server": func(ts *testscript.TestScript, _ bool, args []string) {
 				f := newFake(t)

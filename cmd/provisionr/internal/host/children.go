@@ -122,6 +122,9 @@ func (m *serverFlags) args() []string {
 	for _, target := range m.notify {
 		args = append(args, "--notify", target)
 	}
+	for _, file := range m.notifyFiles {
+		args = append(args, "--notify-file", file)
+	}
 	for _, plugin := range m.plugins {
 		args = append(args, "--plugin", plugin)
 	}

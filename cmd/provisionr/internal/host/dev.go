@@ -40,7 +40,7 @@ type devFlags struct {
 	servers                                   int
 	noLocal                                   bool
 	networkHosts                              map[string]string
-	notify, plugins                           []string
+	notify, notifyFiles, plugins              []string
 	access                                    accessFlags
 }
 
@@ -71,6 +71,7 @@ The admin credentials become the current context. The file DATA/ready appears on
 	flags.BoolVar(&f.noLocal, "no-local", false, "boot no machines on this host: needs no root")
 	flags.StringToStringVar(&f.networkHosts, "network-host", nil, "NETWORK=ADDRESS of this host by which the machines of a network reach the servers")
 	flags.StringArrayVar(&f.notify, "notify", nil, notifyUsage)
+	flags.StringArrayVar(&f.notifyFiles, "notify-file", nil, notifyFileUsage)
 	flags.StringArrayVar(&f.plugins, "plugin", nil, pluginUsage)
 	flags.StringVar(&f.access.oidc.Issuer, "oidc-issuer", "", "URL of the OpenID Connect issuer that people sign in with")
 	flags.StringVar(&f.access.oidc.ClientID, "oidc-client-id", "", "client ID registered with the issuer")
@@ -81,6 +82,9 @@ The admin credentials become the current context. The file DATA/ready appears on
 func (f *devFlags) run(ctx context.Context, s render.Streams) error {
 	if f.servers < 1 || f.servers > maxServers {
 		return errs.New(errs.Invalid, "--servers: %d is not a number from 1 to %d", f.servers, maxServers)
+	}
+	if _, err := f.member(1).notifyTargets(); err != nil {
+		return err
 	}
 	data, err := filepath.Abs(f.data)
 	if err != nil {
@@ -178,7 +182,7 @@ func (f *devFlags) member(n int) *serverFlags {
 		// For n = 1, the name must equal firstServer.
 		name: "s" + strconv.Itoa(n), data: f.file("s" + strconv.Itoa(n)), advertise: "127.0.0.1",
 		clusterName: f.name, domain: f.domain, agentDir: f.agentDir, cidr: f.cidr, cache: f.cache, access: f.access,
-		listen: []string{"127.0.0.1"}, bootstrap: n == 1, local: n == 1 && !f.noLocal, networkHosts: map[string]string{}, notify: f.notify,
+		listen: []string{"127.0.0.1"}, bootstrap: n == 1, local: n == 1 && !f.noLocal, networkHosts: map[string]string{}, notify: f.notify, notifyFiles: f.notifyFiles,
 		ports: server.Ports{
 			API: f.port + shift, Agent: f.port + shift + 1, Member: f.port + shift + 2, DNS: f.dnsPort + uint16(1000*(n-1)),
 		},

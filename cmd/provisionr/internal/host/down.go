@@ -32,7 +32,7 @@ const stopTimeout = 20 * time.Second
 
 func newDown(s render.Streams) *cobra.Command {
 	var data string
-	var deleteProtected bool
+	var deleteProtected, yes bool
 	cmd := &cobra.Command{
 		Use:   "down",
 		Short: "Stop the cluster and remove its machines, network and data, including kept disks",
@@ -50,6 +50,7 @@ func newDown(s render.Streams) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&data, "data", "provisionr-dev", "data directory")
 	cmd.Flags().BoolVar(&deleteProtected, "delete-protected", false, "remove the cluster even if pools have safety.protect")
+	session.RegisterYes(cmd, &yes)
 	return cmd
 }
 

@@ -44,9 +44,9 @@ func TestDownSparesAProtectedPool(t *testing.T) {
 	s := newSite(t)
 	s.startProtected()
 	// expect matches a pattern against the output of a shell command. The leading "!" means that the command must fail.
-	s.expect("first run `provisionr unprotect web`", "! provisionr dev down --data dev")
+	s.expect("first run `provisionr unprotect web`", "! provisionr dev down --yes --data dev")
 	s.confirm("! .*safety.protect is lifted", "provisionr unprotect web")
-	s.expect("removed the cluster", "provisionr dev down --data dev")
+	s.expect("removed the cluster", "provisionr dev down --yes --data dev")
 }
 
 // If no server is running, `dev down` finds the protection in the data on disk. --delete-protected overrides it.
@@ -55,8 +55,8 @@ func TestDownReadsTheProtectionOfAStoppedCluster(t *testing.T) {
 	s := newSite(t)
 	stop := s.startProtected()
 	stop()
-	s.expect("safety.protect is set for web", "! provisionr dev down --data dev")
-	s.expect("removed the cluster", "provisionr dev down --data dev --delete-protected")
+	s.expect("safety.protect is set for web", "! provisionr dev down --yes --data dev")
+	s.expect("removed the cluster", "provisionr dev down --yes --data dev --delete-protected")
 }
 
 func TestDownRemovesAStoppedClusterWithoutProtection(t *testing.T) {
@@ -65,7 +65,7 @@ func TestDownRemovesAStoppedClusterWithoutProtection(t *testing.T) {
 	stop := s.startProtected()
 	s.runWithStdin("", "unprotect", "web", "--yes")
 	stop()
-	s.expect("removed the cluster", "provisionr dev down --data", s.path("dev"))
+	s.expect("removed the cluster", "provisionr dev down --yes --data", s.path("dev"))
 }
 
 func TestDownSparesAClusterWhoseDataCannotBeRead(t *testing.T) {
@@ -76,5 +76,5 @@ func TestDownSparesAClusterWhoseDataCannotBeRead(t *testing.T) {
 	if err := os.Truncate(s.path("dev/s1/identity/member.json"), 1); err != nil {
 		t.Fatal(err)
 	}
-	s.expect("cannot tell whether the cluster .* has protected pools", "! provisionr dev down --data dev")
+	s.expect("cannot tell whether the cluster .* has protected pools", "! provisionr dev down --yes --data dev")
 }

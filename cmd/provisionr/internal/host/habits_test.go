@@ -98,10 +98,10 @@ var (
 	letters = map[string]string{"y": "yes", "o": "output", "l": "selector", "f": "file", "w": "follow", "F": "follow", "m": "reason"}
 )
 
-// checkFlag checks that a concept has one visible flag name, a shorthand has one meaning, and all times are parsed alike.
+// checkFlag checks that a concept has one flag name, a shorthand has one meaning, and all times are parsed alike.
 func (h violations) checkFlag(c *cobra.Command, f *pflag.Flag) {
 	place := shortPath(c)
-	h.require(f.Hidden || !slices.Contains(synonyms, f.Name), "name --"+f.Name, place)
+	h.require(!slices.Contains(synonyms, f.Name), "name --"+f.Name, place)
 	h.require(letters[f.Shorthand] == "" || letters[f.Shorthand] == f.Name, "meaning -"+f.Shorthand, place)
 	h.require(!strings.Contains(f.Usage, "confirmation") || f.Name == "yes", "name --"+f.Name, place)
 	h.require(!strings.HasPrefix(f.Usage, "reason") || f.Name == "reason", "name --"+f.Name, place)

@@ -19,6 +19,10 @@ func (f *serverFlags) directTargets() []string {
 
 // notifyTargets returns all notification targets, and checks them.
 func (f *serverFlags) notifyTargets() ([]string, error) {
+	if slices.ContainsFunc(f.notify, isWebhook) {
+		return nil, errs.New(errs.Invalid, "--notify: a webhook's URL is a credential, and every user of this host can read a command line").
+			WithHint("put the URL in a file and pass --notify-file, or set %s; replace a URL that has been on a command line", notifyVariable)
+	}
 	targets := f.directTargets()
 	for _, path := range f.notifyFiles {
 		content, err := os.ReadFile(path)
@@ -33,4 +37,10 @@ func (f *serverFlags) notifyTargets() ([]string, error) {
 	}
 	_, err := notify.Parse(targets...)
 	return targets, err
+}
+
+// isWebhook reports whether a target is an HTTP URL, with or without a format such as slack+ before it.
+func isWebhook(target string) bool {
+	scheme, _, _ := strings.Cut(strings.ToLower(target), ":")
+	return strings.HasSuffix(scheme, "http") || strings.HasSuffix(scheme, "https")
 }

@@ -105,10 +105,6 @@ func link(c *cobra.Command, text string) string {
 
 func (r *reference) command(c *cobra.Command, heading string) {
 	parent := c.Parent().CommandPath() + " "
-	if meaning, ok := strings.CutPrefix(c.Short, aliasOf); ok {
-		r.aliases = append(r.aliases, []string{"`" + parent + c.Use + "`", cell(meaning)})
-		return
-	}
 	for _, name := range c.Aliases {
 		r.aliases = append(r.aliases, []string{"`" + parent + name + "`", "`" + c.CommandPath() + "`"})
 	}

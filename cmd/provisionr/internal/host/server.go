@@ -24,8 +24,10 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 )
 
-const notifyUsage = "where to send notices of what needs a person: https://HOST/PATH for a webhook or chat service, " +
-	"smtp://[USER@]HOST?from=ADDRESS&to=ADDRESS, or mailto:ADDRESS for sendmail"
+const notifyUsage = "where to mail notices of what needs a person: smtp://[USER@]HOST?from=ADDRESS&to=ADDRESS, or mailto:ADDRESS for sendmail"
+
+const notifyFileUsage = "file with one target on each line: https://HOST/PATH for a webhook or chat service, or a value of --notify; " +
+	"$" + notifyVariable + " takes the same targets"
 
 const pluginUsage = "NAME=PATH of a program that a Provider may name in spec.plugin; may be repeated"
 
@@ -131,8 +133,7 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.StringSliceVar(&f.listen, "listen", nil, "addresses to listen on (default: all)")
 	flags.StringVar(&f.clusterName, "cluster", "provisionr", "name of a new cluster")
 	flags.StringArrayVar(&f.notify, "notify", nil, notifyUsage+"; give it to all servers")
-	flags.StringArrayVar(&f.notifyFiles, "notify-file", nil,
-		"file with one --notify target on each line, which keeps them out of the list of processes, as does $"+notifyVariable)
+	flags.StringArrayVar(&f.notifyFiles, "notify-file", nil, notifyFileUsage)
 	flags.StringVar(&f.domain, "domain", "provisionr.internal", "domain of a new cluster's default zone")
 	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: those installed with this program)")
 	flags.BoolVar(&f.local, "local", false, "boot machines of the provider local on this host; needs root")

@@ -19,7 +19,7 @@ func TestServiceSettings(t *testing.T) {
 			prefix + "--listen=::1 --listen=127.0.0.1 --network-host=rack=10.0.0.1 --bootstrap'\n"},
 		{"bootstrap is saved once", "--bootstrap", "", prefix + "--bootstrap'\n"},
 		{"the token is no argument", "--join T --join-address b.test:1", "", prefix + "--join-address=b.test:1'\nPROVISIONR_JOIN_TOKEN='T'\n"},
-		{"a webhook is no argument", "--notify https://c.test", "PROVISIONR_NOTIFY=old", prefix + "--bootstrap'\nPROVISIONR_NOTIFY='https://c.test'\n"},
+		{"a target is no argument", "--notify mailto:c@c.test", "PROVISIONR_NOTIFY=old", prefix + "--bootstrap'\nPROVISIONR_NOTIFY='mailto:c@c.test'\n"},
 		{"other lines stay", "", "PROVISIONR_FLAGS='--old'\nAWS_PROFILE=prod\nPROVISIONR_JOIN_TOKEN=T", prefix + "--bootstrap'\nAWS_PROFILE=prod\n"},
 		{"a quote is refused", "--cluster it's", "", ""},
 	} {

@@ -65,7 +65,7 @@ func TestOpenSignsInUntilTheCredentialIsRevoked(t *testing.T) {
 	ann := s.open("provisionr open web --context prod", "ann", "<title>web")
 	ann.expectPage("Forbidden", console+"/access", nil)
 	s.eventuallyPrints("audit trail --user ann -o wide", `(?s)CreateSignInLink .*issued=token/link-.*SignIn .*issued=token/session-`)
-	s.runWithStdin("", "user", "revoke-cert", s.path("ann.pem"), "--context", "provisionr")
+	s.runWithStdin("", "user", "revoke-cert", "--yes", s.path("ann.pem"), "--context", "provisionr")
 	ann.expectPage("Your session has ended", console, nil)
 
 	// A token that is limited to one pool cannot see the cluster's page.
@@ -75,7 +75,7 @@ func TestOpenSignsInUntilTheCredentialIsRevoked(t *testing.T) {
 	s.expect(`^opened the console[^/]*$`, "BROWSER=true provisionr open")
 	ci := s.open(token+" BROWSER=false provisionr open web-1", "admin", "<title>web-1")
 	ci.expectPage("Forbidden", console+"/cluster", nil)
-	s.runWithStdin("", "token", "delete", "ci")
+	s.runWithStdin("", "token", "delete", "ci", "--yes")
 	ci.expectPage("Your session has ended", console, nil)
 }
 

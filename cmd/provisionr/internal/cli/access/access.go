@@ -52,10 +52,6 @@ func NewToken(o *session.Options) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if len(created.GetToken().GetPools()) != len(pools) {
-				return errs.New(errs.Unsupported, "cannot restrict the token to pools: the server is too old, so its secret is not shown").
-					WithHint("run `provisionr token delete %s`, and upgrade the servers", args[0])
-			}
 			fmt.Fprintln(o.Streams.Out, created.Secret)
 			return nil
 		}),

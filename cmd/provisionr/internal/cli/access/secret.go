@@ -23,7 +23,7 @@ const maxSecret = 64 << 10
 // NewSecret returns the command `secret`.
 func NewSecret(o *session.Options) *cobra.Command {
 	var file string
-	var trim bool
+	var trim, allowEmpty bool
 	set := &cobra.Command{
 		Use:   "set NAME [--from-file FILE | -]",
 		Short: "Create or update a secret",
@@ -35,9 +35,12 @@ generation, and a pool whose rollout was aborted stays halted.
 The value comes from --from-file, from standard input with -, or from a prompt. It is stored
 encrypted and is never shown again, except for what "provisionr backup env" prints.
 Use it in a manifest with spec.files[].secret, or in a template
-with {{ secret "NAME" }}.`,
+with {{ secret "NAME" }}.
+
+A single line of text from standard input loses its newline. An empty value is refused, because it
+usually means that the program that was to print it has failed.`,
 		Example: `  provisionr secret set db-password
-  openssl rand -hex 32 | provisionr secret set session-key - --trim-newline`,
+  openssl rand -hex 32 | provisionr secret set session-key -`,
 		Args:              cobra.RangeArgs(1, 2),
 		ValidArgsFunction: object.CompleteNames(o, "secrets"),
 	}
@@ -46,23 +49,28 @@ with {{ secret "NAME" }}.`,
 		if err != nil {
 			return err
 		}
+		// The servers check this too, but those of 0.5.0 do not.
+		if len(bytes.Trim(value, "\r\n")) == 0 && !allowEmpty {
+			return errs.New(errs.Invalid, "cannot set secret %s: the value is empty", args[0]).
+				WithHint("check the program or file that it comes from; to store an empty value, pass --allow-empty")
+		}
+		// A newline after a single line of text is probably an accident, unless the user decides with --trim-newline. It is removed from
+		// piped input. A file is stored exactly, so that only gets a warning.
 		line, endsInNewline := cutNewline(value)
-		if trim {
+		isOneTextLine := !bytes.Contains(line, []byte("\n")) && utf8.Valid(line)
+		strayNewline := endsInNewline && isOneTextLine && !cmd.Flags().Changed("trim-newline")
+		fromFile := file != "" && file != "-"
+		if trim || strayNewline && !fromFile {
 			value = line
 		}
-		// A newline after a single line of text is probably an accident, unless the user confirms it with --trim-newline=false.
-		isOneTextLine := !bytes.Contains(line, []byte("\n")) && utf8.Valid(line)
-		warn := endsInNewline && isOneTextLine && !cmd.Flags().Changed("trim-newline")
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			set, err := c.Secrets.PutSecret(ctx, &provisionrv1.PutSecretRequest{Name: args[0], Value: value, RequestId: session.RequestID()})
+			req := &provisionrv1.PutSecretRequest{Name: args[0], Value: value, AllowEmpty: allowEmpty, RequestId: session.RequestID()}
+			set, err := c.Secrets.PutSecret(ctx, req)
 			if err != nil {
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "set secret %s\n", args[0])
-			if len(value) == 0 {
-				fmt.Fprintln(o.Streams.Err, "warning: the value is empty; if a program was to print it, that has failed")
-			}
-			if warn {
+			if strayNewline && fromFile {
 				fmt.Fprintln(o.Streams.Err, "warning: the value ends in a newline, which is part of the secret; for a password or token, "+
 					"set it again with --trim-newline")
 			}
@@ -73,7 +81,8 @@ with {{ secret "NAME" }}.`,
 		})(cmd, args)
 	}
 	set.Flags().StringVar(&file, "from-file", "", "read the value from this file, including any trailing newline")
-	set.Flags().BoolVar(&trim, "trim-newline", false, "remove the newline at the end of the value")
+	set.Flags().BoolVar(&trim, "trim-newline", false, "remove the newline at the end of the value (default: for one line from standard input)")
+	set.Flags().BoolVar(&allowEmpty, "allow-empty", false, "store the value even if it is empty or has only line breaks")
 	list := object.NewListCommand(o, "list", "List secrets, without their values", "secrets")
 	remove := &cobra.Command{
 		Use:               "delete NAME",

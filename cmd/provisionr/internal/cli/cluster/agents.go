@@ -67,7 +67,7 @@ func runUpgrade(ctx context.Context, c *session.Client, s render.Streams, select
 			return nil
 		}
 		if err != nil {
-			return target.Unsupported(several, err)
+			return err
 		}
 		report.add(m)
 	}

@@ -32,7 +32,7 @@ Pass it to "provisionr server" as --join, or as PROVISIONR_JOIN_TOKEN to keep it
 			return nil
 		}),
 	}
-	cmd.AddCommand(newListJoinTokens(o), newDeleteJoinToken(o))
+	cmd.AddCommand(newListJoinTokens(o), o.WithConfirmation(newDeleteJoinToken(o), "revoke", "join token", "nobody can join with it afterwards"))
 	return cmd
 }
 

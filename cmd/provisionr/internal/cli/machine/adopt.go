@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -31,48 +30,41 @@ Run the printed command on the machine, which needs systemd and curl. It downloa
 server, verified by its pinned key, and the script installs the agent. Keep the command secret: it
 contains a one-time token, and the first host to run it gets the slot.
 
-Enforcing a pool can close ports and end logins. With --audit, the machine changes nothing until
-"provisionr machine enforce", which names those and asks. That is the default if you type this command
-for a pool that enforces. In a script, the pool is enforced at once, unless the agent finds that this
-would lock people out.
+Enforcing a pool can close ports and end logins. The machine therefore changes nothing until
+"provisionr machine enforce", which names those and asks. In a pool with mode: audit, it waits for the
+pool's mode to change instead, unless you pass --audit.
 
 Until the machine has joined, you can run adopt again to print the same command.`,
 		Example:           `  provisionr machine adopt db-1 --address 192.0.2.7 | ssh 192.0.2.7 sh`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 	}
 	cmd.RunE = o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-		poolAudits := inAuditPool(ctx, c, args[0])
-		auditFlagSet := cmd.Flags().Changed("audit")
 		req := &provisionrv1.AdoptMachineRequest{Name: args[0], Address: address, Audit: audit, RequestId: session.RequestID()}
-		req.AllowLockout = auditFlagSet && !audit
-		if !auditFlagSet && !poolAudits {
-			// Audit mode is the default for a person at a terminal, but not for a script.
-			req.Audit = session.IsInteractive(o.Streams)
+		poolAudits := inAuditPool(ctx, c, args[0])
+		if cmd.Flags().Changed("audit") {
+			req.AllowLockout = !audit
+		} else {
+			req.Audit = !poolAudits
 		}
 		r, err := c.Machines.AdoptMachine(ctx, req)
 		if err != nil {
 			return err
-		}
-		if audit && !r.Audit {
-			return errs.New(errs.Unsupported, "cannot adopt with --audit: the server is older than this program").
-				WithHint("give the pool mode: audit instead, or upgrade the servers")
 		}
 		// The line is meant for a shell, so it is never coloured or truncated.
 		fmt.Fprintln(o.Streams.Out, r.GetCommand())
 		name := findings.Name(r.GetMachine())
 		fmt.Fprintf(o.Streams.Err, "run this line on the machine at %s: it joins as %s\n", r.GetMachine().GetStatus().GetAddress(), name)
 		switch {
-		case r.Audit:
+		case req.Audit:
 			fmt.Fprintf(o.Streams.Err, "it changes nothing until `provisionr machine enforce %s`, which names the ports and logins that it would lose\n", name)
 		case poolAudits:
 			fmt.Fprintln(o.Streams.Err, "it changes nothing while its pool has mode: audit; `provisionr plan --machines` shows what enforcing would do")
-		case !auditFlagSet:
-			fmt.Fprintln(o.Streams.Err, "the pool is enforced at once unless that locks people out; to review the ports that it closes, pass --audit")
 		}
 		return nil
 	})
 	cmd.Flags().StringVar(&address, "address", "", "the machine's address in its network (default: the recorded address)")
-	cmd.Flags().BoolVar(&audit, "audit", false, "change nothing until \"machine enforce\"; --audit=false enforces even if that locks people out")
+	cmd.Flags().BoolVar(&audit, "audit", false,
+		"change nothing until \"machine enforce\"; --audit=false enforces at once, even if that locks people out (default: true, unless the pool audits)")
 	return target.Verb{Kind: target.Machine}.Bind(o, cmd)
 }
 
@@ -95,8 +87,8 @@ func newEnforce(o *session.Options) *cobra.Command {
 	acceptedLosses := map[string][]string{}
 	cmd := &cobra.Command{
 		Use:   "enforce TARGET...",
-		Short: "Apply its pool to a machine that was adopted with --audit",
-		Long: `Apply its pool to a machine that was adopted with --audit.
+		Short: "Apply its pool to a machine that was adopted and only audits",
+		Long: `Apply its pool to a machine that was adopted and only audits.
 
 The command names the ports that would close and the accounts that could no longer log in, and asks.
 If the machine has more to lose by then, nothing changes. "provisionr plan --machines" shows all

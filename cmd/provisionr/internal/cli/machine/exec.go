@@ -133,7 +133,7 @@ func execute(ctx context.Context, c *session.Client, request *provisionrv1.ExecR
 	if code := p.finish(); errors.Is(err, io.EOF) {
 		return code
 	}
-	return target.Unsupported(request.Selectors, err)
+	return err
 }
 
 // targets lists the machines that a selector is expected to match, so that output can be ordered and summarised. The server makes the

@@ -139,7 +139,7 @@ func sshAddress(m *provisionrv1.Machine, name string, vpn bool) (string, error) 
 }
 
 // hostArgs returns ssh options that verify the host key against the cluster's authorities and the keys that the agent reported.
-// Older agents report no keys; theirs are remembered on first use, by machine ID.
+// If the agent has reported nothing yet, the key is remembered on first use, by machine ID.
 func hostArgs(ctx context.Context, c *session.Client, dir string, m *provisionrv1.Machine) ([]string, error) {
 	lines, err := authorityLines(ctx, c)
 	if err != nil {

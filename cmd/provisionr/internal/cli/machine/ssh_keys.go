@@ -62,7 +62,7 @@ func certify(ctx context.Context, c *session.Client, dir string, ttl time.Durati
 	signed, err := c.Access.SignSshKey(ctx, signRequest(string(ssh.MarshalAuthorizedKey(publicKey)), ttl))
 	switch kind := errs.KindOf(errs.FromRPC(err)); {
 	case err == nil:
-	case kind == errs.Denied || kind == errs.Unsupported || kind == errs.Unavailable:
+	case kind == errs.Denied || kind == errs.Unavailable:
 		return nil, nil
 	default:
 		return nil, err
@@ -78,12 +78,9 @@ func signRequest(publicKey string, ttl time.Duration) *provisionrv1.SignSshKeyRe
 	return r
 }
 
-// authorityLines returns the known_hosts(5) lines that trust the cluster's host certificates. Older servers have none.
+// authorityLines returns the known_hosts(5) lines that trust the cluster's host certificates.
 func authorityLines(ctx context.Context, c *session.Client) ([]string, error) {
 	found, err := c.Access.GetSshAuthorities(ctx, &provisionrv1.GetSshAuthoritiesRequest{})
-	if errs.Is(errs.FromRPC(err), errs.Unsupported) {
-		return nil, nil
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,9 @@ func newUserData(o *session.Options) *cobra.Command {
 
 For an empty slot of a static provider, pass the new machine's address. The output then contains a
 one-time join token: keep it secret, and boot the machine with it on any platform that supports
-cloud-init. For every other machine, the tokens are replaced by placeholders.`,
+cloud-init. Like any adopted machine, it only audits until "provisionr machine enforce".
+
+For every other machine, the tokens are replaced by placeholders.`,
 		Example: `  provisionr machine userdata db-1 --address 192.0.2.7 > user-data
   provisionr machine userdata web-1`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),

@@ -12,7 +12,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/api/query"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
@@ -51,7 +50,6 @@ func (f *GetFlags) RegisterSelectors(cmd *cobra.Command) {
 
 func (f *GetFlags) registerFollow(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&f.watch, "follow", "w", false, "after listing, print each change until Ctrl-C")
-	usage.Renamed(cmd, "watch", "follow")
 }
 
 // Labelled reports whether the objects of a kind can have labels.
@@ -85,8 +83,8 @@ func (r Resource) matching(ctx context.Context, c *session.Client, f GetFlags, s
 	return slices.DeleteFunc(items, func(m proto.Message) bool { return !selector.Matches(m) }), err
 }
 
-// selector parses the label and field selectors. The CLI applies them itself, because older servers would ignore them and return
-// everything.
+// selector parses the label and field selectors. The CLI applies them itself, because they also filter the changes that --follow
+// prints.
 func (f *GetFlags) selector(r Resource) (query.Selector, error) {
 	return query.NewSelector(r.Message.ProtoReflect().Descriptor(), f.labels, f.fields)
 }

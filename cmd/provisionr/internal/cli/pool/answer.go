@@ -19,8 +19,7 @@ func writeHeadline(w io.Writer, headline string) {
 	}
 }
 
-// poolHeadline returns a sentence that says whether a pool is usable and whether its latest change has finished. It returns "" if the
-// server is too old to report conditions.
+// poolHeadline returns a sentence that says whether a pool is usable and whether its latest change has finished.
 func poolHeadline(p *provisionrv1.Pool) string {
 	conditions := p.GetStatus().GetConditions()
 	var (
@@ -37,8 +36,6 @@ func poolHeadline(p *provisionrv1.Pool) string {
 		return reason
 	}
 	switch {
-	case settled == nil:
-		return ""
 	case settled.GetReason() == provisionrv1.ConditionReason_CONDITION_REASON_DELETING:
 		return pool + " is being deleted."
 	case stalled.GetStatus():

@@ -11,7 +11,7 @@ import (
 )
 
 // The first sentence of `describe pool` is derived from the pool's conditions: AVAILABLE (enough machines are ready), SETTLED (the
-// latest change is complete) and STALLED (an operator must act). An older server reports no conditions, and gets no headline.
+// latest change is complete) and STALLED (an operator must act).
 func TestPoolHeadlineFollowsTheConditions(t *testing.T) {
 	const (
 		usable   = `conditions {type: CONDITION_TYPE_AVAILABLE status: true}`
@@ -22,7 +22,6 @@ func TestPoolHeadlineFollowsTheConditions(t *testing.T) {
 		halted   = `conditions {type: CONDITION_TYPE_STALLED status: true message: "it is halted" command: "provisionr rollout status web"}`
 	)
 	for conditions, want := range map[string]string{
-		"":                       "",
 		usable + done:            "Pool web is up to date, with 2 of 3 machines ready.",
 		usable + behind:          "Pool web is usable, but has not finished changing: web-2 is behind.",
 		tooFew + behind:          "Pool web is not ready: too few.",

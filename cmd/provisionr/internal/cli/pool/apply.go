@@ -106,13 +106,9 @@ Replacements still take turns. It ends the pool's own pause, and is refused whil
 // runApply shows the plan for the objects, asks for confirmation, applies them and waits for their pools. A confirmed or saved plan is
 // sent with a fingerprint of its effects, so that the servers reject it if the effects have changed since.
 func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyFlags, objects []*provisionrv1.Object) error {
-	plan, err := preview.Request(ctx, c, objects)
+	plan, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
 	if err != nil {
 		return err
-	}
-	// Binding means that every server checks the plan's fingerprint. Without that, a saved plan could apply with other effects.
-	if f.saved != nil && !plan.Binding {
-		return savedPlansUnsupportedError()
 	}
 	f.text.Changes(s.Out, plan.Changes)
 	if n := plantext.CountRefused(plan.Changes); n > 0 {
@@ -145,9 +141,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 	req := cmp.Or(f.saved, &provisionrv1.ApplyRequest{Objects: objects, Origins: f.manifest.origins(objects)})
 	// A person has confirmed this plan, so bind the request to its effects. --yes approves whatever the manifest does.
 	if hasUnapprovedChanges && !f.yes {
-		if req.Fingerprint, err = preview.ApprovedFingerprint(ctx, c, &provisionrv1.PlanRequest{Objects: objects}, plan); err != nil {
-			return err
-		}
+		req.Fingerprint = plan.Fingerprint
 	}
 	goals := goalsOf(pools)
 	if changeCount == 0 {
@@ -155,7 +149,7 @@ func runApply(ctx context.Context, c *session.Client, s render.Streams, f applyF
 		recordOrigins(ctx, c, plan.GetVersion(), objects, req.Origins)
 	} else {
 		req.RequestId = session.RequestID()
-		// By default, the client library rejects certain empty fields, which a Go caller may have forgotten to set. Turn these checks
+		// By default, the servers reject certain empty fields, which a Go caller may have forgotten to set. Turn these checks
 		// off, because the manifest parser has already distinguished omitted fields from empty ones.
 		applied, err := c.Manifests.Apply(client.AllowUnrestricted(client.AllowEmpty(ctx)), req)
 		if err != nil {

@@ -144,7 +144,7 @@ func failuresIn(r *provisionrv1.RolloutStatus) []*provisionrv1.SlotFailure {
 	for _, m := range r.GetMachines() {
 		f := m.GetFailure()
 		if f == nil && m.GetState() == "failing" {
-			f = &provisionrv1.Failure{Cause: m.GetReason(), Since: m.GetSince()} // Older servers send only text.
+			f = &provisionrv1.Failure{Cause: m.GetReason(), Since: m.GetSince()} // A machine that is down may have only a reason.
 		}
 		if f != nil && m.GetMachine() != r.GetFailure().GetSlot() {
 			failures = append(failures, &provisionrv1.SlotFailure{Slot: m.GetMachine(), Failure: f})

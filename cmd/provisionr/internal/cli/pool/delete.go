@@ -260,14 +260,7 @@ func (d *deleter) deleteOne(ctx context.Context, c *session.Client, item objectR
 // abandonDisks lets slots, named PROVIDER/SLOT, start their next machine without the data on their kept disks. It deletes no disk.
 func (d *deleter) abandonDisks(ctx context.Context, c *session.Client, slots []string) error {
 	var all []objectRef
-	// Older servers ignore --abandon, and would delete a disk that is named by its ID. Detect them by requesting a plan for the
-	// deletion of a disk, which they reject as invalid.
 	for _, slot := range slots {
-		_, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Deletions: plannableDeletions([]objectRef{{"disk", slot}})})
-		if errs.Is(err, errs.Invalid) {
-			return errs.New(errs.Unsupported, "cannot use --abandon: the servers are older than this program").
-				WithHint("with these servers, `provisionr delete disk PROVIDER/SLOT` does the same")
-		}
 		all = append(all, objectRef{"disk", slot})
 	}
 	question := "give up the data of " + strings.Join(slots, ", ") + "? The disks stay, but the next machine may start without them."

@@ -17,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
-	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/lockfile"
@@ -113,7 +112,7 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 		return err
 	}
 	rollout, err := c.Rollouts.GetRollout(ctx, &provisionrv1.GetRolloutRequest{Pool: name})
-	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
+	if err != nil {
 		return err
 	}
 	d, s := render.Details{Out: w}, p.GetSpec()

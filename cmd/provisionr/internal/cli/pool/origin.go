@@ -50,11 +50,7 @@ func recordOrigins(ctx context.Context, c *session.Client, planned *provisionrv1
 			req.Objects = append(req.Objects, o)
 		}
 	}
-	if len(req.Objects) == 0 {
-		return
-	}
-	// A cluster below this feature level cannot store origins.
-	if info, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{}); err == nil && info.GetCluster().GetFeatureLevel() >= origin.Level {
+	if len(req.Objects) > 0 {
 		_, _ = c.Manifests.Apply(ctx, req)
 	}
 }

@@ -91,7 +91,7 @@ unreachable machine counts as a change.`,
 }
 
 func runPlan(ctx context.Context, c *session.Client, s render.Streams, f planFlags, objects []*provisionrv1.Object) error {
-	response, err := preview.Request(ctx, c, objects)
+	response, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: objects})
 	if err != nil {
 		return err
 	}

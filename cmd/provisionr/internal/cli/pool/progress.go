@@ -22,13 +22,12 @@ import (
 type poolSnapshot struct {
 	pools    []*provisionrv1.Pool
 	machines []*provisionrv1.Machine
-	// rollouts is empty if the servers are too old to report them.
 	rollouts []*provisionrv1.RolloutStatus
 	// listed counts the machines that the servers sent, including those of other pools.
 	listed int
 }
 
-// rollout returns a pool's rollout status, or nil if the servers report none.
+// rollout returns a pool's rollout status, or nil if the pool does not exist.
 func (s poolSnapshot) rollout(pool string) *provisionrv1.RolloutStatus {
 	for _, r := range s.rollouts {
 		if r.GetPool() == pool {
@@ -147,7 +146,7 @@ func (w *poolWaiter) poll(ctx context.Context, index uint64) (poolSnapshot, uint
 		}
 	}
 	rollouts, err := w.client.Rollouts.ListRollouts(ctx, &provisionrv1.ListRolloutsRequest{})
-	if err != nil && !errs.Is(errs.FromRPC(err), errs.Unsupported) {
+	if err != nil {
 		return poolSnapshot{}, 0, err
 	}
 	now := poolSnapshot{

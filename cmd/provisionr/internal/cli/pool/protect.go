@@ -61,7 +61,7 @@ protection, run "provisionr protect" or apply a manifest that sets it.`,
 		}
 		if change != nil {
 			spec.Metadata(change[0]).Version = nil
-			plan, err := preview.Request(ctx, c, change)
+			plan, err := c.Manifests.Plan(ctx, &provisionrv1.PlanRequest{Objects: change})
 			if err != nil {
 				return err
 			}

@@ -14,7 +14,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -65,7 +64,6 @@ it is halted, rolled back or superseded.`,
 	}
 	f.Register(cmd, "table", "json", "yaml")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the change is proven on all machines")
-	usage.Renamed(cmd, "follow", "wait")
 	waitOptions.register(cmd)
 	render.RegisterFull(cmd, new(bool))
 	return target.Verb{Kind: target.Pool, Takes: target.Several, Optional: true}.Bind(o, cmd)

@@ -37,16 +37,7 @@ func (p savedPlan) sum() string {
 	return fmt.Sprintf("%x", sha256.Sum256(data))
 }
 
-// savedPlansUnsupportedError returns the error for servers that are too old to check a plan's fingerprint.
-func savedPlansUnsupportedError() error {
-	return errs.New(errs.Unsupported, "cannot use a saved plan: this cluster cannot ensure that exactly that plan is applied").
-		WithHint("upgrade all servers to 0.4.0 or later, or use `provisionr apply -f FILE`")
-}
-
 func savePlan(ctx context.Context, c *session.Client, f planFlags, objects []*provisionrv1.Object, plan *provisionrv1.PlanResponse) error {
-	if !plan.Binding {
-		return savedPlansUnsupportedError()
-	}
 	if old, _ := os.Stat(f.out); old != nil && old.Size() > 0 {
 		if _, err := readPlan(f.out); err != nil {
 			return errs.New(errs.Conflict, "cannot save the plan: %s exists and is not a plan", f.out).WithHint("choose another name")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/provisionr/provisionr/client"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/preview"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
@@ -33,7 +34,7 @@ func NewScale(o *session.Options) *cobra.Command {
 
 When a pool shrinks, machines that are out of service are removed first, then those with the highest
 numbers. To choose the machine, use "provisionr machine remove". Without --yes, the command shows
-what is lost, and asks for confirmation unless a script runs it.
+what is lost, and asks for confirmation, so a script that shrinks a pool must pass --yes.
 
 In a pool with spec.jobs, busy machines go last and finish their jobs first. In a pool with
 spec.scaling, the size must be between min and max, and automatic scaling continues from it.`,
@@ -45,14 +46,12 @@ spec.scaling, the size must be between min and max, and automatic scaling contin
 		}
 		return o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			req := &provisionrv1.ScalePoolRequest{Name: args[0], Size: uint32(n), RequestId: session.RequestID()}
-			if !yes && session.IsInteractive(o.Streams) {
-				if err := previewScaling(ctx, c, o.Streams, printer, req); err != nil {
-					return err
-				}
-			} else if !yes {
-				logLosses(ctx, c, o.Streams, printer, args[0], uint32(n))
+			if yes {
+				_, err = c.Pools.ScalePool(client.AllowEmpty(ctx), req)
+			} else {
+				err = scaleWithConsent(ctx, c, o.Streams, printer, req)
 			}
-			if _, err := c.Pools.ScalePool(ctx, req); err != nil {
+			if err != nil {
 				return err
 			}
 			fmt.Fprintf(o.Streams.Out, "pool %s is to have %s\n", args[0], text.Count(int(n), "machine"))
@@ -91,56 +90,54 @@ func warnOfRefusals(ctx context.Context, c *session.Client, s render.Streams, re
 	}
 }
 
-// logLosses prints the resources that shrinking a pool deletes, when a script runs the command. It ignores errors, because only the
-// scaling itself should be able to fail the script.
-func logLosses(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, name string, size uint32) {
-	pool, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
-	if size < pool.GetSpec().GetSize() {
-		_, _ = preview.ShowLosses(ctx, c, s, printer, scalePlan(pool, size))
+// growTries limits the attempts to grow a pool. An attempt fails if the pool changed after its size was read.
+const growTries = 5
+
+// scaleWithConsent resizes a pool, and asks first if that shrinks it. It grows the pool only on the condition that the pool is unchanged,
+// so that somebody else's resize cannot turn the request into a shrink.
+func scaleWithConsent(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, req *provisionrv1.ScalePoolRequest) error {
+	for try := 1; try <= growTries; try++ {
+		pool, err := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: req.Name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER})
+		if err != nil {
+			return err
+		}
+		from := pool.GetSpec().GetSize()
+		if req.Size < from {
+			return shrink(ctx, c, s, printer, pool, req)
+		}
+		if try == 1 && req.Size > from && render.IsTerminal(s.In) {
+			warnOfRefusals(ctx, c, s, scalePlan(pool, req.Size))
+		}
+		if _, err := c.Pools.ScalePool(client.IfMatch(ctx, pool.GetMetadata().GetVersion()), req); !errs.Is(err, errs.Stale) {
+			return err
+		}
+		req.RequestId = session.RequestID() // The old ID would get the same refusal again.
 	}
+	return errs.New(errs.Conflict, "cannot scale pool %s: it keeps changing", req.Name).WithHint("try again, or pass --yes")
 }
 
-// previewScaling shows the losses and asks for confirmation before a pool shrinks, and stores the confirmed plan's fingerprint in req.
-// If the pool grows, it only warns about limits of the provider.
-func previewScaling(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, req *provisionrv1.ScalePoolRequest) error {
-	name, size := req.Name, req.Size
-	get := &provisionrv1.GetPoolRequest{Name: name, Consistency: provisionrv1.Consistency_CONSISTENCY_LEADER}
-	pool, err := c.Pools.GetPool(ctx, get)
-	from := pool.GetSpec().GetSize()
-	if err != nil || size == from {
-		return err
-	}
-	resized := scalePlan(pool, size)
-	if size > from {
-		warnOfRefusals(ctx, c, s, resized)
-		return nil
-	}
-	plan, err := preview.ShowLosses(ctx, c, s, printer, resized)
+// shrink shows what a pool would lose, asks for confirmation, and sends the request with the fingerprint of the confirmed plan.
+func shrink(ctx context.Context, c *session.Client, s render.Streams, printer preview.Text, pool *provisionrv1.Pool, req *provisionrv1.ScalePoolRequest) error {
+	plan, err := preview.ShowLosses(ctx, c, s, printer, scalePlan(pool, req.Size))
 	if err != nil {
 		return err
 	}
+	from := pool.GetSpec().GetSize()
 	question := fmt.Sprintf("scale pool %s from %d to %d, and delete %s with all disks that are not kept?",
-		name, from, size, text.Count(int(from-size), "machine"))
-	if plan != nil && preview.IsStaticProvider(ctx, c, pool.GetSpec().GetProvider()) {
-		question = fmt.Sprintf("scale pool %s from %d to %d, with these losses?", name, from, size)
+		req.Name, from, req.Size, text.Count(int(from-req.Size), "machine"))
+	if preview.IsStaticProvider(ctx, c, pool.GetSpec().GetProvider()) {
+		question = fmt.Sprintf("scale pool %s from %d to %d, with these losses?", req.Name, from, req.Size)
 	}
 	if err := session.Confirm(ctx, s, false, question); err != nil {
 		return err
 	}
-	if plan.GetBinding() {
-		req.Fingerprint = plan.Fingerprint
-		return nil
-	}
-	// Older servers cannot check a fingerprint, so at least check that the pool did not grow during the prompt.
-	pool, err = c.Pools.GetPool(ctx, get)
-	if now := pool.GetSpec().GetSize(); now > from {
-		return errs.New(errs.Conflict, "cannot scale pool %s: it has grown to %d meanwhile", name, now).WithHint("run the command again to see what would be lost now")
-	}
+	req.Fingerprint = plan.Fingerprint
+	_, err = c.Pools.ScalePool(ctx, req)
 	return err
 }
 
-// scalePlan returns the request for the plan of a resize. The object also has the new size, because servers before 0.4.0 ignore
-// ScaleTo.
+// scalePlan returns the request for the plan of a resize. The object has the new size too, because the servers check it against the
+// caller's grants.
 func scalePlan(pool *provisionrv1.Pool, size uint32) *provisionrv1.PlanRequest {
 	return &provisionrv1.PlanRequest{Objects: []*provisionrv1.Object{spec.Resized(pool, size)}, ScaleTo: &size}
 }

@@ -129,9 +129,9 @@ func getNodes(ctx context.Context, client *http.Client, address, token string) (
 	defer response.Body.Close()
 	body := json.NewDecoder(io.LimitReader(response.Body, maxNodeList))
 	if response.StatusCode != http.StatusOK {
-		var problem struct{ Message string }
+		var problem struct{ Detail string }
 		_ = body.Decode(&problem) // A proxy's error page is not JSON.
-		return nil, fmt.Errorf("%s answered %s: %s", request.Host, response.Status, problem.Message)
+		return nil, fmt.Errorf("%s answered %s: %s", request.Host, response.Status, problem.Detail)
 	}
 	var all nodes
 	if err := body.Decode(&all); err != nil {

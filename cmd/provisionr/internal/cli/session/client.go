@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -34,13 +35,19 @@ type Client struct {
 	certificate *tls.Certificate
 }
 
+// beforeUpgrade lists the commands that prepare or make an upgrade. Only they accept a cluster that is too old for this program.
+var beforeUpgrade = []string{
+	"provisionr cluster info", "provisionr cluster members", "provisionr cluster snapshot save", "provisionr cluster upgrade",
+	"provisionr cluster upgrade-check",
+}
+
 // Run adapts a function that needs a connection into a cobra RunE, and converts its RPC errors for display.
 func (o *Options) Run(f func(ctx context.Context, c *Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if o.running != nil {
 			return o.running.Explain(f(cmd.Context(), o.running, args))
 		}
-		c, err := o.Dial()
+		c, err := o.dial(slices.Contains(beforeUpgrade, cmd.CommandPath()))
 		if err != nil {
 			return err
 		}
@@ -60,25 +67,33 @@ func (o *Options) Run(f func(ctx context.Context, c *Client, args []string) erro
 	}
 }
 
-// Dial connects with the context that the flags choose.
-func (o *Options) Dial() (*Client, error) {
+// Dial connects with the context that the flags choose. The client refuses a cluster that is too old for this program.
+func (o *Options) Dial() (*Client, error) { return o.dial(false) }
+
+func (o *Options) dial(anyRelease bool) (*Client, error) {
 	c, err := contexts.Choose(o.Context)
 	if err != nil {
 		return nil, err
 	}
 	if len(o.Servers) > 0 {
 		c.Servers = o.Servers
-		return Dial(c, contexts.Learned{CA: c.Learned().CA})
+		return connect(c, contexts.Learned{CA: c.Learned().CA}, anyRelease)
 	}
-	return Dial(c, c.Learned())
+	return connect(c, c.Learned(), anyRelease)
 }
 
-// Dial connects to the first reachable server, trying the context's servers before those discovered earlier.
+// Dial connects to the first reachable server, trying the context's servers before those discovered earlier. It accepts a cluster of
+// any release, because setting up a context and managing the servers' hosts must work before an upgrade.
 func Dial(c *contexts.Context, learned contexts.Learned) (*Client, error) {
+	return connect(c, learned, true)
+}
+
+func connect(c *contexts.Context, learned contexts.Learned, anyRelease bool) (*Client, error) {
 	connection, err := c.Connection(learned)
 	if err != nil {
 		return nil, err
 	}
+	connection.SkipReleaseCheck = connection.SkipReleaseCheck || anyRelease
 	api, err := apiclient.Connect(apiclient.Config(connection))
 	if err != nil {
 		return nil, err

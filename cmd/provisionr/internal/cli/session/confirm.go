@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -19,7 +18,8 @@ func RegisterYes(cmd *cobra.Command, yes *bool) {
 	cmd.Flags().BoolVarP(yes, "yes", "y", false, "skip the confirmation prompt")
 }
 
-// Confirm asks a question at the terminal, unless yes (the --yes flag) is set. It returns an error unless the user agrees.
+// Confirm asks a question at the terminal, unless yes (the --yes flag) is set. It returns an error unless the user agrees, and so
+// also without a terminal. Every command that deletes something calls it first.
 func Confirm(ctx context.Context, s render.Streams, yes bool, question string) error {
 	if yes {
 		return nil
@@ -40,29 +40,17 @@ func Confirm(ctx context.Context, s render.Streams, yes bool, question string) e
 	return ExitError
 }
 
-// IsInteractive reports whether a person typed the command, as opposed to a script running it. Checking for a terminal is not enough,
-// because a script inherits the terminal as its input. Only an interactive shell makes the command the leader of its process group.
-func IsInteractive(s render.Streams) bool {
-	return render.IsTerminal(s.In) && syscall.Getpgrp() == syscall.Getpid()
-}
-
-// WithConfirmation makes cmd ask for confirmation if it is run interactively, with a prompt such as "revoke token ci? LOSS.". A script
-// can run the command without --yes, and then gets the loss as a warning on standard error.
+// WithConfirmation makes cmd [Confirm] a deletion first, with a prompt such as "revoke token ci? LOSS.".
 func (o *Options) WithConfirmation(cmd *cobra.Command, verb, kind, loss string) *cobra.Command {
 	var yes bool
 	RegisterYes(cmd, &yes)
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		script := !IsInteractive(o.Streams)
 		question := fmt.Sprintf("%s %s %s? %s.", verb, kind, args[0], strings.ToUpper(loss[:1])+loss[1:])
-		if err := Confirm(cmd.Context(), o.Streams, yes || script, question); err != nil {
+		if err := Confirm(cmd.Context(), o.Streams, yes, question); err != nil {
 			return err
 		}
-		err := run(cmd, args)
-		if err == nil && script && !yes {
-			fmt.Fprintf(o.Streams.Err, "! %s %s: %s\n", kind, args[0], loss)
-		}
-		return err
+		return run(cmd, args)
 	}
 	return cmd
 }

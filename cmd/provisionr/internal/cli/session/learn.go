@@ -22,8 +22,9 @@ const (
 	learnTimeout = time.Second
 )
 
-// refreshServers caches the cluster's servers and CA certificates, as a fallback for those in the context. Failures are ignored: the
-// command has already done its work, and the next one tries again.
+// refreshServers caches the cluster's servers and CA certificates, as a fallback for those in the context. It also caches the
+// feature level, which saves later commands the client's check of the release. Failures are ignored: the command has already done
+// its work, and the next one tries again.
 func (c *Client) refreshServers(ctx context.Context) {
 	known := c.Context.Learned()
 	fresh := time.Since(known.At) < learnEvery
@@ -33,10 +34,11 @@ func (c *Client) refreshServers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
 	defer cancel()
 	r, err := c.Cluster.GetCluster(ctx, &provisionrv1.GetClusterRequest{Consistency: provisionrv1.Consistency_CONSISTENCY_STALE})
-	if err != nil || (fresh && slices.Equal(known.Servers, r.GetServers())) {
+	level := r.GetCluster().GetFeatureLevel()
+	if err != nil || (fresh && slices.Equal(known.Servers, r.GetServers()) && known.FeatureLevel == level) {
 		return
 	}
-	_ = c.Context.Learn(contexts.Learned{Servers: r.GetServers(), CA: Roots(r), At: time.Now()})
+	_ = c.Context.Learn(contexts.Learned{Servers: r.GetServers(), CA: Roots(r), FeatureLevel: level, At: time.Now()})
 }
 
 // certificateSoon is how long before expiry users are warned about their certificate.

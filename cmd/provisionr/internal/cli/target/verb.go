@@ -160,21 +160,11 @@ func Describe(kind Kind, names []string) string {
 	return fmt.Sprintf("%d %ss (%s)", len(names), kind, fold.Names(names))
 }
 
-// Selectors splits the argument of a [Joined] verb into the values for a request's fields selector and selectors. For a list it leaves
-// selector empty, so that older servers, which do not know selectors, reject the request.
+// Selectors splits the argument of a [Joined] verb into the values for a request's fields selector and selectors. A request has only
+// one of them.
 func Selectors(joined string) (one string, several []string) {
 	if strings.Contains(joined, ",") {
 		return "", strings.Split(joined, ",")
 	}
 	return joined, nil
-}
-
-// Unsupported replaces the error with which older servers refuse several selectors by a clearer one. It returns other errors
-// unchanged.
-func Unsupported(several []string, err error) error {
-	if len(several) > 0 && errs.Is(errs.FromRPC(err), errs.Invalid) && strings.Contains(err.Error(), "selector:") {
-		return errs.New(errs.Unsupported, "cannot name several targets: the servers are older than this program").
-			WithHint("name one machine or pool, or upgrade the servers")
-	}
-	return err
 }

@@ -16,13 +16,6 @@ import (
 // Formerly is the key of the flag annotation that contains a flag's earlier name.
 const Formerly = "formerly"
 
-// Renamed adds a hidden alias, so that a flag's earlier name keeps working.
-func Renamed(cmd *cobra.Command, earlier, name string) {
-	f := cmd.Flags().Lookup(name)
-	f.Annotations = map[string][]string{Formerly: {earlier}}
-	cmd.Flags().AddFlag(&pflag.Flag{Name: earlier, Value: f.Value, DefValue: f.DefValue, NoOptDefVal: f.NoOptDefVal, Hidden: true})
-}
-
 // Moment adds a flag whose value is a point in time, such as --since. help is the start of its help text, such as "only calls after". t
 // stays zero if the flag is not given.
 func Moment(cmd *cobra.Command, t *time.Time, name, help string) {
@@ -31,8 +24,7 @@ func Moment(cmd *cobra.Command, t *time.Time, name, help string) {
 
 type momentValue time.Time
 
-// Type returns "duration", for compatibility with the releases in which these flags accepted only durations.
-func (*momentValue) Type() string { return "duration" }
+func (*momentValue) Type() string { return "time" }
 
 func (v *momentValue) String() string {
 	if time.Time(*v).IsZero() {
@@ -63,7 +55,7 @@ func (v withDays) Set(s string) error {
 }
 
 func acceptDays(f *pflag.Flag) {
-	if _, isMoment := f.Value.(*momentValue); isMoment || f.Value.Type() != "duration" {
+	if f.Value.Type() != "duration" {
 		return
 	}
 	if f.Value = (withDays{f.Value}); f.DefValue == "0s" {
@@ -108,7 +100,7 @@ func explainFlagError(cmd *cobra.Command, err error) error {
 
 // flagSynonyms maps flags that users may know from other commands and programs to the equivalent flag here.
 var flagSynonyms = map[string]string{
-	"f": "follow", "F": "follow", "w": "follow", "watch": "follow", "m": "reason", "message": "reason", "comment": "reason",
+	"f": "follow", "F": "follow", "w": "follow", "watch": "follow", "follow": "wait", "m": "reason", "message": "reason", "comment": "reason",
 	"force": "yes", "auto-approve": "yes", "format": "output", "json": "output", "label": "selector", "labels": "selector", "tail": "lines",
 }
 
