@@ -55,6 +55,8 @@ func Reverted(current, earlier *provisionrv1.PoolSpec) *provisionrv1.PoolSpec {
 	if keep.GetRollout().GetMustDrain() {
 		s.Rollout = cmp.Or(s.Rollout, &provisionrv1.RolloutPolicy{})
 		s.Rollout.MustDrain = new(true)
+	} else if OptsOutOfDrain(s) && !OptsOutOfDrain(keep) {
+		s.Rollout.MustDrain = nil
 	}
 	if least := keep.GetSafety().GetKeepAtLeast(); least > s.GetSafety().GetKeepAtLeast() {
 		s.Safety = cmp.Or(s.Safety, &provisionrv1.Safety{})

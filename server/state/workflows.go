@@ -207,6 +207,21 @@ func (s *Snapshot) BeforeLeaving(pool string) (names []string) {
 	return names
 }
 
+// MustDrain reports whether a pool's draining machines stay until their workflows have succeeded. Unless rollout.mustDrain says otherwise,
+// that is so if the pool has such a workflow. p may be nil.
+func (s *Snapshot) MustDrain(p *provisionrv1.Pool) bool {
+	if policy := p.GetSpec().GetRollout(); policy != nil && policy.MustDrain != nil {
+		return *policy.MustDrain
+	}
+	return p != nil && s.FeatureLevel() >= LevelSafeDefaults && len(s.BeforeLeaving(p.GetMetadata().GetName())) > 0
+}
+
+// OptsOutOfDrain reports whether a spec sets rollout.mustDrain to false.
+func OptsOutOfDrain(spec *provisionrv1.PoolSpec) bool {
+	policy := spec.GetRollout()
+	return policy != nil && policy.MustDrain != nil && !*policy.MustDrain
+}
+
 // PendingDrain returns the first workflow that has not succeeded for a draining machine, or "". run is nil if it has not started.
 func (s *Snapshot) PendingDrain(m *provisionrv1.Machine) (workflow string, run *provisionrv1.WorkflowRun) {
 	key := LeavingKey(m.GetMetadata().GetName(), m.GetStatus().GetSince().AsTime())
@@ -220,7 +235,7 @@ func (s *Snapshot) PendingDrain(m *provisionrv1.Machine) (workflow string, run *
 
 // DrainHint explains why rollout.mustDrain blocks a machine's removal and what an operator can do, or returns "" if it is not blocked.
 func (s *Snapshot) DrainHint(m *provisionrv1.Machine) string {
-	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_DRAINING || !s.Pool(m.GetSpec().GetPool()).GetSpec().GetRollout().GetMustDrain() {
+	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_DRAINING || !s.MustDrain(s.Pool(m.GetSpec().GetPool())) {
 		return ""
 	}
 	workflow, run := s.PendingDrain(m)

@@ -164,6 +164,8 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	switch phase, age := s.GetPhase(), now.Sub(s.GetSince().AsTime()); {
 	case phase == provisionrv1.Phase_PHASE_FAILED:
 		return "failed", "failed to start", s.GetReason()
+	case phase == provisionrv1.Phase_PHASE_DRAINING && s.GetFailure().GetSubject() == findings.DrainSubject:
+		return "waiting", "cannot finish draining", s.GetFailure().GetCause()
 	case findings.Leaves(m),
 		s.GetReboot() != nil && !findings.Stopped(m),
 		s.GetHold() != nil && s.GetQuarantined() == "":

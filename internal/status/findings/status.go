@@ -9,6 +9,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
+// DrainSubject is the subject of the failure of a draining machine whose workflow is overdue and cannot succeed without a person.
+const DrainSubject = "drain"
+
 // Headline returns a one-line summary of a failure on a machine, such as `web-1: service/nginx.service: unknown directive "lisen"`. The
 // slot may be empty.
 func Headline(slot string, f *provisionrv1.Failure) string {

@@ -52,14 +52,15 @@ type RolloutPolicy struct {
 	// A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's
 	// aliases and SRV records. Runs without a shell.
 	BeforeLeaving []string `protobuf:"bytes,9,rep,name=before_leaving,json=beforeLeaving,proto3" json:"before_leaving,omitempty"`
-	// Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes.
+	// Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes. With false, it is
+	// removed once leaveWithin has passed. Default: true if the pool has such a workflow.
 	MustDrain *bool `protobuf:"varint,17,opt,name=must_drain,json=mustDrain,proto3,oneof" json:"must_drain,omitempty"`
 	// What becomes of the data on kept disks when a slot moves to another provider. With copy, the file systems are copied to the new
 	// machine. With drain, the new machine starts with empty disks, for services that replicate their data themselves. The old disks stay
 	// either way. Default: copy.
 	MoveData string `protobuf:"bytes,18,opt,name=move_data,json=moveData,proto3" json:"move_data,omitempty"`
 	// The time limit for beforeLeaving and for workflows that run before a machine is removed or replaced. When it expires, the
-	// operation proceeds anyway, unless mustDrain is set. Default: 300s.
+	// operation proceeds anyway, unless mustDrain makes it wait for a workflow. Default: 300s.
 	LeaveWithin   *durationpb.Duration `protobuf:"bytes,10,opt,name=leave_within,json=leaveWithin,proto3" json:"leave_within,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -111,8 +111,7 @@ func (d *decision) standsBy() bool {
 	if d.New != nil && d.row.GetHeir() == d.New.GetMetadata().GetName() {
 		return d.New.GetStatus().GetStandby() != nil // It was decided when the machine was made.
 	}
-	policy := d.Pool.GetSpec().GetRollout()
-	return policy.GetMembersAtOnce() > 0 || policy.GetMustDrain() || leavesDisks(d.Old.GetSpec(), d.To)
+	return d.Pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 || d.s.MustDrain(d.Pool) || leavesDisks(d.Old.GetSpec(), d.To)
 }
 
 // ReturnsToSpot returns the time from which a machine that fell back to on-demand capacity may be replaced by a spot machine. ok is
