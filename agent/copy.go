@@ -65,8 +65,7 @@ func (a *Agent) setCopy(order *agentv1.Copy, address string) {
 	})
 }
 
-// warnOfSlowCopy reports a warning, at most once per message and move. Servers turn it into the event CopySlow; older servers ignore
-// it.
+// warnOfSlowCopy reports a warning, at most once per message and move. Servers turn it into the event CopySlow.
 func (a *Agent) warnOfSlowCopy(message string) {
 	if _, repeated := a.diskCopy.warned.LoadOrStore(message, true); !repeated {
 		a.config.Logger.Warn("the copy of kept disks is slow", "reason", message)

@@ -59,12 +59,6 @@ func BenchmarkMove(b *testing.B) {
 	median := func(all []float64) float64 { return slices.Sorted(slices.Values(all))[len(all)/2] }
 	printDowntimes("some_files", median(byHand), median(moves))
 
-	checksums := m.oldMachine.Checksums
-	m.oldMachine.Checksums = nil
-	full := m.measure("1 % of the files, with the full comparison of earlier releases", rewriteOneTable, m.finalPass)
-	fmt.Printf("RESULT move_stop_full_comparison %.3f s goal none ok\n", full)
-	m.oldMachine.Checksums = checksums
-
 	growAllTables := func() { // This would outdate whatever another first pass verified.
 		for table := range benchTables {
 			m.db.load(table, max(1, rows/100), false)

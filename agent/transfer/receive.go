@@ -263,8 +263,6 @@ func (p *pass) greet(conn *tls.Conn, asked request) error {
 		return fmt.Errorf("on the old machine: %s", reply.Error)
 	case reply.Early:
 		return errEarly
-	case asked.List && reply.Checksums == "":
-		return errors.New("the old machine's agent was replaced with one that lists no checksums")
 	}
 	p.mu.Lock()
 	p.peer, p.admitted = reply, cmp.Or(p.admitted, time.Now())

@@ -29,7 +29,7 @@ const (
 )
 
 // daemonConf offers one tree as the module data (rsyncd.conf(5)). There is no chroot, because rsync must look up the names of owners.
-// The filter repeats those in [options], which an agent of 0.4.0 on the replacement lacks.
+// The filter repeats those in [options], so that this machine does not depend on the replacement for them.
 const daemonConf = `log file = /dev/null
 reverse lookup = no
 [data]
@@ -82,7 +82,7 @@ func (r Rsync) serve(ctx context.Context, j Job, conn *tls.Conn) error {
 	if err := json.NewEncoder(conn).Encode(reply); err != nil || reply.Error != "" || reply.Early || asked.Measure {
 		return err
 	}
-	if asked.List && j.Checksums != nil {
+	if asked.List {
 		return r.list(ctx, j, asked.Path, reply.Checksums, conn)
 	}
 	conf, err := os.CreateTemp(filepath.Join(r.Root, r.Dir), "rsyncd-*.conf")
@@ -111,10 +111,7 @@ func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) 
 	if _, err := exec.LookPath("rsync"); err != nil {
 		return answer{}, errors.New("rsync is not installed")
 	}
-	reply := answer{Used: map[string]uint64{}, Inodes: map[string]uint64{}}
-	if j.Checksums != nil {
-		reply.Checksums = j.Checksums.currentID()
-	}
+	reply := answer{Used: map[string]uint64{}, Inodes: map[string]uint64{}, Checksums: j.Checksums.currentID()}
 	for _, path := range j.Order.GetPaths() {
 		usage, err := r.Filesystems.Usage(path)
 		if err == nil && asked.Final != 0 {

@@ -25,7 +25,7 @@ type Job struct {
 	Certificate func() (*tls.Certificate, error)
 	// Converged is closed once the machine matches the desired state that has the order.
 	Converged <-chan struct{}
-	// Checksums is shared by the jobs of a move. An old machine without it answers like an older agent.
+	// Checksums is shared by the jobs of a move.
 	Checksums *Checksums
 	// Report is called with the replacement's progress, and may retain its argument.
 	Report func(*agentv1.CopyProgress)

@@ -275,15 +275,6 @@ func TestRepairsCorruptedCopy(t *testing.T) {
 	p.expect("table", "rows")
 }
 
-// An older agent offers no checksums, so rsync must compare the contents.
-func TestRepairsCorruptedCopyFromAnOlderAgent(t *testing.T) {
-	p := newPair(t)
-	p.oldMachine.Checksums = nil
-	p.write("table", "rows")
-	check(t, p.attempt(firstPass), p.corrupt("table"), p.attempt(finalPass))
-	p.expect("table", "rows")
-}
-
 func TestFinalPassReportsFailures(t *testing.T) {
 	for name, c := range map[string]struct {
 		with func(*pair)

@@ -19,9 +19,7 @@ import (
 // clockTick is long enough for the clock behind files' timestamps to advance.
 const clockTick = 20 * time.Millisecond
 
-var errOlderAgent = errors.New("the old machine has an older agent, which `provisionr agents upgrade` replaces")
-
-// peerChecksums returns the ID of the old machine's [Checksums], or "" if its agent is too old to have any.
+// peerChecksums returns the ID of the old machine's [Checksums].
 func (p *pass) peerChecksums() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -31,10 +29,6 @@ func (p *pass) peerChecksums() string {
 // verifyLive compares the copy of a file system with the original on the old machine while the services still run, so that both
 // machines cache their checksums. It then copies the files that differ or have changed in the meantime.
 func (p *pass) verifyLive(ctx context.Context, path string) error {
-	if p.peerChecksums() == "" {
-		p.warnOfReading(path, errOlderAgent.Error())
-		return nil
-	}
 	times.Sleep(ctx, clockTick) // The files that were copied last would otherwise be too new to cache.
 	if _, err := p.compareContents(ctx, path); err != nil {
 		return err
@@ -71,9 +65,6 @@ func (p *pass) verifyFinal(ctx context.Context, path string) error {
 
 // compareQuickly returns a difference in names, attributes or contents, or "". It uses the checksums that each machine remembers.
 func (p *pass) compareQuickly(ctx context.Context, path string) (string, error) {
-	if p.peerChecksums() == "" {
-		return "", errOlderAgent
-	}
 	var attributes string
 	var rsyncErr error
 	var rsync sync.WaitGroup

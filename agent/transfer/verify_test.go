@@ -149,7 +149,6 @@ func TestMissesNoChangeThatKeepsSizeAndTime(t *testing.T) {
 			p.sh(overwrite)
 			p.oldMachine.Checksums, p.replacement.Checksums = NewChecksums(), NewChecksums()
 		},
-		"with an older agent": func(p *pair) { p.sh(overwrite); p.oldMachine.Checksums = nil },
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newExt4Pair(t)
@@ -198,7 +197,6 @@ func TestNothingIsRememberedBesideAProcessThatCannotBeExamined(t *testing.T) {
 
 func TestWarnsOfALongStop(t *testing.T) {
 	for want, with := range map[string]func(*pair){
-		"older agent": func(p *pair) { p.oldMachine.Checksums = nil },
 		"on the new machine the file system is neither": func(p *pair) {
 			check(p.t, unix.Mount("tmpfs", p.to, "tmpfs", 0, ""))
 			p.t.Cleanup(func() { check(p.t, unix.Unmount(p.to, unix.MNT_DETACH)) })

@@ -31,7 +31,7 @@ const (
 type request struct {
 	Path  string `json:"path"`
 	Final int64  `json:"final"`
-	// Measure asks for the answer alone. An agent of 0.3.0 starts rsync all the same, which ends with the connection.
+	// Measure asks for the answer alone.
 	Measure bool `json:"measure,omitempty"`
 	// List asks for a listing of checksums instead of rsync's protocol.
 	List bool `json:"list,omitempty"`
@@ -44,9 +44,9 @@ type answer struct {
 	Early bool `json:"early,omitempty"`
 	// Used is the space in use on each file system, by path.
 	Used map[string]uint64 `json:"used,omitempty"`
-	// Inodes are those in use. An agent of 0.3.0 sends none.
+	// Inodes are those in use.
 	Inodes map[string]uint64 `json:"inodes,omitempty"`
-	// Checksums identifies the agent's cache of checksums, and is their key. An older agent sends none, and cannot be asked for a listing.
+	// Checksums identifies the agent's cache of checksums, and is their key.
 	Checksums string `json:"checksums,omitempty"`
 }
 

@@ -149,7 +149,7 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	}
 	outage := slices.Contains(commands, anyMachine)
 	commands = slices.DeleteFunc(commands, func(c string) bool { return c == anyMachine })
-	if late && (outage || p.spec.GetSafety().GetRepairDisabled() || p.spec.GetRollout().GetMustDrain()) {
+	if late && (outage || p.spec.GetSafety().GetRepairDisabled() || w.Read().MustDrain(w.Read().Pool(p.name))) {
 		order = slices.Insert(order, 0, "delete machine")
 	}
 	for _, verb := range append(order, "unprotect") {

@@ -42,7 +42,7 @@ func verbs() []verb {
 		{name: "machine hold", argument: "SLOT", weight: 3, do: func(w *walk, name string) error { return w.hold(name, false) }},
 		{name: "machine release", argument: "SLOT", weight: 1, do: func(w *walk, name string) error { return w.hold(name, true) }},
 		{name: "delete machine", argument: "SLOT", weight: 3, do: (*walk).deleteMachine},
-		{name: "delete disk", argument: "PROVIDER/SLOT<| --abandon>", weight: 1, do: splitArgument((*walk).releaseDisks)},
+		{name: "delete disk", argument: "PROVIDER/SLOT --abandon", weight: 1, do: splitArgument((*walk).releaseDisks)},
 		{name: "wipe", argument: "PROVIDER", weight: 6, do: (*walk).deleteAllDisks},
 		{name: "tidy", argument: "PROVIDER", weight: 3, do: (*walk).deleteSupersededDisks},
 		{name: "secret set", argument: "<one|two>", weight: 2, do: (*walk).setSecret},

@@ -31,12 +31,12 @@ func slotsWithOldAgents(after *state.Snapshot, pool *provisionrv1.Pool) map[stri
 	return slots
 }
 
-// oldAgentWarnings returns a warning if the servers will have to upgrade agents because the pool's spec uses newer features.
+// oldAgentWarnings returns a warning if the servers will have to upgrade agents before these can get the pool's spec.
 func oldAgentWarnings(after *state.Snapshot, pool *provisionrv1.Pool) []string {
 	slots := slices.Sorted(maps.Keys(slotsWithOldAgents(after, pool)))
 	if len(slots) == 0 {
 		return nil
 	}
-	return []string{fmt.Sprintf("%s on %s: the servers upgrade it when the change reaches the machine, which keeps its state until then; "+
+	return []string{fmt.Sprintf("%s on %s: the servers upgrade it, and the machine keeps its state until then; "+
 		"to upgrade now, run `%s`", agentTooOld, text.Few(slots), feature.UpgradeCommand(pool.GetMetadata().GetName()))}
 }

@@ -61,12 +61,8 @@ func (r *Plan) recordMachineLoss(kind LossKind, m *provisionrv1.Machine) {
 }
 
 // consentsOf returns the command's consents for a pool, which list the losses that the servers may cause without further approval. It
-// adds an empty entry if there is none. While some servers are too old to understand consents, the result is not attached to the
-// command.
+// adds an empty entry if there is none.
 func (r *Plan) consentsOf(pool string) *provisionrv1.Consents {
-	if r.Before.FeatureLevel() < state.LevelLosses {
-		return &provisionrv1.Consents{}
-	}
 	if r.Command.Consents == nil {
 		r.Command.Consents = map[string]*provisionrv1.Consents{}
 	}
@@ -132,9 +128,7 @@ func (r *Plan) Bind(approved string) error {
 	if current := r.Fingerprint(); current != approved && current != withoutProviderPart {
 		return state.StalePlan("other fields would change, or other things would be lost")
 	}
-	if r.Before.FeatureLevel() >= state.LevelPremises {
-		r.Command.Premises = r.premises()
-	}
+	r.Command.Premises = r.premises()
 	return r.Rejected
 }
 

@@ -25,13 +25,6 @@ const DiskKind = "Disk"
 func (r *Plan) planDiskDeletion(c *provisionrv1.Change) error {
 	r.Changes, r.After = []*provisionrv1.Change{c}, r.Before
 	provider, id, _ := strings.Cut(c.Name, "/")
-	// The name is normally PROVIDER/DISK-ID. Earlier releases tell users to pass PROVIDER/SLOT when a slot is blocked waiting for its
-	// disks. That form lets the slot start without its data, and never deletes a disk.
-	if home := r.Before.DiskHome(id); home != nil && home.GetProvider() == provider && keptdisk.Blocked(r.Before, id) {
-		r.simulate(ReleaseDisks(id, provider))
-		c.Losses = []string{DisksGivenUp(id, provider)}
-		return nil
-	}
 	if r.Before.Provider(provider) == nil {
 		return errs.New(errs.NotFound, "cannot find provider %q", provider).WithHint("name the disk as `provisionr get disks` lists it")
 	}
@@ -48,11 +41,7 @@ func (r *Plan) planDiskDeletion(c *provisionrv1.Change) error {
 	r.providerLosses = slices.Clone(c.Losses)
 	deletion := &raftlogv1.DeleteDisk{Provider: provider, Disk: disk.KeptDisk, HasTwin: disk.HasTwin}
 	r.Command = &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteDisk{DeleteDisk: deletion}}
-	if r.Before.FeatureLevel() >= state.LevelLosses {
-		r.simulate(r.Command)
-	} else if err := disk.CheckUnused(r.Before); err != nil {
-		r.Refused = err
-	}
+	r.simulate(r.Command)
 	return nil
 }
 

@@ -54,8 +54,6 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 			e.markUnknown(p.Machine, "the agent is not connected")
 		case status.GetAgent() == nil:
 			e.markUnknown(p.Machine, "the agent has not reported yet")
-		case !status.GetAgent().GetTakesTurns():
-			e.markUnknown(p.Machine, "the agent is from an older release and restarts services without waiting for other machines")
 		case len(e.Ask) == limit:
 			e.notSampled++
 		default:

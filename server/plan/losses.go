@@ -74,6 +74,9 @@ func objectLosses(snapshot, after *state.Snapshot, before, object *provisionrv1.
 		lost.addBalancerLosses(was, is)
 		lost.addAccountChanges(was.GetSpec(), is.GetSpec())
 		lost.addRemoteAccessChanges(was.GetSpec(), is.GetSpec())
+		if snapshot.MustDrain(was) && !after.MustDrain(is) {
+			lost.add("rollout.mustDrain is removed: machines are deleted even if they have not drained")
+		}
 		lost.addWeakenedSafeguards(was.GetSpec(), is.GetSpec())
 		lost.addSoftwareLosses(was.GetSpec(), is.GetSpec())
 		lost.addKernelLosses(was.GetSpec(), is.GetSpec())

@@ -174,9 +174,6 @@ func (l *lineList) addWeakenedSafeguards(was, is *provisionrv1.PoolSpec) {
 	if was.GetSafety().GetProtect() && !is.GetSafety().GetProtect() {
 		l.add("safety.protect is lifted: the pool can be shrunk, and it, its machines and its kept disks can be deleted")
 	}
-	if was.GetRollout().GetMustDrain() && !is.GetRollout().GetMustDrain() {
-		l.add("rollout.mustDrain is removed: machines are deleted even if they have not drained")
-	}
 	if was.GetRollout().GetPause() && !is.GetRollout().GetPause() {
 		l.add("rollout.pause is removed: this change and later ones reach all machines without approval")
 	}

@@ -145,15 +145,17 @@ func (r Request) Try(objects []*provisionrv1.Object) (*state.Snapshot, error) {
 }
 
 func (r Request) applyCommand(objects []*provisionrv1.Object) *raftlogv1.Command {
-	cmd := &raftlogv1.ApplyObjects{Objects: withoutOutputFields(spec.FitContainers(objects, r.Before.Provider)), PackageLocks: r.PackageLocks}
+	cmd := &raftlogv1.ApplyObjects{
+		Objects: withoutOutputFields(spec.FitContainers(objects, r.Before.Provider)), PackageLocks: r.PackageLocks, Undo: r.Undo, Origins: r.Origins,
+	}
 	for range objects {
 		cmd.Uids = append(cmd.Uids, r.NewID())
 	}
-	if r.Before.FeatureLevel() >= state.LevelFailures {
-		cmd.Undo = r.Undo
-	}
-	if r.Before.FeatureLevel() >= state.LevelOrigins {
-		cmd.Origins = r.Origins
+	for _, o := range cmd.Objects {
+		// Until the upgrade is finished, false is the default, and the previous release stores it as an absent field.
+		if pool := o.GetPool().GetSpec(); state.OptsOutOfDrain(pool) && r.Before.FeatureLevel() < state.LevelSafeDefaults {
+			pool.Rollout.MustDrain = nil
+		}
 	}
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_ApplyObjects{ApplyObjects: cmd}}
 }

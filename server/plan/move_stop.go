@@ -18,8 +18,6 @@ const (
 	assumedChangedPercent = 1
 	// A changed file is read by rsync on the new machine, then on the old one, and then on both at once for its checksum.
 	readsOfChangedFile = 3
-	// Agents below this level read all the data in the last pass.
-	levelVerifiesLive = 8
 )
 
 // estimateLastPass estimates the duration, in seconds, of the last pass over the file systems mounted at paths. likely assumes that
@@ -37,16 +35,12 @@ func estimateLastPass(status *provisionrv1.MachineStatus, paths []string) (likel
 		listSeconds += max(0, float64(disks[i].GetInodes())-float64(disks[i].GetAvailableInodes())) / assumedFilesPerSecond
 	}
 	likely = listSeconds + readsOfChangedFile*readSeconds*assumedChangedPercent/100
-	if status.GetAgent().GetLevel() < levelVerifiesLive {
-		likely += readSeconds
-	}
 	return likely, listSeconds + readsOfChangedFile*readSeconds, len(paths) > 0
 }
 
 // describeDowntime estimates how long the copy of a slot's data stops its services, and warns if rollout.deadline does not allow for that.
 func (o outcome) describeDowntime(pool *provisionrv1.Pool, say slotReporter, c *provisionrv1.Change) {
-	status := o.machine.GetStatus()
-	likely, longest, ok := estimateLastPass(status, o.CopiedPaths())
+	likely, longest, ok := estimateLastPass(o.machine.GetStatus(), o.CopiedPaths())
 	if !ok {
 		return
 	}
@@ -54,9 +48,6 @@ func (o outcome) describeDowntime(pool *provisionrv1.Pool, say slotReporter, c *
 		formatRoundedUp(likely), assumedChangedPercent, formatRoundedUp(longest))
 	say(&c.Moves, "the estimate assumes %d MiB and %d files a second; files with hard links, writable mappings or O_DIRECT count as changed",
 		assumedMiBPerSecond, assumedFilesPerSecond)
-	if status.GetAgent().GetLevel() < levelVerifiesLive {
-		say(&c.Moves, "on SLOTS an older agent reads all the data while the services are stopped; `provisionr agents upgrade` avoids that")
-	}
 	const remedy = "the old machine would serve again and the move would halt, so raise it to %.0fm"
 	enough := math.Ceil((longest + poolview.Deadline(nil).Seconds()) / time.Minute.Seconds())
 	switch deadline := poolview.Deadline(pool.GetSpec().GetRollout()); {

@@ -12,21 +12,17 @@ import (
 func TestMoveDowntimeEstimate(t *testing.T) {
 	for name, tc := range map[string]struct {
 		gib, files    uint64
-		agentLevel    uint32
 		want, warning string
 	}{
 		// The estimate assumes 125 MiB and 5,000 files a second, and that changed data is read three times. The deadline is 10 minutes.
-		"little data": {gib: 10, files: 100, agentLevel: 8, want: "about 5 seconds if changed files hold 1% of the data, or 5 minutes if"},
+		"little data": {gib: 10, files: 100, want: "about 5 seconds if changed files hold 1% of the data, or 5 minutes if"},
 		// Reading all 100 GiB three times would take 41 minutes.
-		"much data": {gib: 100, files: 100, agentLevel: 8, want: "about 25 seconds", warning: "too short to move db-1 if all files change"},
+		"much data": {gib: 100, files: 100, want: "about 25 seconds", warning: "too short to move db-1 if all files change"},
 		// Listing the files alone takes 800 seconds.
-		"many files": {gib: 10, files: 4e6, agentLevel: 8, want: "about 14 minutes", warning: "too short to move db-1: "},
-		// An agent below feature level 8 also reads the unchanged data while the services are down.
-		"an older agent": {gib: 100, files: 100, agentLevel: 7, want: "about 15 minutes", warning: "raise it to 51m"},
+		"many files": {gib: 10, files: 4e6, want: "about 14 minutes", warning: "too short to move db-1: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := outcome{machine: &provisionrv1.Machine{Status: &provisionrv1.MachineStatus{
-				Agent: &provisionrv1.AgentStatus{Level: tc.agentLevel},
 				Facts: &provisionrv1.Facts{Filesystems: []*provisionrv1.DiskUsage{
 					{Path: "/", SizeBytes: 1 << 40},
 					{Path: "/data", SizeBytes: (tc.gib + 50) << 30, AvailableBytes: 50 << 30, Inodes: tc.files},

@@ -51,25 +51,8 @@ func checkProviderChange(snapshot *state.Snapshot, before, after *provisionrv1.P
 	changedSetting := state.ChangedLocationField(before, after)
 	machines := state.MachinesAt(snapshot, name)
 	if before == nil || changedSetting == "" || machines == 0 {
-		return checkSingleLocalProvider(snapshot, after)
+		return nil
 	}
 	return errs.New(errs.Conflict, "cannot change %s of Provider %q: it has %d machines, which would no longer be found", changedSetting, name, machines).
 		WithHint("create another Provider and move the pools to it")
-}
-
-// checkSingleLocalProvider rejects a second local provider on the same host while the cluster has older servers. On those servers, each of the two
-// providers would treat the other's containers as its own.
-func checkSingleLocalProvider(snapshot *state.Snapshot, after *provisionrv1.Provider) error {
-	if spec.ProviderKind(after) != spec.LocalName || snapshot.FeatureLevel() >= state.LevelPaths {
-		return nil
-	}
-	for p := range snapshot.Providers() {
-		localOnSameHost := spec.ProviderKind(p) == spec.LocalName && spec.Owner(p) == spec.Owner(after)
-		if localOnSameHost && p.GetMetadata().GetName() != after.GetMetadata().GetName() {
-			return errs.New(errs.Conflict, "cannot apply Provider %q: member %s has the provider %s of kind local already",
-				after.GetMetadata().GetName(), spec.Owner(p), p.GetMetadata().GetName()).
-				WithHint("use %s: pools may share a provider", p.GetMetadata().GetName())
-		}
-	}
-	return nil
 }

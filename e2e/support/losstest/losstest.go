@@ -16,9 +16,6 @@ const spareSlots = 20
 // Approved adds to command the consent to remove or replace machines, and to leave disks behind, for every slot of the pools that the
 // command applies. It returns command.
 func Approved(s *state.Snapshot, command *raftlogv1.Command) *raftlogv1.Command {
-	if s.FeatureLevel() < state.LevelLosses {
-		return command
-	}
 	command.Consents = map[string]*provisionrv1.Consents{}
 	for _, o := range command.GetApplyObjects().GetObjects() {
 		name := o.GetPool().GetMetadata().GetName()

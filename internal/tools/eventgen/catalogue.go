@@ -140,7 +140,7 @@ var catalogue = []group{
 			"Find out which, and delete the machine. Its pool replaces it."},
 		{"FactsRefused", warning, "A machine reported the VPN key of another, so its facts were ignored.",
 			"Replace the machine, which is probably a clone."},
-		{"AgentOutdated", warning, "An agent that is too old for turns or for its pool's spec could not be upgraded.",
+		{"AgentOutdated", warning, "An agent that is too old for the servers or for its pool's spec could not be upgraded.",
 			"Run `provisionr agents upgrade pool/NAME`, or replace the machine."},
 	}},
 	{"Providers", []event{

@@ -431,7 +431,7 @@ type Reach struct {
 	Greeting string `protobuf:"bytes,4,opt,name=greeting,proto3" json:"greeting,omitempty"`
 	// Why no greeting was received.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
-	// True if the machine answered that nothing listens on the port. Older agents do not set it.
+	// True if the machine answered that nothing listens on the port.
 	Refused       bool `protobuf:"varint,6,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3631,7 +3631,7 @@ type TaskResult struct {
 	Files   []*TaskFile            `protobuf:"bytes,5,rep,name=files,proto3" json:"files,omitempty"`
 	Started *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=started,proto3" json:"started,omitempty"`
 	Ended   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended,proto3" json:"ended,omitempty"`
-	// True if the agent has a log of the output for ReadOutput, and sets the following fields. Agents of 0.2.0 do not.
+	// True if the agent has a log of the output for ReadOutput, and sets the following fields.
 	Logged bool `protobuf:"varint,8,opt,name=logged,proto3" json:"logged,omitempty"`
 	// How many bytes the command printed.
 	Printed uint64 `protobuf:"varint,9,opt,name=printed,proto3" json:"printed,omitempty"`
@@ -4488,9 +4488,9 @@ type Hello struct {
 	TakesTurns bool `protobuf:"varint,6,opt,name=takes_turns,json=takesTurns,proto3" json:"takes_turns,omitempty"`
 	// The highest feature level whose pools the agent understands. 0 for agents of 0.2.0 and earlier.
 	Level uint32 `protobuf:"varint,7,opt,name=level,proto3" json:"level,omitempty"`
-	// True if the agent understands Update.
+	// True if the agent understands Update. Only servers of 0.5.0 read it.
 	TakesUpdates bool `protobuf:"varint,8,opt,name=takes_updates,json=takesUpdates,proto3" json:"takes_updates,omitempty"`
-	// The latest ServerMessage.receipt. It is empty if the agent has none yet, and unset if the agent does not keep receipts.
+	// The latest ServerMessage.receipt. It is empty if the agent has none yet. Servers of 0.5.0 send receipts only if it is set.
 	Receipt       []byte `protobuf:"bytes,210,opt,name=receipt,proto3,oneof" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4654,7 +4654,7 @@ func (x *Welcome) GetTrust() *Trust {
 type Desired struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A SHA-256 of what the machine converges to and proves. It excludes what needs no converge run: peer readiness, the machine's
-	// programs and, from feature level 6, the members that the machine neither reads nor probes.
+	// programs, and the members that the machine neither reads nor probes.
 	Hash []byte `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
 	// The pool generation that this state was compiled from.
 	PoolGeneration uint64          `protobuf:"varint,2,opt,name=pool_generation,json=poolGeneration,proto3" json:"pool_generation,omitempty"`
@@ -6201,7 +6201,7 @@ type PoolComponent struct {
 	StructuredVariables map[string]string `protobuf:"bytes,32,rep,name=structured_variables,json=structuredVariables,proto3" json:"structured_variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Backups             *Backups          `protobuf:"bytes,33,opt,name=backups,proto3" json:"backups,omitempty"`
 	KeepHostname        bool              `protobuf:"varint,34,opt,name=keep_hostname,json=keepHostname,proto3" json:"keep_hostname,omitempty"`
-	// The ports that the pool publishes as SRV records, each once. An older agent ignores them.
+	// The ports that the pool publishes as SRV records, each once.
 	PublishedPorts []*PublishedPort `protobuf:"bytes,40,rep,name=published_ports,json=publishedPorts,proto3" json:"published_ports,omitempty"`
 	// Unset if the pool's packages are not locked.
 	PackageLock   *PackageLock `protobuf:"bytes,50,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
@@ -8774,8 +8774,8 @@ type Service struct {
 	Running   bool     `protobuf:"varint,2,opt,name=running,proto3" json:"running,omitempty"`
 	Enabled   bool     `protobuf:"varint,3,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
-	// The paths that restartOn and reloadOn cover only since 0.4.0. They are listed separately because an older agent would treat them as
-	// changed if they were in restart_on or reload_on.
+	// The paths that restartOn and reloadOn cover only since 0.4.0. They are listed separately because a machine whose record of the unit
+	// predates them would treat them as changed if they were in restart_on or reload_on.
 	AlsoRestartOn []string `protobuf:"bytes,14,rep,name=also_restart_on,json=alsoRestartOn,proto3" json:"also_restart_on,omitempty"`
 	AlsoReloadOn  []string `protobuf:"bytes,15,rep,name=also_reload_on,json=alsoReloadOn,proto3" json:"also_reload_on,omitempty"`
 	// The complete unit file. If unset, the system's unit is used.

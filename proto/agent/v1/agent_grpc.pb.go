@@ -38,6 +38,14 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // AgentService is called by agents only. Join takes no client certificate; Renew and Session need one.
+//
+// An agent that is older than the previous release gets no desired state, command or request for proofs: it keeps running its cached
+// state until the leader has upgraded it. What it needs for that is frozen as release 0.1.0 defined it. Fields may be added, but none of
+// these may be removed, renumbered or given another meaning:
+//
+//   - Join, Renew and Fetch, with their requests and responses, and Trust.
+//   - Session, with Hello, Welcome, Report and ReportAck.
+//   - Ask with Upgrade, and the id and error of Answer.
 type AgentServiceClient interface {
 	// Join exchanges the one-time token in the machine's user-data for a certificate.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
@@ -175,6 +183,14 @@ type AgentService_FetchClient = grpc.ServerStreamingClient[FetchResponse]
 // for forward compatibility.
 //
 // AgentService is called by agents only. Join takes no client certificate; Renew and Session need one.
+//
+// An agent that is older than the previous release gets no desired state, command or request for proofs: it keeps running its cached
+// state until the leader has upgraded it. What it needs for that is frozen as release 0.1.0 defined it. Fields may be added, but none of
+// these may be removed, renumbered or given another meaning:
+//
+//   - Join, Renew and Fetch, with their requests and responses, and Trust.
+//   - Session, with Hello, Welcome, Report and ReportAck.
+//   - Ask with Upgrade, and the id and error of Answer.
 type AgentServiceServer interface {
 	// Join exchanges the one-time token in the machine's user-data for a certificate.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)

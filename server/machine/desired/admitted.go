@@ -26,9 +26,6 @@ func (n networkRanges) all() []string {
 // moves to another network, the old machines therefore do not admit that network until the first replacement exists.
 func (v *view) networks(p *provisionrv1.Pool, own string) networkRanges {
 	n := networkRanges{own: own}
-	if v.s.FeatureLevel() < state.LevelMoves {
-		return n
-	}
 	for _, at := range append(v.s.NamedPlaces(p), v.s.OccupiedPlaces(p.GetMetadata().GetName())...) {
 		if cidr := v.s.Network(at.Network).GetSpec().GetCidr(); cidr != "" && cidr != own {
 			n.others = append(n.others, cidr)
@@ -44,20 +41,17 @@ func (v *view) networks(p *provisionrv1.Pool, own string) networkRanges {
 //
 //   - it is in a different provider or network than holder, as during a move; or
 //
-//   - it is draining and still needs its peers, for a last backup or because the pool sets rollout.mustDrain.
+//   - it is draining and still needs its peers, for a last backup or because the pool must drain it (rollout.mustDrain).
 //
 // A replacement in holder's own provider and network is not included, because its services already run under holder's identity.
 func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Machine) (all []string) {
-	if v.s.FeatureLevel() < state.LevelMoves {
-		return nil
-	}
 	for m := range v.s.MachinesAt(slot.GetPool(), slot.GetIndex()) {
 		if m.GetMetadata().GetName() == slot.GetHolder() || !admissible(m) {
 			continue
 		}
 		moves := holder != nil && state.PlaceOf(m) != state.PlaceOf(holder)
 		backsUp := m.GetStatus().GetLastBackup().GetDraining() // Its repository may be in another pool.
-		needsPeers := isDraining(m) && (backsUp || v.s.Pool(slot.GetPool()).GetSpec().GetRollout().GetMustDrain())
+		needsPeers := isDraining(m) && (backsUp || v.s.MustDrain(v.s.Pool(slot.GetPool())))
 		if moves || needsPeers {
 			for _, address := range dnszone.Addresses(v.s, m) {
 				all = append(all, address.String())

@@ -10,7 +10,6 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/roster"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // put writes rows directly to the store, bypassing the state machine's validation.
@@ -29,8 +28,6 @@ func (l *testCluster) put(t *testing.T, rows ...any) {
 // newMove returns a cluster with a pool "web", all its machines, and a second network "far" that the pool could move to.
 func newMove(t *testing.T, size uint32, spec string) *testCluster {
 	l := newTestCluster(t)
-	l.do(t, `put_member { member { metadata { name: "s1" } feature_level: %d } }`, fsm.Level)
-	l.do(t, `set_feature_level { level: %d }`, fsm.Level)
 	spec = fmt.Sprintf(`size: %d os { distribution: "debian" release: "12" } %s`, size, spec)
 	l.apply(t, poolObject("web", parse(t, spec, &provisionrv1.PoolSpec{})))
 	for i := range size {
@@ -69,6 +66,25 @@ func TestWhoIsAdmittedBesideTheHolder(t *testing.T) {
 		if got := slices.Equal(member.OtherAddresses, []string{"10.99.0.1"}); got != c.admitted || member.Address != "10.88.0.2" {
 			t.Errorf("%s: the member is %v, want admitted %t", c.name, member, c.admitted)
 		}
+	}
+}
+
+// A pool must drain from the moment when it has a draining workflow, so the cached member lists must follow the workflows.
+func TestDrainingWorkflowAdmitsTheDrainingMachine(t *testing.T) {
+	l := newMove(t, 2, "")
+	l.put(t, secondMachine(t, 1, "local", "phase: PHASE_DRAINING"))
+	var kept Compiler
+	admitted := func() []string {
+		c, err := kept.Compile(l.store.Read(), "m-web-2")
+		if err != nil {
+			t.Fatal(err)
+		}
+		return decode(t, c, "members/web/0", &agentv1.MemberChunk{}).Members[0].OtherAddresses
+	}
+	before := admitted()
+	l.put(t, parse(t, `metadata { name: "leave" } spec { triggers { event: "MachineDraining" pool: "web" } }`, &provisionrv1.Workflow{}))
+	if after := admitted(); len(before) != 0 || len(after) != 1 {
+		t.Errorf("admitted %v without the workflow and %v with it, want the draining machine only with it", before, after)
 	}
 }
 

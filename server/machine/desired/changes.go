@@ -89,8 +89,14 @@ type comparison struct {
 func (d *comparison) markWrite(w state.Write) {
 	before, after := d.was.s, d.is.s
 	switch w.Table {
-	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys, state.TableWorkflows:
+	case state.TableUsers, state.TableTokens, state.TableJoinTokens, state.TableRevocations, state.TableZoneKeys:
 		// No desired state reads them.
+	case state.TableWorkflows:
+		for pool := range after.Pools() {
+			if name := pool.GetMetadata().GetName(); before.MustDrain(before.Pool(name)) != after.MustDrain(pool) {
+				d.markPool(name)
+			}
+		}
 	case state.TableDiskHomes:
 		// Desired states do not depend on where a slot's disks are. But each state is sent with a signed copy of the machine's record
 		// (package receipt), which does.
@@ -161,7 +167,7 @@ func (d *comparison) markPool(name string) {
 		}
 	}
 	was, is := d.was.s.Pool(name), d.is.s.Pool(name)
-	sameDraining := was.GetSpec().GetRollout().GetMustDrain() == is.GetSpec().GetRollout().GetMustDrain()
+	sameDraining := d.was.s.MustDrain(was) == d.is.s.MustDrain(is)
 	for slot := range d.is.s.SlotsOf(name) {
 		d.markCopyPeers(slot)
 		if index := slot.GetIndex(); !sameDraining || state.IsMember(was, index) != state.IsMember(is, index) {

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/roster"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -80,7 +81,7 @@ func (w randomWriter) machine(s *state.Snapshot, pool string, index uint32) *pro
 	case 9:
 		status.Facts = &provisionrv1.Facts{VpnPublicKey: oneOf(w, "", id, id+"2")}
 	case 10:
-		status.Agent.Level = oneOf[uint32](w, 5, 6, 6)
+		status.Agent.Level = oneOf[uint32](w, 0, fsm.Level, fsm.Level)
 	default:
 		status.Agent.Converged = !status.Agent.Converged
 	}
@@ -285,7 +286,7 @@ func TestPausingTheClusterMakesMachinesWait(t *testing.T) {
 	var c Compiler
 	for _, paused := range []string{"", "by hand", ""} {
 		tx := store.Begin()
-		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelProven, Paused: paused})
+		tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: fsm.Level, Paused: paused})
 		if err := tx.Commit(); err != nil {
 			t.Fatal(err)
 		}

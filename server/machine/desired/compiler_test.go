@@ -97,7 +97,8 @@ func TestCompile(t *testing.T) {
 		files { path: "/etc/t" template: "{{ .Machine.Name }}" mode: 384 owner: "www-data" }
 		files { path: "/etc/no" absent: true mode: 420 owner: "root" group: "root" }
 		users { name: "ann" ssh_keys: "ssh-ed25519 AAAA" admin: true }
-		services { name: "nginx.service" running: true enabled: true restart_on: "/etc/motd" restart_on: "/etc/t" } services { name: "apt-daily.timer" } services { name: "x@y.1.service" enabled: true }
+		services { name: "nginx.service" running: true enabled: true restart_on: "/etc/motd" restart_on: "/etc/t" also_restart_on: "/etc/no" }
+		services { name: "apt-daily.timer" } services { name: "x@y.1.service" enabled: true }
 		firewall { enabled: true
 			rules { name: "ssh" protocol: "tcp" ports { first: 22 last: 22 } cidrs: "0.0.0.0/0" cidrs: "::/0" }
 			rules { name: "web" protocol: "tcp" ports { first: 80 last: 80 } ports { first: 8000 last: 8010 } cidrs: "0.0.0.0/0" cidrs: "::/0" }

@@ -23,14 +23,14 @@ type testCluster struct {
 func newTestCluster(t testing.TB) *testCluster {
 	store := state.New()
 	l := &testCluster{store, fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
-	l.do(t, `init_cluster { cluster { id: "c-test" name: "test" }
+	l.do(t, `init_cluster { cluster { id: "c-test" name: "test" feature_level: %d }
 		objects { zone { metadata { name: "default" } spec { domain: "p.internal" } } }
 		objects { provider { metadata { name: "local" } spec { local { owner: "s1" } } } }
 		objects { network { metadata { name: "local" }
 			spec { cidr: "10.88.0.0/24" provider: "local" managed: true ntp_servers: "10.88.0.1" http_proxy: "http://10.88.0.1:3142" } } }
-		objects { pool { metadata { name: "zk" } spec { size: 3 os { distribution: "debian" release: "12" } } } } }`)
-	l.do(t, `put_member { member { metadata { name: "s1" } agent_address: "192.0.2.1:7444" dns_address: "0.0.0.0:5353"
-		network_hosts { key: "local" value: "10.88.0.1" } } }`)
+		objects { pool { metadata { name: "zk" } spec { size: 3 os { distribution: "debian" release: "12" } } } } }`, fsm.Level)
+	l.do(t, `put_member { member { metadata { name: "s1" } feature_level: %d agent_address: "192.0.2.1:7444" dns_address: "0.0.0.0:5353"
+		network_hosts { key: "local" value: "10.88.0.1" } } }`, fsm.Level)
 	return l
 }
 

@@ -85,14 +85,12 @@ func (v *view) machineComponent(m *provisionrv1.Machine, pool *provisionrv1.Pool
 }
 
 // metadataService returns the kind of a machine's cloud if the agent needs the cloud's metadata service: either to exempt it from
-// egress rules, or to watch it for spot interruptions, in which case spot is true. It returns "" for other machines, so that their
-// desired state is the same as at earlier feature levels.
+// egress rules, or to watch it for spot interruptions, in which case spot is true. It returns "" for other machines.
 func (v *view) metadataService(m *provisionrv1.Machine, pool *provisionrv1.Pool) (kind string, spot bool) {
 	kind = spec.ProviderKind(v.s.Provider(m.GetSpec().GetProvider()))
 	spot = state.IsSpot(m) && metadata.AnnouncesReclaim(kind)
 	exempt := len(pool.GetSpec().GetFirewall().GetEgress()) > 0 && len(metadata.Endpoints(kind)) > 0
-	needed := spot || exempt
-	if v.s.FeatureLevel() < state.LevelMetadata || !needed {
+	if !spot && !exempt {
 		return "", false
 	}
 	return kind, spot

@@ -12,21 +12,19 @@ import (
 func TestOnlyMachinesThatNeedItLearnOfTheMetadataService(t *testing.T) {
 	const egress = `firewall { egress { name: "web" ports: "443" to: "any" } }`
 	for _, c := range []struct {
-		level      uint32
 		kind, pool string
 		spot       bool
 		want       string
 		watched    bool
 	}{
-		{level: 6, kind: "aws"}, // Neither egress rules nor a spot instance.
-		{level: 6, kind: "aws", pool: egress, want: "aws"},
-		{level: 6, kind: "hetzner", pool: egress, want: "hetzner"},
-		{level: 6, kind: "azure", spot: true, want: "azure", watched: true},
-		{level: 5, kind: "aws", pool: egress, spot: true},    // The cluster's feature level is too low.
-		{level: 6, kind: "plugin", pool: egress, spot: true}, // These two kinds have no known metadata service.
-		{level: 6, kind: "sim", pool: egress},
+		{kind: "aws"}, // Neither egress rules nor a spot instance.
+		{kind: "aws", pool: egress, want: "aws"},
+		{kind: "hetzner", pool: egress, want: "hetzner"},
+		{kind: "azure", spot: true, want: "azure", watched: true},
+		{kind: "plugin", pool: egress, spot: true}, // These two kinds have no known metadata service.
+		{kind: "sim", pool: egress},
 	} {
-		store := twoPools(t, c.level, c.pool)
+		store := twoPools(t, c.pool)
 		putRows(t, store, parse(t, `metadata { name: "p" } spec { `+c.kind+` {} }`, &provisionrv1.Provider{}))
 		m := parse(t, fmt.Sprintf(`spec { provider: "p" } status { launch { choice { spot: %t } } }`, c.spot), &provisionrv1.Machine{})
 		s := store.Read()

@@ -62,7 +62,7 @@ func (v *view) member(slot *provisionrv1.Slot) *agentv1.Member {
 	member := memberOf(v.s, m)
 	member.Name, member.Fqdn = slot.GetMetadata().GetName(), slot.GetFqdn()
 	member.Index, member.MachineId, member.Ready = slot.GetIndex(), slot.GetHolder(), poolview.Serves(m)
-	member.Leaving = v.s.FeatureLevel() >= state.LevelProven && !state.IsMember(v.s.Pool(slot.GetPool()), slot.GetIndex())
+	member.Leaving = !state.IsMember(v.s.Pool(slot.GetPool()), slot.GetIndex())
 	member.OtherAddresses = v.otherAddresses(slot, m)
 	// In a mesh, the vpn component carries the address.
 	if member.VpnAddress != "" && v.vpnNodes(m.GetStatus().GetVpn()).mesh {

@@ -79,8 +79,7 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 	secrets, storage := v.withRepositorySecrets(p, v.secretRefs(p, refers.secrets))
 	in := v.networks(p, key.cidr)
 	uid, creates := v.repositoryRole(p)
-	dependencies := v.encodeReferences(secrets, refers.roles) + strings.Join(in.others, ",") +
-		fmt.Sprint(" level ", v.s.FeatureLevel(), uid, creates, storage)
+	dependencies := v.encodeReferences(secrets, refers.roles) + strings.Join(in.others, ",") + fmt.Sprint(" repository ", uid, creates, storage)
 	source := v.drillSource(p)
 	dependencies += fmt.Sprint(" drill of ", source.GetMetadata().GetGeneration())
 	if !ok || known.dependencies != dependencies {
@@ -97,12 +96,7 @@ func (v *view) pool(p *provisionrv1.Pool, key poolKey) (*cachedPool, error) {
 			b.Uid, b.Creates = uid, creates
 			v.setRepository(b, p)
 		}
-		if v.s.FeatureLevel() < state.LevelWatched {
-			dropAdditionalWatches(component)
-		}
-		if v.s.FeatureLevel() >= state.LevelPublished {
-			component.PublishedPorts = state.PublishedPorts(p.GetSpec())
-		}
+		component.PublishedPorts = state.PublishedPorts(p.GetSpec())
 		if key.standby {
 			makeStandby(component)
 		}

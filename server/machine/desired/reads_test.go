@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -20,12 +21,12 @@ func putReadyMachine(t *testing.T, store *state.Store, pool string, index uint32
 			id, pool, index, name, address), &provisionrv1.Machine{}))
 }
 
-// twoPools returns a state at the given feature level with the pools "web" and "db", each of 30 machines. spec is added to the spec of
+// twoPools returns a state with the pools "web" and "db", each of 30 machines. spec is added to the spec of
 // "web".
-func twoPools(t *testing.T, level uint32, spec string) *state.Store {
+func twoPools(t *testing.T, spec string) *state.Store {
 	store := state.New()
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level})
+	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: fsm.Level})
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
@@ -47,29 +48,28 @@ func TestOnlyReadersOfAMemberConverge(t *testing.T) {
 		name, spec, pool string
 		index            uint32
 		address          string
-		level, want      uint32
+		want             uint32
 	}{
 		// By default a change affects six machines: the member itself, the four that probe it, and its successor.
-		{name: "no references", pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 6},
-		{name: "older servers hash all members", pool: "web", index: 10, address: "10.0.9.9", level: 5, want: 30},
-		{name: "a member outside the network is in every firewall", pool: "web", index: 10, address: "192.0.2.1", level: 6, want: 30},
+		{name: "no references", pool: "web", index: 10, address: "10.0.9.9", want: 6},
+		{name: "a member outside the network is in every firewall", pool: "web", index: 10, address: "192.0.2.1", want: 30},
 		{name: "a template without members", spec: `files { path: "/f" template: "{{ .Pool.Name }}" }`,
-			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 6},
+			pool: "web", index: 10, address: "10.0.9.9", want: 6},
 		{name: "a template with members", spec: `files { path: "/f" template: "{{ .Pool.Members }}" }`,
-			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 30},
+			pool: "web", index: 10, address: "10.0.9.9", want: 30},
 		{name: "a template with another pool", spec: `files { path: "/f" template: "{{ members \"db\" }}" }`,
-			pool: "db", index: 20, address: "10.0.9.9", level: 6, want: 30},
+			pool: "db", index: 20, address: "10.0.9.9", want: 30},
 		{name: "a firewall rule lists the pool", spec: `firewall { ssh_from: "self" }`,
-			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 30},
+			pool: "web", index: 10, address: "10.0.9.9", want: 30},
 		{name: "Hadoop's checks resolve every member", spec: `verify { profiles: "hadoop" }`,
-			pool: "web", index: 10, address: "10.0.9.9", level: 6, want: 30},
-		{name: "the machine that a rule names", spec: named, pool: "db", index: 20, address: "10.0.9.9", level: 6, want: 30},
-		{name: "a machine that no rule names", spec: named, pool: "db", index: 21, address: "10.0.9.9", level: 6, want: 0},
+			pool: "web", index: 10, address: "10.0.9.9", want: 30},
+		{name: "the machine that a rule names", spec: named, pool: "db", index: 20, address: "10.0.9.9", want: 30},
+		{name: "a machine that no rule names", spec: named, pool: "db", index: 21, address: "10.0.9.9", want: 0},
 		// A service that waits for a pool tries only its first 16 members.
-		{name: "a machine that is waited for", spec: waits, pool: "db", index: 16, address: "10.0.9.9", level: 6, want: 30},
-		{name: "a machine that is not tried", spec: waits, pool: "db", index: 17, address: "10.0.9.9", level: 6, want: 0},
+		{name: "a machine that is waited for", spec: waits, pool: "db", index: 16, address: "10.0.9.9", want: 30},
+		{name: "a machine that is not tried", spec: waits, pool: "db", index: 17, address: "10.0.9.9", want: 0},
 	} {
-		store, compiler := twoPools(t, c.level, c.spec), &Compiler{}
+		store, compiler := twoPools(t, c.spec), &Compiler{}
 		hashes := func() (all []string) {
 			for i := uint32(1); i <= 30; i++ {
 				all = append(all, compiler.Hash(store.Read(), machineID("web", i)))
@@ -87,7 +87,7 @@ func TestOnlyReadersOfAMemberConverge(t *testing.T) {
 
 // web-20 does not depend on the new member web-31. It gets no update until web-31 has an address, and then only a small one for DNS.
 func TestOthersGetOnlyTheChangedMember(t *testing.T) {
-	store, compiler := twoPools(t, state.LevelMembers, ``), &Compiler{}
+	store, compiler := twoPools(t, ``), &Compiler{}
 	compile := func() *State {
 		compiled, err := compiler.Compile(store.Read(), machineID("web", 20))
 		if err != nil {

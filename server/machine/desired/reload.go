@@ -14,8 +14,8 @@ import (
 // "restartOn: [/etc/web]" restarts a service when any managed file in /etc/web changes.
 //
 // Each expansion gives two lists. RestartOn gets exactly the files that release 0.3.0 watched, such as a regular file /etc/web/port.
-// AlsoRestartOn, which older agents ignore, gets the rest, such as a download to /etc/web/app.jar. The first list must never change,
-// because an older agent treats a new path in it as a reason to restart, reload or run.
+// AlsoRestartOn gets the rest, such as a download to /etc/web/app.jar. The lists stay apart because of what machines have recorded:
+// an agent takes a path in the first list that is missing from its record for a reason to restart, reload or run.
 type watchable struct {
 	all *spec.Watchable
 	// contents lists the files that a watched directory could cover in 0.3.0. For reloadOn the list was entries, which also has links
@@ -69,15 +69,4 @@ func (w watchable) expand(names, files []string) (legacy, also []string) {
 
 func exceptPaths(paths, others []string) []string {
 	return slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(others, path) })
-}
-
-// dropAdditionalWatches leaves only the lists that 0.3.0 compiled, because during an upgrade the leader must compute the same hash as
-// an older server to which a machine is connected.
-func dropAdditionalWatches(c *agentv1.PoolComponent) {
-	for _, s := range c.Services {
-		s.AlsoRestartOn, s.AlsoReloadOn = nil, nil
-	}
-	for _, command := range c.Commands {
-		command.AlsoRunOn = nil
-	}
 }

@@ -42,8 +42,6 @@ type sharedState struct {
 	rosters []*roster.Roster
 	// hashInput is the contribution of settings and rosters to the hash of a desired state.
 	hashInput []byte
-	// narrow is set if hashInput omits the members that the machines do not depend on.
-	narrow bool
 	// ring is the roster of the machines' own pool if each machine depends only on its neighbours in it. Otherwise it is nil.
 	ring *roster.Roster
 	// namesPeers is set if the manifest names single machines of that pool.

@@ -170,7 +170,7 @@ func (v *view) compile(machineID string) (*State, error) {
 // compileShared combines a pool's component with the rosters and VPN peers that its machines need. It returns the cached result if none
 // of them has changed.
 func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *cachedPool) (*sharedState, error) {
-	c := &sharedState{settings: []roster.Part{cached.part}, narrow: v.s.FeatureLevel() >= state.LevelMembers}
+	c := &sharedState{settings: []roster.Part{cached.part}}
 	c.readsAny = len(cached.refers.roles) > 0 || pool.GetSpec().GetVpn() != nil || pool.GetSpec().GetBackups() != nil
 	name := pool.GetMetadata().GetName()
 	if v.s.Vpn(pool.GetSpec().GetVpn().GetName()) != nil {
@@ -188,7 +188,7 @@ func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *
 		c.rosters = append(c.rosters, r)
 	}
 	old := cached.common
-	if old != nil && old.narrow == c.narrow && slices.Equal(old.rosters, c.rosters) && slices.EqualFunc(old.settings, c.settings, samePart) {
+	if old != nil && slices.Equal(old.rosters, c.rosters) && slices.EqualFunc(old.settings, c.settings, samePart) {
 		return old, nil
 	}
 	// Choose what the hash covers: the settings, and for each roster either all of it or only the members that the machines depend on.
@@ -196,7 +196,7 @@ func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *
 	var selected []*agentv1.Member
 	for _, r := range c.rosters {
 		some, all := cached.reads.selectMembers(r, name, in)
-		if all || !c.narrow {
+		if all {
 			hashedParts = append(hashedParts, r.Parts()...)
 			continue
 		}
@@ -224,7 +224,7 @@ func (v *view) needsTurn(m *provisionrv1.Machine) bool {
 	// stopped its services (Standby), or if it already has its turn (MayInterrupt).
 	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
 	serves := state.Served(m) && m.GetStatus().GetStandby() == nil
-	return v.s.FeatureLevel() >= state.LevelProven && serves && !state.MayInterrupt(m) && !atOnce
+	return serves && !state.MayInterrupt(m) && !atOnce
 }
 
 // hold returns the hold that a machine's agent must respect, or nil. If both a person and a workflow run have put the machine on hold,

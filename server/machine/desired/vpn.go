@@ -183,12 +183,8 @@ func (v *view) vpnNode(m *provisionrv1.Machine) *agentv1.VpnNode {
 	return node
 }
 
-// vpnOf returns the VPN settings of the machine's generation. Below the feature level LevelBrakes it uses the newest generation, so all
-// machines of a pool switch together.
+// vpnOf returns the VPN settings of the machine's generation.
 func (v *view) vpnOf(m *provisionrv1.Machine) *provisionrv1.PoolVpn {
-	if v.s.FeatureLevel() < state.LevelBrakes {
-		return v.s.Pool(m.GetSpec().GetPool()).GetSpec().GetVpn()
-	}
 	return v.poolOf(m).GetSpec().GetVpn()
 }
 

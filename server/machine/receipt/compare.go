@@ -110,8 +110,8 @@ func (n *Notary) differences(
 	return slices.DeleteFunc(slices.Compact(parts), func(part string) bool { return bytes.Equal(wanted[part], r.GetConfiguration()[part]) }), err
 }
 
-// differencesFromCache is differences for agents of earlier releases, which have no receipt. It assumes that the member lists differ
-// whenever the provider could have machines that are newer than the snapshot.
+// differencesFromCache is differences for a machine that has no receipt yet, such as one whose state an agent before 0.5.0 stored. It
+// assumes that the member lists differ whenever the provider could have machines that are newer than the snapshot.
 func differencesFromCache(s *state.Snapshot, m *provisionrv1.Machine, c *desired.Compiler, cached [][]byte) (parts []string, err error) {
 	compiled, err := c.Compile(s, m.GetMetadata().GetName())
 	if err != nil || len(cached) == 0 {

@@ -26,11 +26,17 @@ const (
 //
 //   - Canceled if the session ends first, which the request itself may cause, or if a reboot request names an earlier boot.
 //
-//   - Timeout if there is no answer, for example because the agent is too old to know the request.
+//   - Unsupported if the agent is older than the previous release, and the request is not its upgrade.
+//
+//   - Timeout if there is no answer.
 //
 //   - Conflict if the agent refuses.
 func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error) {
-	s, err := h.session(machineID)
+	find := h.supportedSession
+	if ask.GetUpgrade() != nil {
+		find = h.session
+	}
+	s, err := find(machineID)
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +60,7 @@ func (h *Hub) Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*age
 	select {
 	case <-ctx.Done():
 		if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
-			return nil, errs.New(errs.Timeout, "the agent of %s did not answer in time", s.slot).
-				WithHint("an older agent may not support the request: `provisionr agents upgrade %s`", s.slot)
+			return nil, errs.New(errs.Timeout, "the agent of %s did not answer in time", s.slot)
 		}
 		return nil, context.Cause(ctx)
 	case <-x.ended:

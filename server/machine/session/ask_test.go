@@ -11,23 +11,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-func setFeatureLevel(level uint32) *raftlogv1.Command {
-	return &raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: &raftlogv1.SetFeatureLevel{Level: level}}}
-}
-
-// startAtNewestLevel starts a test server and raises its cluster to the newest feature level.
-func startAtNewestLevel(t testing.TB, edit func(*Config)) *testServer {
-	t.Helper()
-	m := startServer(t, edit)
-	m.log.mustCommit(t, putMember(&provisionrv1.Member{
-		Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444", DnsAddress: "0.0.0.0:5353", NetworkHosts: map[string]string{"local": "10.88.0.1"},
-	}), setFeatureLevel(fsm.Level))
-	return m
-}
 
 func isAsk(m *agentv1.ServerMessage) bool { return m.GetAsk() != nil }
 
@@ -78,8 +63,8 @@ func TestAsk(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
 		_, done := ask(ctx, aProbe)
-		if got := <-done; !errs.Is(got.err, errs.Timeout) || !strings.Contains(errs.HintOf(got.err), "agents upgrade zk-1") {
-			t.Errorf("error %v, hint %q, want Timeout with a hint to upgrade", got.err, errs.HintOf(got.err))
+		if got := <-done; !errs.Is(got.err, errs.Timeout) {
+			t.Errorf("error %v, want Timeout", got.err)
 		}
 	})
 	t.Run("caller gives up", func(t *testing.T) {
@@ -190,7 +175,7 @@ func TestProgramOfAnAgentIsKnown(t *testing.T) {
 
 // TestDesiredStateFollowsSecrets: a new value reaches the machines that refer to it at once.
 func TestDesiredStateFollowsSecrets(t *testing.T) {
-	m := startAtNewestLevel(t, nil)
+	m := startServer(t, nil)
 	m.log.mustCommit(t, putSecret("db", 1), apply(poolObject("app", &provisionrv1.PoolSpec{
 		Size: 1, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}, Files: []*provisionrv1.File{{Path: "/etc/db", Secret: "db"}},
 	})))
@@ -206,4 +191,39 @@ func TestDesiredStateFollowsSecrets(t *testing.T) {
 
 func putMember(m *provisionrv1.Member) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: m}}}
+}
+
+// The agent is of release 0.1.0, and has no state to report on. The leader must still learn of it.
+func TestObsoleteAgentIsAskedOnlyToUpgrade(t *testing.T) {
+	m := startServer(t, nil)
+	a := m.join(t, m.log.launch(t, "zk", 1))
+	a.level = 0
+	a.mustConnect(m)
+	a.receive(isAck)
+	if agent := m.log.store.Read().Machine(a.id).GetStatus().GetAgent(); agent == nil || agent.Level != 0 {
+		t.Errorf("the stored agent is %v, want one without a level", agent)
+	}
+
+	_, err := m.Ask(t.Context(), a.id, &agentv1.Ask{Kind: &agentv1.Ask_Reboot{Reboot: &agentv1.Reboot{BootId: "boot-1"}}})
+	for name, err := range map[string]error{
+		"reboot": err, "verify": m.Verify(t.Context(), a.id), "exec": m.Exec(t.Context(), a.id, "zk-1", &provisionrv1.ExecRequest{}, nil),
+	} {
+		if !errs.Is(err, errs.Unsupported) || !strings.Contains(errs.HintOf(err), "agents upgrade zk-1") {
+			t.Errorf("%s: got %v, want a refusal that names the upgrade", name, err)
+		}
+	}
+
+	upgraded := make(chan error)
+	go func() {
+		_, err := m.Ask(t.Context(), a.id, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{}}})
+		upgraded <- err
+	}()
+	sent := a.receive(func(m *agentv1.ServerMessage) bool { return m.GetTrust() == nil })
+	if sent.GetAsk().GetUpgrade() == nil {
+		t.Fatalf("the agent got %v, want its upgrade", sent)
+	}
+	a.send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Answer{Answer: &agentv1.Answer{Id: sent.GetAsk().GetId()}}})
+	if err := <-upgraded; err != nil {
+		t.Error(err)
+	}
 }

@@ -60,7 +60,7 @@ func (l *fakeRaft) Do(_ context.Context, who *provisionrv1.Caller, id string, c 
 		l.facts++
 	}
 	l.index++
-	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Id: id, Time: timestamppb.Now(), Caller: who, FeatureLevel: 1, Command: c}}})
+	entry, err := proto.Marshal(&raftlogv1.Entry{Requests: []*raftlogv1.Request{{Id: id, Time: timestamppb.Now(), Caller: who, FeatureLevel: fsm.Level, Command: c}}})
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func newFakeRaft(t testing.TB) *fakeRaft {
 	l := &fakeRaft{store: store, fsm: fsm.New(store, fsm.Level, slog.New(slog.DiscardHandler))}
 	l.mustCommit(t,
 		&raftlogv1.Command{Kind: &raftlogv1.Command_InitCluster{InitCluster: &raftlogv1.InitCluster{
-			Cluster: &provisionrv1.Cluster{Id: clusterID, Name: "test"},
+			Cluster: &provisionrv1.Cluster{Id: clusterID, Name: "test", FeatureLevel: fsm.Level},
 			Objects: []*provisionrv1.Object{
 				{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{ApiVersion: "provisionr/v1", Kind: "Zone", Metadata: named("default"), Spec: &provisionrv1.ZoneSpec{Domain: "p.internal"}}}},
 				{Kind: &provisionrv1.Object_Provider{Provider: &provisionrv1.Provider{ApiVersion: "provisionr/v1", Kind: "Provider", Metadata: named("local"), Spec: &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: "s1"}}}}}},
@@ -127,7 +127,7 @@ func newFakeRaft(t testing.TB) *fakeRaft {
 			},
 		}}},
 		&raftlogv1.Command{Kind: &raftlogv1.Command_PutMember{PutMember: &raftlogv1.PutMember{Member: &provisionrv1.Member{
-			Metadata: named("s1"), FeatureLevel: 1, AgentAddress: "192.0.2.1:7444", DnsAddress: "0.0.0.0:5353", NetworkHosts: map[string]string{"local": "10.88.0.1"},
+			Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444", DnsAddress: "0.0.0.0:5353", NetworkHosts: map[string]string{"local": "10.88.0.1"},
 		}}}},
 		apply(poolObject("zk", &provisionrv1.PoolSpec{Size: 3, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"}})),
 	)
@@ -323,11 +323,9 @@ type fakeAgent struct {
 	cert *tls.Certificate
 	// program is the hash of its program.
 	program []byte
-	// takesTurns says that it knows of turns.
-	takesTurns bool
-	level      uint32
-	receipt    []byte
-	stream     agentv1.AgentService_SessionClient
+	level   uint32
+	receipt []byte
+	stream  agentv1.AgentService_SessionClient
 }
 
 // join joins a machine with a new key.
@@ -337,7 +335,7 @@ func (m *testServer) join(t testing.TB, id string) *fakeAgent {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a := &fakeAgent{t: t, id: id, key: key}
+	a := &fakeAgent{t: t, id: id, key: key, level: fsm.Level}
 	resp, err := m.joinWith(t, id, token(id, 1), key)
 	if err != nil {
 		t.Fatal(err)
@@ -369,7 +367,7 @@ func (a *fakeAgent) connect(m *testServer, from, boot string, have ...[]byte) (*
 	}
 	a.stream = stream
 	a.send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: &agentv1.Hello{
-		AgentVersion: "1.0", BootId: boot, Have: have, Program: a.program, TakesTurns: a.takesTurns, Level: a.level, Receipt: a.receipt,
+		AgentVersion: "1.0", BootId: boot, Have: have, Program: a.program, TakesTurns: true, Level: a.level, Receipt: a.receipt,
 	}}})
 	first, err := stream.Recv()
 	if err != nil {
@@ -408,9 +406,15 @@ func (a *fakeAgent) receive(want func(*agentv1.ServerMessage) bool) *agentv1.Ser
 	}
 }
 
+// receiveDesired returns the next desired state. If that arrives as an update, it asks for the whole state.
 func (a *fakeAgent) receiveDesired() *agentv1.Desired {
 	a.t.Helper()
-	return a.receive(func(m *agentv1.ServerMessage) bool { return m.GetDesired() != nil }).GetDesired()
+	return a.receive(func(m *agentv1.ServerMessage) bool {
+		if m.GetUpdate() != nil {
+			a.send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Want{Want: &agentv1.Want{Whole: true}}})
+		}
+		return m.GetDesired() != nil
+	}).GetDesired()
 }
 
 // waitForEnd reads until the session ends and returns why.

@@ -158,7 +158,7 @@ func putSecret(name string, revision uint64) *raftlogv1.Command {
 
 // A machine can read only the secrets that its pool refers to, at the revisions of the pool's generations. No value is logged.
 func TestSecrets(t *testing.T) {
-	m := startAtNewestLevel(t, func(c *Config) { c.Secrets = openSecrets{} })
+	m := startServer(t, func(c *Config) { c.Secrets = openSecrets{} })
 	template := `{{ secret "tls" }}`
 	m.log.mustCommit(t, putSecret("db", 1), putSecret("db", 2), putSecret("tls", 1), putSecret("other", 1),
 		apply(poolObject("app", &provisionrv1.PoolSpec{

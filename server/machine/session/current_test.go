@@ -3,6 +3,7 @@ package session
 import (
 	"context"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -11,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // follower is a fakeRaft whose server can reach the leader only while connected is set.
@@ -51,9 +53,11 @@ func sessionAtFollower(t *testing.T) (*follower, *session, context.Context) {
 	}
 	f.hub = h
 	ctx, end := context.WithCancelCause(t.Context())
-	s := &session{machine: f.launch(t, "zk", 1), out: newOutbox(nil), end: end}
+	s := &session{machine: f.launch(t, "zk", 1), level: fsm.Level, out: newOutbox(nil), end: end}
 	h.addSession(s, time.Now())
-	go h.Run(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() { h.Run(t.Context()) })
+	t.Cleanup(running.Wait)
 	synctest.Wait()
 	return f, s, ctx
 }

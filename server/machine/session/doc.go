@@ -11,6 +11,7 @@
 //   - A machine has at most one session per server; a new one ends the old one. Two live machines with one identity are quarantined.
 //   - A machine's desired state is never rolled back when it changes servers. After a restore it gets none until its receipt shows that
 //     nothing would change, or a person has resumed the cluster.
+//   - An agent that is older than the previous release may join, renew and report, but is sent only the trust and its upgrade.
 //   - While a server is overloaded, the list of connected agents is incomplete: its own delay may be why some are missing.
 //   - If a restore or a delayed report replaces an agent's status, the agent is made to report again.
 //   - Every queue of agent messages is bounded, and nothing is acknowledged before it is committed. The one exception is a status that

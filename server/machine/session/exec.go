@@ -31,7 +31,7 @@ type exchange struct {
 // Exec runs a command on a connected machine and streams its output and exit status, labelled with slot. It fails with kind NotFound if the
 // machine has no session here. Cancelling ctx kills the command.
 func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv1.ExecRequest, send func(*provisionrv1.ExecResponse) error) error {
-	s, err := h.session(machineID)
+	s, err := h.supportedSession(machineID)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func responseOf(slot string, out *agentv1.ExecOutput) (response *provisionrv1.Ex
 // Verify asks a machine with a session here to prove its assumptions again, and returns when the proofs are committed. The error has
 // kind NotFound if the machine has no session here.
 func (h *Hub) Verify(ctx context.Context, machineID string) error {
-	s, err := h.session(machineID)
+	s, err := h.supportedSession(machineID)
 	if err != nil {
 		return err
 	}

@@ -7,13 +7,14 @@ import (
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // Nobody reads a command's output. Once the buffer is full, the session waits for one slowReaderTimeout, not one per message. It then
 // cancels the command and ends the output with an error.
 func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}
+		s := &session{level: fsm.Level, waiting: map[string]*exchange{}, out: newOutbox(nil)}
 		id, x, err := s.beginExchange()
 		if err != nil {
 			t.Fatal(err)
@@ -38,7 +39,7 @@ func TestUnreadOutputStallsASessionOnlyOnce(t *testing.T) {
 // The session ends while a command's output and exit status are still buffered for a slow caller. Exec must deliver them and succeed.
 func TestExitStatusOutlivesTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &session{waiting: map[string]*exchange{}, out: newOutbox(nil)}
+		s := &session{level: fsm.Level, waiting: map[string]*exchange{}, out: newOutbox(nil)}
 		h := &Hub{sessions: map[string]*session{"m-1": s}}
 		read, done := make(chan struct{}), make(chan error)
 		go func() {

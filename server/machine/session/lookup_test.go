@@ -46,7 +46,7 @@ func startResolver(t *testing.T) (m *testServer, resolver string, newest netip.A
 	must(err)
 	t.Cleanup(func() { _ = silent.Close() })
 	server := &provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: m.address, DnsAddress: silent.LocalAddr().String()}
-	m.log.mustCommit(t, putMember(server), setFeatureLevel(fsm.Level), webPool(largeSize+1, "plain"))
+	m.log.mustCommit(t, putMember(server), webPool(largeSize+1, "plain"))
 	for i := range uint32(largeSize) {
 		m.log.launch(t, "web", i+1)
 	}

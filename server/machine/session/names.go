@@ -7,18 +7,15 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/roster"
 )
 
-// levelAsksForNames is the feature level (protocol version) from which agents request missing DNS names on demand.
-//
-// An agent answers its machine's DNS queries from a local copy of the pools' member lists. To save messages in large pools, the server
-// sends new members in delayed batches. For example, if web-10 looks up the new web-41 before the next batch, its agent sends an empty
-// Want message, and waits for the Update that adds web-41.
-const levelAsksForNames = 8
-
 // lastBatchTimeout bounds the time that a stopping server spends on sending the names that agents lack.
 const lastBatchTimeout = 5 * time.Second
 
 // requestNames handles an agent's request for missing DNS names. It wakes the push loop (push.go) to send the missing members. For the
 // next [roster.FollowFor], the agent also gets each membership change without waiting for a batch.
+//
+// An agent answers its machine's DNS queries from a local copy of the pools' member lists. To save messages in large pools, the server
+// sends new members in delayed batches. For example, if web-10 looks up the new web-41 before the next batch, its agent sends an empty
+// Want message, and waits for the Update that adds web-41.
 func (h *Hub) requestNames(s *session) {
 	s.followsUntil.Store(time.Now().Add(roster.FollowFor).UnixNano())
 	if !h.callLimit.allow(s.machine) {
@@ -35,10 +32,10 @@ func (h *Hub) requestNames(s *session) {
 }
 
 // needsMembersNow reports whether a session must get a membership change of the given pools without waiting for the next batch. An
-// agent that cannot request names, whose desired state is withheld after a restore, or that has just requested names, needs every
-// change to a pool that it knows. Any other agent needs the change only if its configuration depends on those members.
+// agent whose desired state is withheld after a restore, or that has just requested names, needs every change to a pool that it
+// knows. Any other agent needs the change only if its configuration depends on those members.
 func (s *session) needsMembersNow(pools map[string]bool, now time.Time) bool {
-	if !s.asksForNames || s.withheld || now.UnixNano() < s.followsUntil.Load() {
+	if s.withheld || now.UnixNano() < s.followsUntil.Load() {
 		return s.compiled.Reads(pools)
 	}
 	return !s.neighbourhood.IsAllItReads && s.compiled.ReadsMembers(pools)
@@ -67,7 +64,7 @@ func (p *pusher) serveLastBatch() {
 	p.serveBatch()
 	deadline := time.Now().Add(lastBatchTimeout)
 	for _, s := range p.served() {
-		for s.asksForNames && s.out.hasUnwrittenState() && time.Now().Before(deadline) {
+		for s.out.hasUnwrittenState() && time.Now().Before(deadline) {
 			time.Sleep(time.Millisecond)
 		}
 	}

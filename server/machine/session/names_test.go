@@ -34,18 +34,13 @@ type largePool struct {
 	web []*session
 }
 
-// newLargePool returns a largePool whose spec has one file with the given template. asksForNames says whether the agents are new enough
-// to request missing members on demand.
-func newLargePool(t *testing.T, template string, asksForNames bool) *largePool {
+// newLargePool returns a largePool whose spec has one file with the given template.
+func newLargePool(t *testing.T, template string) *largePool {
 	l, p, _ := newTestPusher(t)
-	l.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
-		setFeatureLevel(fsm.Level))
-	p.refreshSSH()
-	p.serveChanged(time.Now())
 	l.mustCommit(t, webPool(largeSize, template))
 	pool := &largePool{pusher: p, log: l}
 	for i := range uint32(largeSize) {
-		s := &session{machine: l.launch(t, "web", i+1), level: fsm.Level, asksForNames: asksForNames, out: newOutbox(nil)}
+		s := &session{machine: l.launch(t, "web", i+1), level: fsm.Level, out: newOutbox(nil)}
 		s.end = func(error) { p.removeSession(s) }
 		l.setPhase(t, s.machine, provisionrv1.Phase_PHASE_READY)
 		p.addSession(s, time.Now())
@@ -83,19 +78,17 @@ func peersKnownTo(t *testing.T, s *session) []*agentv1.Member {
 	return state.Members["web"]
 }
 
-// A new member is sent immediately only to the neighbours that probe it, unless a template lists all members or the agents are too old
-// to request it. want is the number of agents that are updated before the batch.
+// A new member is sent immediately only to the neighbours that probe it, unless a template lists all members. want is the
+// number of agents that are updated before the batch.
 func TestNewMemberGoesAtOnceOnlyToThoseWhoNeedIt(t *testing.T) {
 	for _, c := range []struct {
 		name, template string
-		asksForNames   bool
 		want           int
 	}{
-		{"neighbours", "plain", true, roster.RingPeers},
-		{"readers", "{{ .Pool.Members }}", true, largeSize},
-		{"older agents", "plain", false, largeSize},
+		{"neighbours", "plain", roster.RingPeers},
+		{"readers", "{{ .Pool.Members }}", largeSize},
 	} {
-		p := newLargePool(t, c.template, c.asksForNames)
+		p := newLargePool(t, c.template)
 		if got := p.grow(t); got != c.want {
 			t.Errorf("%s: %d sessions were visited, want %d", c.name, got, c.want)
 		}
@@ -107,7 +100,7 @@ func TestNewMemberGoesAtOnceOnlyToThoseWhoNeedIt(t *testing.T) {
 
 // A receipt is the signed copy of a machine's record that its agent stores. Its receiptBasis changes whenever it is rebuilt.
 func TestReceiptIsMadeAgainOnlyAfterAWriteThatMayChangeIt(t *testing.T) {
-	p := newLargePool(t, "plain", true)
+	p := newLargePool(t, "plain")
 	s := p.web[10]
 	before := s.receiptBasis
 	report := &raftlogv1.ReportMachine{Id: s.machine, Agent: &provisionrv1.AgentStatus{Version: "new"}}
@@ -123,7 +116,7 @@ func TestReceiptIsMadeAgainOnlyAfterAWriteThatMayChangeIt(t *testing.T) {
 }
 
 func TestNewSettingGoesToAllAtOnce(t *testing.T) {
-	p := newLargePool(t, "plain", true)
+	p := newLargePool(t, "plain")
 	p.log.mustCommit(t, webPool(largeSize+1, "other"))
 	if got := p.pass(); got != largeSize {
 		t.Errorf("%d sessions were visited, want all", got)
@@ -132,7 +125,7 @@ func TestNewSettingGoesToAllAtOnce(t *testing.T) {
 
 // After an agent has requested missing DNS names, it gets further membership changes without waiting for a batch.
 func TestAgentThatAsksForNamesFollowsThem(t *testing.T) {
-	p := newLargePool(t, "plain", true)
+	p := newLargePool(t, "plain")
 	p.requestNames(p.web[10])
 	p.serveNew()
 	if p.grow(t); !peersKnownTo(t, p.web[10])[largeSize].GetReady() {
@@ -141,9 +134,8 @@ func TestAgentThatAsksForNamesFollowsThem(t *testing.T) {
 }
 
 func TestRequestForNamesIsAnsweredIfNoneIsMissing(t *testing.T) {
-	p := newLargePool(t, "plain", true)
+	p := newLargePool(t, "plain")
 	s := p.web[10]
-	s.out.takesUpdates = true
 	for s.out.hasUnwrittenState() {
 		_, _ = s.out.next()
 	}
@@ -157,7 +149,7 @@ func TestRequestForNamesIsAnsweredIfNoneIsMissing(t *testing.T) {
 // Between batches, an agent's member list may lack new members. But it must never have an outdated address, nor list a machine that is
 // not ready under the pool's shared DNS names.
 func TestCopyThatWaitsForABatchGivesNoWrongAnswer(t *testing.T) {
-	p, random := newLargePool(t, "plain", true), rand.New(rand.NewPCG(1, 2))
+	p, random := newLargePool(t, "plain"), rand.New(rand.NewPCG(1, 2))
 	for step := range 80 {
 		id := fmt.Sprint("m-web-", 2+random.Uint32N(p.last.Pool("web").GetSpec().GetSize()-1))
 		switch phase := p.last.Machine(id).GetStatus().GetPhase(); {

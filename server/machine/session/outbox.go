@@ -35,8 +35,7 @@ type outbox struct {
 	offered, sent *desired.State
 	sending       []*agentv1.ServerMessage
 	// cached has the hashes of the components that the agent already has, while sent is nil.
-	cached       [][]byte
-	takesUpdates bool
+	cached [][]byte
 	// unwritten is set from the offer of a desired state until the sender has nothing left to write.
 	unwritten bool
 	// owesUpdate is set while the response to a request for DNS names has not been sent.
@@ -49,7 +48,7 @@ type outbox struct {
 }
 
 func newOutbox(hello *agentv1.Hello) outbox {
-	return outbox{cached: hello.GetHave(), takesUpdates: hello.GetTakesUpdates()}
+	return outbox{cached: hello.GetHave()}
 }
 
 // start sets the sender, and runs it for the messages that are waiting.
@@ -113,7 +112,7 @@ func (o *outbox) offer(c *desired.State) bool {
 func (o *outbox) transition() (messages []*agentv1.ServerMessage) {
 	var components []*agentv1.Component
 	var update *agentv1.Update
-	if o.sent != nil && o.takesUpdates {
+	if o.sent != nil {
 		components, update = o.offered.Update(o.sent)
 	}
 	last := &agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Update{Update: update}}

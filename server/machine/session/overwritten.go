@@ -9,12 +9,8 @@ import (
 )
 
 // endOverwritten disconnects the agents whose stored status is out of date, so that they report it again. Agents report only changes,
-// so a wrong status would otherwise persist. In a new session they repeat their status, and their proofs if those differ. There are two
-// causes:
-//
-//   - The session's last report was overwritten, by a restore or by an older report that was delayed at the agent's previous server.
-//
-//   - During an upgrade the report was stored without the fields that older servers lack, and all servers have since been upgraded.
+// so a wrong status would otherwise persist. In a new session they repeat their status, and their proofs if those differ. The
+// session's last report can be overwritten by a restore, or by an older report that was delayed at the agent's previous server.
 //
 // The server cannot simply commit the report again, because the agent may already have moved to another server.
 //
@@ -38,8 +34,6 @@ func (h *Hub) endOverwritten() (read int) {
 		case s.commands.Load() > 0: // Disconnecting would kill an operator's running command, so wait.
 		case s.overwritten:
 			s.end(errs.New(errs.Unavailable, "a restore or another report replaced this session's report: reconnect"))
-		case s.downgradedToLevel != 0 && snapshot.FeatureLevel() > s.downgradedToLevel:
-			s.end(errs.New(errs.Unavailable, "the servers can store all of this session's report now: reconnect"))
 		}
 	}
 	return read

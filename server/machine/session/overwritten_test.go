@@ -11,7 +11,6 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // overwriteReport commits a session's report, and then overwrites it with an older report that was delayed at the agent's previous
@@ -58,8 +57,6 @@ func TestLateReportDuringACommitIsNoticed(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f, s, session := sessionAtFollower(t)
 			f.connected.Store(true)
-			f.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
-				setFeatureLevel(fsm.Level))
 			f.hub.reports.add(s, &agentv1.Report{PoolGeneration: 9}, f.hub.eventLimit)
 			time.Sleep(time.Second)
 			synctest.Wait()

@@ -68,6 +68,16 @@ func (h *Hub) session(machineID string) (*session, error) {
 		WithHint("try again if it is changing servers; `provisionr describe machine %s` shows its state", name)
 }
 
+// supportedSession is like session, but refuses an agent that may get nothing but its upgrade.
+func (h *Hub) supportedSession(machineID string) (*session, error) {
+	s, err := h.session(machineID)
+	if err == nil && s.obsolete() {
+		return nil, errs.New(errs.Unsupported, "the agent of %s is too old for these servers, and gets nothing but its upgrade", s.slot).
+			WithHint("wait until the servers have upgraded it, or run `provisionr agents upgrade %s`", s.slot)
+	}
+	return s, err
+}
+
 // all returns the current sessions.
 func (h *Hub) all() []*session {
 	h.mu.Lock()

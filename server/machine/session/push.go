@@ -92,7 +92,7 @@ func (h *Hub) restAfter(took time.Duration) time.Duration {
 func (h *Hub) watch() <-chan struct{} {
 	return h.cfg.State.Watch(state.TablePools, state.TableMachines, state.TableSlots, state.TableClaims, state.TableZones,
 		state.TableNetworks, state.TableMembers, state.TableAuthorities, state.TableCluster,
-		state.TableVpns, state.TableVpnPeers, state.TableSecrets, state.TableRuns)
+		state.TableVpns, state.TableVpnPeers, state.TableSecrets, state.TableRuns, state.TableWorkflows)
 }
 
 // pusher is the state of the push loop, which sends desired states to the connected agents. It tracks which changes have yet to be

@@ -5,38 +5,21 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/version"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
-// Safeguard: An agent gets no desired state that it is too old to understand.
-func TestOldAgentGetsOnlyWhatItUnderstands(t *testing.T) {
-	m := startServer(t, nil)
-	m.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
-		setFeatureLevel(fsm.Level))
-	// This spec uses a feature that an agent at feature level 0 does not support.
-	m.log.mustCommit(t, apply(poolObject("new", &provisionrv1.PoolSpec{
-		Size: 2, Os: &provisionrv1.OperatingSystem{Distribution: "debian", Release: "12"},
-		Files: []*provisionrv1.File{{Path: "/srv/data", Directory: true, Owner: "999"}},
-	})))
-	for i, level := range []uint32{0, fsm.Level} {
-		a := m.join(t, m.log.launch(t, "new", uint32(i+1)))
-		a.level = level
-		a.mustConnect(m)
-		a.send(reportMessage(&agentv1.Report{Sequence: 1}))
-		a.receive(func(m *agentv1.ServerMessage) bool { return m.GetReportAck() != nil })
-		s, err := m.session(a.id)
-		if err != nil {
-			t.Fatal(err)
-		}
-		// The hub's own loop may not have come to the session yet, and only that loop may make offers to it.
-		s = &session{machine: s.machine, level: s.level, out: newOutbox(nil)}
-		m.offer(m.log.store.Read(), []*session{s})
-		stored := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetLevel()
-		if got, want := s.out.hasOfferedState(), level == fsm.Level; got != want || stored != level {
-			t.Errorf("level %d is stored as %d; got a desired state: %t, want %t", level, stored, got, want)
+// Safeguard: An agent that is older than the previous release gets no desired state.
+func TestOnlySupportedAgentsGetADesiredState(t *testing.T) {
+	l, p, _ := newTestPusher(t)
+	id := l.launch(t, "zk", 3)
+	for level, want := range map[uint32]bool{0: false, version.Previous.Level - 1: false, version.Previous.Level: true, fsm.Level: true} {
+		s := &session{machine: id, level: level, out: newOutbox(nil)}
+		if p.offer(l.store.Read(), []*session{s}); s.out.hasOfferedState() != want {
+			t.Errorf("level %d: got a desired state: %t, want %t", level, !want, want)
 		}
 	}
 }
@@ -62,10 +45,11 @@ func newTestPusher(t *testing.T) (*fakeRaft, *pusher, []*session) {
 	}
 	var sessions []*session
 	for i := range uint32(3) {
-		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), out: newOutbox(nil)})
+		sessions = append(sessions, &session{machine: l.launch(t, "zk", i+1), level: fsm.Level, out: newOutbox(nil)})
 		h.addSession(sessions[i], time.Now())
 	}
 	p := newPusher(h)
+	p.refreshSSH()
 	h.release(sessions[:2])
 	p.serveNew()
 	p.serveChanged(time.Now())
@@ -140,18 +124,18 @@ func TestMembershipChangesAreRateLimited(t *testing.T) {
 	}
 }
 
-// A desired state consists of components. A full transfer sends those that the agent lacks, and then the list of all ("desired"). An
-// agent that supports it gets later changes as one incremental "update".
+// A desired state consists of components. A full transfer sends those that the agent lacks, and then the list of all ("desired"). Later
+// changes are sent as one incremental "update".
 func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
 	l, p, sessions := newTestPusher(t)
 	o := &sessions[0].out
-	o.takesUpdates, o.cached = true, [][]byte{o.offered.Desired().GetComponents()[0].GetHash()}
+	o.cached = [][]byte{o.offered.Desired().GetComponents()[0].GetHash()}
 	expect := func(when, want string) {
 		t.Helper()
 		p.serveChanged(time.Now())
 		got := ""
 		for m, _ := o.next(); m != nil; m, _ = o.next() {
-			if kind := m.ProtoReflect(); m.GetTrust() == nil {
+			if kind := m.ProtoReflect(); m.GetTrust() == nil && m.GetReceipt() == nil && m.GetSshAccess() == nil {
 				got += string(kind.WhichOneof(kind.Descriptor().Oneofs().Get(0)).Name()) + " "
 			}
 		}
@@ -164,9 +148,6 @@ func TestOutboxSendsWhatTheAgentLacks(t *testing.T) {
 	expect("a ready peer", "update ")
 	o.want(&agentv1.Want{Whole: true})
 	expect("on request", "component component component component desired ")
-	o.takesUpdates = false
-	l.setPhase(t, sessions[2].machine, provisionrv1.Phase_PHASE_READY)
-	expect("to an older agent", "component desired ")
 }
 
 func TestChangeOfMembersWaitsOneRoundAtMost(t *testing.T) {

@@ -51,7 +51,7 @@ func (h *Hub) offerReceipt(snapshot *state.Snapshot, s *session, m *provisionrv1
 	if err != nil {
 		return err
 	}
-	if r != last && s.keepsReceipts {
+	if r != last {
 		signed, err := h.notary.Sign(r)
 		if err != nil {
 			return err
@@ -76,7 +76,7 @@ type receiptBasis struct {
 // again, because proofs about machines that had no record yet were dropped.
 func (s *session) updateWithheld(snapshot *state.Snapshot, m *provisionrv1.Machine) bool {
 	before := s.withheld
-	if s.withheld = snapshot.KeepsConfiguration(m); before && !s.withheld {
+	if s.withheld = snapshot.KeepsConfiguration(m); before && !s.withheld && !s.obsolete() {
 		s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Verify{Verify: &agentv1.Verify{}}})
 	}
 	return s.withheld

@@ -11,7 +11,6 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/restored"
 )
@@ -35,8 +34,6 @@ type restorable struct {
 
 func startRestorable(t *testing.T) *restorable {
 	r := &restorable{testServer: startServer(t, nil), t: t}
-	r.log.mustCommit(t, putMember(&provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}),
-		setFeatureLevel(fsm.Level))
 	r.setSecret("old")
 	r.applyPool("db", 1, "UTC")
 	return r
@@ -70,7 +67,6 @@ func (r *restorable) addReadyMachine(id, pool string, index uint32) *fakeAgent {
 		Launch: &provisionrv1.LaunchRequest{MachineId: id, Attempt: 1},
 	}}})
 	a := r.join(r.t, id)
-	a.level, a.receipt = fsm.Level, []byte{}
 	r.log.mustCommit(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_SetPhase{SetPhase: &raftlogv1.SetPhase{
 		Id: id, From: []provisionrv1.Phase{r.read().Machine(id).GetStatus().GetPhase()}, To: provisionrv1.Phase_PHASE_READY, ProvenGeneration: 1,
 	}}})

@@ -21,8 +21,7 @@ func (h *Hub) commitReclaim(ctx context.Context, id string, r *agentv1.Reclaim) 
 	if r == nil {
 		return nil
 	}
-	s := h.cfg.State.Read()
-	if m := s.Machine(id); !state.IsSpot(m) || m.GetStatus().GetNotice().GetFromAgent() || s.FeatureLevel() < state.LevelReclaims {
+	if m := h.cfg.State.Read().Machine(id); !state.IsSpot(m) || m.GetStatus().GetNotice().GetFromAgent() {
 		return nil
 	}
 	notice := &provisionrv1.Notice{Kind: provider.NoticeSpot, Message: text.Head(r.GetMessage(), maxFact), FromAgent: true}

@@ -9,14 +9,11 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/cluster/fsm"
 )
 
 // Safeguard: An agent's notice counts only if its own machine is a spot machine.
 func TestOnlyASpotMachineIsReclaimed(t *testing.T) {
 	m := startServer(t, nil)
-	self := &provisionrv1.Member{Metadata: named("s1"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.1:7444"}
-	m.log.mustCommit(t, putMember(self), setFeatureLevel(fsm.Level))
 	// An agent reports that the cloud will reclaim its machine at Unix time 7. That cannot be true of an on-demand machine, so the
 	// notice must be stored only for the spot machine.
 	for index, spot := range []bool{false, true} {

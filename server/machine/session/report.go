@@ -23,7 +23,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // Limits of one machine's uncommitted report. The excess is dropped, and its count is logged.
@@ -255,16 +254,6 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	// Follows makes the commit conditional on the stored report, so no other report can slip in between the check and the commit, and
 	// this report cannot replace a newer one.
 	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
-	if snapshot.FeatureLevel() < state.LevelSubjects {
-		for _, e := range c.Events {
-			e.Subject = ""
-		}
-	}
-	if level := snapshot.FeatureLevel(); level < state.LevelServing {
-		if c = proto.CloneOf(c); downgradeReport(c, level) {
-			s.downgradedToLevel = level
-		}
-	}
 	// Backup and package facts have separate rate limits. Otherwise the frequent facts of a disk that is filling up could suppress
 	// them, and no later report might follow.
 	known, rateLimitKey := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
@@ -302,17 +291,6 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	}
 	s.acknowledge(ack)
 	return nil
-}
-
-// downgradeReport removes the fields that servers at a feature level cannot store, and reports whether it removed any. Warnings do not
-// exist below [state.LevelFailures], so a proof that is only a warning is stored as proven.
-func downgradeReport(c *raftlogv1.ReportMachine, level uint32) bool {
-	for _, p := range c.GetProofs() {
-		if level < state.LevelFailures && poolview.Warning(p) {
-			p.State = provisionrv1.ProofState_PROOF_STATE_PROVEN
-		}
-	}
-	return state.Lower(c, level)
 }
 
 // failureOf maps a failure, which may be nil; the kinds have the same numbers on both sides.
@@ -399,7 +377,7 @@ func eventOf(s *session, c *agentv1.ResourceChange, generation uint64) *provisio
 		e.Message = fmt.Sprintf("%s cannot be brought to its desired state: %s", c.GetResource(), c.GetError())
 		if e.Failure = failureOf(c.GetFailure()); e.Failure != nil {
 			e.Message = findings.Line(e.Failure)
-		} else {
+		} else { // A change that was rolled back, such as the agent's upgrade, has only a text.
 			e.Failure = state.FailureFromText(text.Head(c.GetResource(), maxText), text.Head(c.GetError(), maxText))
 		}
 		e.Failure.Generation = generation

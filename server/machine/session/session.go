@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/version"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -33,11 +34,10 @@ type session struct {
 	boot, address, version string
 	// program is the hash of the agent's program in hexadecimal, or empty.
 	program string
-	// takesTurns is set if the agent can wait for the leader's permission (a turn) before it interrupts a service.
+	// takesTurns is the agent's Hello.takes_turns, which its status repeats.
 	takesTurns bool
-	// asksForNames is set if the agent requests missing pool members on demand. awaitsNames is set from such a request until Hub.push
-	// handles it. The agent then gets each membership change without batching until followsUntil, in Unix nanoseconds.
-	asksForNames bool
+	// awaitsNames is set from the agent's request for missing pool members until Hub.push handles it. The agent then gets each
+	// membership change without batching until followsUntil, in Unix nanoseconds.
 	awaitsNames  atomic.Bool
 	followsUntil atomic.Int64
 	// level is the highest feature level whose pools the agent understands.
@@ -53,10 +53,9 @@ type session struct {
 	// cached has the hashes of its components instead.
 	receipt atomic.Pointer[raftlogv1.Receipt]
 	cached  [][]byte
-	// keepsReceipts is set if the agent stores receipts. withheld is set while it gets no desired state because of a restore. Only push
-	// uses these two and receiptBasis.
-	keepsReceipts, withheld bool
-	receiptBasis            receiptBasis
+	// withheld is set while the agent gets no desired state because of a restore. Only push uses it and receiptBasis.
+	withheld     bool
+	receiptBasis receiptBasis
 	// last is the time of the agent's latest message, in Unix nanoseconds.
 	last atomic.Int64
 	end  context.CancelCauseFunc
@@ -70,8 +69,6 @@ type session struct {
 	// Only commitReports uses these fields.
 	committed, checked []time.Time
 	overwritten        bool
-	// downgradedToLevel is the feature level at which a report was stored without details that older servers do not know, or 0.
-	downgradedToLevel uint32
 	// commands counts the operators' commands in progress, which would end with the session.
 	commands atomic.Int32
 	// calls counts the agent's own calls in progress, such as transfers and confirmations.
@@ -88,6 +85,9 @@ type session struct {
 
 func (s *session) lastMessageAt() time.Time { return time.Unix(0, s.last.Load()) }
 
+// obsolete reports whether the agent is older than the previous release. Such an agent gets nothing but the trust and its upgrade.
+func (s *session) obsolete() bool { return s.level < version.Previous.Level }
+
 // Session serves a machine's long-lived stream.
 func (h *Hub) Session(stream agentv1.AgentService_SessionServer) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
@@ -103,6 +103,10 @@ func (h *Hub) Session(stream agentv1.AgentService_SessionServer) error {
 	defer h.removeSession(s)
 	defer s.endExchanges()
 	h.cfg.Logger.Info("agent connected", "machine", s.machine, "slot", s.slot, "from", s.address, "agent", s.version)
+	// An agent that has never had a desired state reports nothing, so the leader would not learn that it must be upgraded.
+	if s.obsolete() && h.cfg.State.Read().Machine(s.machine).GetStatus().GetAgent() == nil {
+		h.reports.add(s, &agentv1.Report{}, h.eventLimit)
+	}
 	err = h.serve(ctx, s, stream)
 	h.cfg.Logger.Info("agent disconnected", "machine", s.machine, "slot", s.slot, "reason", err)
 	return err
@@ -136,8 +140,8 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 		machine: id, slot: m.GetSpec().GetSlot(), network: m.GetSpec().GetNetwork(),
 		boot: text.Head(hello.GetBootId(), maxBoot), version: hello.GetAgentVersion(),
 		program:    hex.EncodeToString(hello.GetProgram()[:min(len(hello.GetProgram()), sha256.Size)]),
-		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(), keepsReceipts: hello.Receipt != nil,
-		address: remoteAddress(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello), asksForNames: hello.GetLevel() >= levelAsksForNames,
+		takesTurns: hello.GetTakesTurns(), level: hello.GetLevel(),
+		address: remoteAddress(ctx), waiting: map[string]*exchange{}, out: newOutbox(hello),
 	}
 	if s.receipt.Store(shown); shown == nil {
 		s.cached = hello.GetHave()

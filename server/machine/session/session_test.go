@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/cluster/fsm"
 	"github.com/provisionr/provisionr/server/machine/desired"
 )
 
@@ -315,7 +316,7 @@ func TestTrustIsPushed(t *testing.T) {
 	a := m.join(t, m.log.launch(t, "zk", 1))
 	a.mustConnect(m)
 	a.receiveDesired()
-	s2 := &provisionrv1.Member{Metadata: named("s2"), FeatureLevel: 1, AgentAddress: "192.0.2.2:7444"}
+	s2 := &provisionrv1.Member{Metadata: named("s2"), FeatureLevel: fsm.Level, AgentAddress: "192.0.2.2:7444"}
 	m.log.mustCommit(t, putMember(s2))
 	trust := a.receive(func(m *agentv1.ServerMessage) bool { return m.GetTrust() != nil }).GetTrust()
 	if !slices.Equal(trust.GetEndpoints(), []string{"10.88.0.1:7444", "192.0.2.2:7444"}) {

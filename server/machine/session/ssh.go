@@ -21,12 +21,12 @@ func (p *pusher) refreshSSH() {
 	p.offerSSH(p.served())
 }
 
-// offerSSH queues each pool's SSH revocations for those of the sessions whose agents are new enough to support them. Revocations travel
-// separately from the desired state, so they also reach machines whose configuration is frozen after a restore.
+// offerSSH queues each pool's SSH revocations for the sessions. Revocations travel separately from the desired state, so they also
+// reach machines whose configuration is frozen after a restore.
 func (p *pusher) offerSSH(sessions []*session) {
 	snapshot := p.cfg.State.Read()
 	for _, s := range sessions {
-		if s.level >= state.LevelSSHRevocations {
+		if !s.obsolete() {
 			s.out.offerSSH(p.ssh.For(snapshot.Machine(s.machine).GetSpec().GetPool()))
 		}
 	}

@@ -86,8 +86,8 @@ func (m *Metrics) collectMeasurement(ctx context.Context, out samples, machineID
 	sent := time.Now()
 	answer, err := m.config.Ask(ctx, machineID, &agentv1.Ask{Kind: &agentv1.Ask_Measure{Measure: &agentv1.Measure{Updates: true}}})
 	roundTrip := time.Since(sent)
-	// An agent of an older release answers that it cannot measure.
-	up = err == nil || errs.Is(err, errs.Conflict)
+	// An agent that waits for its upgrade is connected, but is not asked.
+	up = err == nil || errs.Is(err, errs.Unsupported)
 	out.add("machine_agent_up", "Whether the agent answered this scrape.", oneIf(up))
 	got := answer.GetMeasurement()
 	collectUpdates(out, got.GetUpdates())

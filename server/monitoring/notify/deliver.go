@@ -73,7 +73,6 @@ func (s Sender) record(ctx context.Context, t Target, key string, n Notice, fail
 }
 
 func (s Sender) commitEvent(ctx context.Context, e *provisionrv1.Event) error {
-	state.Lower(e, s.Store.Read().FeatureLevel()) // Clear the fields that older servers cannot store.
 	return s.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
 }
 

@@ -15,7 +15,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // Instrument modifies an API's configuration so that it creates a span for each call, with child spans for Raft commits and for
@@ -41,14 +40,14 @@ type tracingProposer struct {
 	tracer *Tracer
 }
 
-// Do commits a command within a span. If all servers support it, the trace context is stored with the command, so that the leader can
+// Do commits a command within a span. The trace context is stored with the command, so that the leader can
 // add the resulting launches to the same trace.
 func (p tracingProposer) Do(
 	ctx context.Context, caller *provisionrv1.Caller, requestID string, cmd *raftlogv1.Command,
 ) (*provisionrv1.Version, error) {
 	ctx, end := p.tracer.start(ctx, "raft.commit", trace.SpanKindInternal)
 	span := trace.SpanFromContext(ctx)
-	if caller != nil && span.IsRecording() && p.tracer.config.Store.Read().FeatureLevel() >= state.LevelTraces {
+	if caller != nil && span.IsRecording() {
 		carrier := propagation.MapCarrier{}
 		propagation.TraceContext{}.Inject(ctx, carrier)
 		caller = proto.CloneOf(caller)

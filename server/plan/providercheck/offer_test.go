@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/bake/recipe"
 	"github.com/provisionr/provisionr/server/provider"
@@ -84,7 +85,7 @@ func TestPlanPromisesNoBakeThatTheProviderRefuses(t *testing.T) {
 	pool := &provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Provider: "azure", Bake: new(true)}}
 	q := &objectCheck{snapshot: store.Read(), wholePool: pool, pool: pool, change: &provisionrv1.Change{Name: "web"}}
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelBakes})
+	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: version.Current.Level})
 	tx.Put(&provisionrv1.Provider{
 		Metadata: &provisionrv1.Metadata{Name: "azure"},
 		Spec:     &provisionrv1.ProviderSpec{Type: &provisionrv1.ProviderSpec_Azure{Azure: &provisionrv1.AzureProvider{}}},

@@ -120,7 +120,7 @@ func (t *providerWorker) terminate(ctx context.Context, b *raftlogv1.Bake) error
 	// Without a chosen offer, no launch was ever requested.
 	if b.GetLaunch().GetChoice() != nil {
 		p, err := t.provider(ctx)
-		if err == nil && t.Store.Read().FeatureLevel() >= state.LevelLosses {
+		if err == nil {
 			deletion := &raftlogv1.DeleteInstance{Id: b.GetId(), Provider: b.GetProvider()}
 			err = t.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: deletion}})
 		}

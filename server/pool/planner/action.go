@@ -147,8 +147,6 @@ type Action struct {
 	History  scaling.History
 	Growth   replace.Growth
 	Stage    provisionrv1.Turn_Stage
-	// AfterDrain makes Reboot only commit the intent. The agent is asked after the machine has drained.
-	AfterDrain bool
 }
 
 // Key returns a string that is equal for actions that must not run concurrently.

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -12,14 +13,13 @@ import (
 // make the upgrade look overdue.
 func TestOnlyAnUnfinishedUpgradeIsRemembered(t *testing.T) {
 	now := time.Unix(1e9, 0)
-	for _, upgraded := range []bool{false, true} {
+	for level, upgraded := range map[uint32]bool{0: false, version.Current.Level: true} {
 		store := state.New()
 		tx := store.Begin()
 		tx.Put(&provisionrv1.Pool{Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Size: 1}})
 		tx.Put(&provisionrv1.Machine{
 			Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: "web-1", Index: 1},
-			// An agent that reports TakesTurns has all the features of this cluster, and so is up to date.
-			Status: &provisionrv1.MachineStatus{Phase: ready, Agent: &provisionrv1.AgentStatus{TakesTurns: upgraded}},
+			Status: &provisionrv1.MachineStatus{Phase: ready, Agent: &provisionrv1.AgentStatus{Level: level}},
 		})
 		if err := tx.Commit(); err != nil {
 			t.Fatal(err)

@@ -12,12 +12,8 @@ import (
 //
 // When a ready machine passes all checks of a new version of its pool's spec (it "proves the generation"), the planner emits a [Move]
 // action, which updates that machine's status. Gather replaces these actions by [RecordProven] actions, each for many machines of one
-// pool and generation. It does nothing until all servers support such batches. A machine that has a second action is not batched,
-// because the two actions could then run concurrently.
+// pool and generation. A machine that has a second action is not batched, because the two actions could then run concurrently.
 func Gather(s *state.Snapshot, actions []Action) []Action {
-	if s.FeatureLevel() < state.LevelProvenTogether {
-		return actions
-	}
 	actionsPerMachine := map[string]int{}
 	for _, a := range actions {
 		actionsPerMachine[a.Machine]++

@@ -11,13 +11,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// provingMoves returns a state with the given feature level and number of ready machines, and one Move action (a status update) for
+// provingMoves returns a state with the given number of ready machines, and one Move action (a status update) for
 // each machine. The action records that the machine has passed the checks of ("proven") generation 2 of its pool's spec. Gather merges
 // such actions into batches.
-func provingMoves(t *testing.T, level uint32, machines int) (*state.Snapshot, []Action) {
+func provingMoves(t *testing.T, machines int) (*state.Snapshot, []Action) {
 	store := state.New()
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level})
 	var actions []Action
 	for i := range machines {
 		m := &provisionrv1.Machine{
@@ -38,7 +37,7 @@ func provingMoves(t *testing.T, level uint32, machines int) (*state.Snapshot, []
 
 // Gather batches moves by generation, except a move that also changes warnings (m-1) or whose machine has another action (m-3).
 func TestGatherKeepsMovesThatDoMore(t *testing.T) {
-	s, actions := provingMoves(t, state.LevelProvenTogether, 5)
+	s, actions := provingMoves(t, 5)
 	actions[1].Phase.Warnings = []*provisionrv1.Failure{{Subject: "disk/root"}}
 	actions[2].Phase.ProvenGeneration = 3
 	var got []string
@@ -55,15 +54,8 @@ func TestGatherKeepsMovesThatDoMore(t *testing.T) {
 }
 
 func TestGatherSplitsLargeBatches(t *testing.T) {
-	got := Gather(provingMoves(t, state.LevelProvenTogether, state.MaxProvenTogether+1))
+	got := Gather(provingMoves(t, state.MaxProvenTogether+1))
 	if len(got) != 2 || len(got[0].Machines) != state.MaxProvenTogether || len(got[1].Machines) != 1 || got[0].Key() == got[1].Key() {
 		t.Errorf("got %d actions, want a full one and one for the rest, which can run together", len(got))
-	}
-}
-
-// Gather must not batch until the cluster's feature level shows that all servers understand the batch command.
-func TestGatherWaitsForItsLevel(t *testing.T) {
-	if got := Gather(provingMoves(t, state.LevelProvenTogether-1, 2)); len(got) != 2 || got[0].Op != Move {
-		t.Errorf("got %v, want two moves", got)
 	}
 }

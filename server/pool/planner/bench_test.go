@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
@@ -78,7 +79,7 @@ func largeFleetView(t testing.TB, pools int, size uint32, change func(*provision
 	t.Helper()
 	store := state.New()
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelFailures})
+	tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: version.Current.Level})
 	tx.Put(&provisionrv1.Network{Metadata: &provisionrv1.Metadata{Name: "local", Generation: 1}, Spec: &provisionrv1.NetworkSpec{Cidr: "10.0.0.0/8", Provider: "local"}})
 	view := planner.View{
 		Memory: ensuredLocal(), DesiredHash: func(string) string { return "h" },
@@ -99,7 +100,7 @@ func largeFleetView(t testing.TB, pools int, size uint32, change func(*provision
 				Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, Since: timestamppb.New(epoch), SessionSeen: true,
 					Deadline: timestamppb.New(epoch.Add(2 * time.Hour)), ProviderId: "i-" + slot, Attempt: 1, ProvenGeneration: 1,
 					Agent: &provisionrv1.AgentStatus{
-						Converged: true, DesiredHash: "h", ProvenHash: new("h"), TakesTurns: true, Level: state.LevelFailures,
+						Converged: true, DesiredHash: "h", ProvenHash: new("h"), TakesTurns: true, Level: version.Current.Level,
 					}},
 			}
 			change(m)

@@ -12,7 +12,6 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // changedScene returns the planner's input for a pool of three in the middle of a rollout. Generation 1 of its spec has been verified
@@ -26,7 +25,6 @@ func changedScene(edit func(*provisionrv1.Pool)) *scene {
 		p.Spec.Hardware, p.Rollout, changed = &provisionrv1.Hardware{Cpus: 2}, &provisionrv1.Rollout{Settled: 1, Members: 3}, p
 		edit(p)
 	})
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelBrakes})
 	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: &provisionrv1.PoolSpec{Size: 3, Os: debian}, Proven: true})
 	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: changed.GetSpec()})
 	return s
@@ -158,7 +156,6 @@ func TestOldMachinesTakeTurnsAndWaitForAPause(t *testing.T) {
 		s := newScene(3, func(p *provisionrv1.Pool) {
 			p.Spec.MachineTtl, p.Rollout = durationpb.New(time.Minute), &provisionrv1.Rollout{Settled: 1, Members: 3, Paused: paused}
 		})
-		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelBrakes})
 		if got := countReplacements(t, s, "it is older than machineTtl"); got != want {
 			t.Errorf("paused %q: got %d replacements, want %d", paused, got, want)
 		}

@@ -27,7 +27,10 @@ type diagnosis struct {
 // proofs show, or nil.
 func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, proofFailure *provisionrv1.Failure) diagnosis {
 	d := diagnosis{warnings: p.warnings(ps, m)}
-	agent, step := m.GetStatus().GetAgent(), stepFailure(m)
+	agent, step := m.GetStatus().GetAgent(), m.GetStatus().GetAgent().GetFailure()
+	if hasObsoleteAgent(m) {
+		step = nil // It concerns the state that the agent has cached, and must not be blamed on a newer generation.
+	}
 	f := poolview.Root(step, proofFailure)
 	if f == nil && ps.agentTooOld(p, m) {
 		f = oldAgentFailure(ps.pool, m)
@@ -39,39 +42,24 @@ func (p *planner) diagnose(ps *poolState, m *provisionrv1.Machine, proofFailure 
 		return d
 	}
 	d.failure = state.ShallowCopy(f)
-	d.failure.Since, d.failure.Command = p.failureStart(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
+	d.failure.Since, d.failure.Command = failureStart(m, f), cmp.Or(f.GetCommand(), "provisionr why "+m.GetSpec().GetSlot())
 	// Attribute the failure to the target generation only if it was observed under that generation. After the agent applies a fix, the
 	// old failed proof remains until the proofs have been repeated, and must not be blamed on the fix.
 	d.failure.Generation = m.GetStatus().GetFailure().GetGeneration()
-	current := f == step || agent == nil || agent.ProvenHash == nil || agent.GetProvenHash() == agent.GetDesiredHash()
+	current := f == step || agent.GetProvenHash() == agent.GetDesiredHash()
 	if wanted := state.Wanted(ps.pool, m); current && hasAppliedGeneration(m, wanted, p.DesiredHash) {
 		d.failure.Generation = wanted
 	}
 	return d
 }
 
-// stepFailure returns the failure that m's agent reported while applying its desired state, or nil. Older agents send only a message.
-func stepFailure(m *provisionrv1.Machine) *provisionrv1.Failure {
-	agent := m.GetStatus().GetAgent()
-	if agent.GetFailure() == nil && agent.GetFailed() {
-		return state.FailureFromText("", agent.GetMessage())
-	}
-	return agent.GetFailure()
-}
-
 // failureStart returns when failure f began. If the previous failure had the same severity, f inherits its start time even if the message
 // differs. Otherwise a machine whose symptoms alternate would never appear to have failed for long.
-func (p *planner) failureStart(m *provisionrv1.Machine, f *provisionrv1.Failure) *timestamppb.Timestamp {
+func failureStart(m *provisionrv1.Machine, f *provisionrv1.Failure) *timestamppb.Timestamp {
 	status := m.GetStatus()
 	before := status.GetFailure()
-	switch behind := p.memoryOf(m.GetMetadata().GetName()).BehindSince; {
-	case before != nil && before.GetKind() != silent && poolview.SeverityOf(before) == poolview.SeverityOf(f):
+	if before != nil && before.GetKind() != silent && poolview.SeverityOf(before) == poolview.SeverityOf(f) {
 		return before.GetSince()
-	case p.storesFailures: // The cases below estimate the time in clusters that are too old to store failures.
-	case status.GetPhase() == degraded:
-		return status.GetSince()
-	case f.GetSince() == nil && !behind.IsZero():
-		return timestamppb.New(behind)
 	}
 	return cmp.Or(f.GetSince(), status.GetAgent().GetReported())
 }
@@ -93,6 +81,9 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 	}
 	if s := ps.slots[m.GetSpec().GetIndex()]; m == s.holder && s.uninstallable != nil {
 		add(state.ShallowCopy(s.uninstallable), timestamppb.New(p.now))
+	}
+	if w := ps.upgradeWarning(p, m); w != nil {
+		add(w, timestamppb.New(p.now))
 	}
 	if status.GetNotice() != nil {
 		add(p.noticeWarning(ps, m), timestamppb.New(p.now))
@@ -160,7 +151,7 @@ func (p *planner) storeDiagnosis(m *provisionrv1.Machine, d diagnosis) {
 func (p *planner) storeDiagnosisAndDeadline(m *provisionrv1.Machine, d diagnosis, deadline *timestamppb.Timestamp) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	p.failures[id] = d.failure
-	if !p.storesFailures || d.equal(storedDiagnosis(m)) && proto.Equal(deadline, status.GetDeadline()) {
+	if d.equal(storedDiagnosis(m)) && proto.Equal(deadline, status.GetDeadline()) {
 		return
 	}
 	set := d.attachTo(keepPhase(m))
@@ -180,9 +171,9 @@ func keepPhase(m *provisionrv1.Machine) *raftlogv1.SetPhase {
 }
 
 // BlockedPhase returns a command that records why m is waiting for an external cause, or nil if m's status already shows that reason.
-func BlockedPhase(m *provisionrv1.Machine, why string, now time.Time, storesFailures bool) *raftlogv1.SetPhase {
+func BlockedPhase(m *provisionrv1.Machine, why string, now time.Time) *raftlogv1.SetPhase {
 	f := Obstacle(m, why, now)
-	if m.GetStatus().GetReason() == findings.Line(f) && (!storesFailures || m.GetStatus().GetFailure() != nil) {
+	if m.GetStatus().GetReason() == findings.Line(f) && m.GetStatus().GetFailure() != nil {
 		return nil
 	}
 	set := keepPhase(m)

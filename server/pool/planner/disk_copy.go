@@ -33,8 +33,8 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	}
 	name, c := s.holder.GetSpec().GetSlot(), state.CopyProgress(s.holder, s.replacement)
 	switch {
-	case s.holder.GetStatus().GetAgent().GetLevel() < state.LevelMoves:
-		return fmt.Sprintf("its agent is too old to copy its data: `provisionr agents upgrade %s`", name)
+	case hasObsoleteAgent(s.holder):
+		return "the copy of its data waits for the upgrade of its agent"
 	case s.holder.GetStatus().GetPhase() == unreachable:
 		return "the copy of its data waits for its silent agent; " + lostHolderAdvice
 	case c.GetError() != "":
@@ -93,7 +93,7 @@ func (s *slot) copyProgress() string {
 func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
 	// Standby is when the holder was told to stop its services for the final pass. It is nil before that.
 	since := s.holder.GetStatus().GetStandby()
-	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed && p.Snapshot.FeatureLevel() >= state.LevelMounts
+	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed
 	if since == nil && !cannotBegin {
 		return false
 	}

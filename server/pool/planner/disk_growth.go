@@ -20,7 +20,7 @@ type GrowthError struct {
 // the rollout's permission. It does not require a ready machine either, because the disk may be full.
 func (p *planner) planGrowth(ps *poolState, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	if status.GetPhase() < converging || status.GetPhase() > degraded || status.GetAgent().GetLevel() < state.LevelGrowth {
+	if status.GetPhase() < converging || status.GetPhase() > degraded || status.GetAgent() == nil || hasObsoleteAgent(m) {
 		return
 	}
 	growths := p.replaceDecision(ps, m).Growths

@@ -6,6 +6,8 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -23,10 +25,10 @@ const (
 // its clients and jobs are done, or terminating, in which it is deleted. The machine drains if it still serves although it is degraded,
 // could be running a job, could have data that the setting rollout.mustDrain protects, or needs a last backup.
 func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1.Phase {
-	// state.Served relies on a field that the previous release did not record, so check the phase as well.
+	// The records of release 0.1.0 lack the field that state.Served reads, so check the phase as well.
 	phase := m.GetStatus().GetPhase()
 	mayHaveData := state.Served(m) || phase == ready || phase == degraded
-	mustDrainData := mayHaveData && ps.pool.GetSpec().GetRollout().GetMustDrain() && p.hasTurns
+	mustDrainData := mayHaveData && p.Snapshot.MustDrain(ps.pool)
 	if poolview.Mismatched(m) || mayRunJob(ps.pool, m) || mustDrainData || poolview.GetsLastBackup(p.Snapshot, m) {
 		return draining
 	}
@@ -38,11 +40,11 @@ func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1
 // pool's disruption budget.
 func (p *planner) removeMachine(ps *poolState, m *provisionrv1.Machine, why string, inTurn bool) {
 	to := p.exitPhase(ps, m)
-	if p.hasTurns && (m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes()) {
+	if m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes() {
 		to = draining
 	}
 	set := SetPhase(m, to, why, time.Time{})
-	set.InTurn = inTurn && p.hasTurns
+	set.InTurn = inTurn
 	p.setPhase(set)
 }
 
@@ -52,7 +54,8 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	// A machine stops its services for a move only once it has drained. A workflow or command that is added later must not prolong that.
 	stoppedForMove := s.awaitsReplacement(m) && m.GetStatus().GetStandby() != nil
 	switch {
-	case !stoppedForMove && !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()): // Wait for the drain.
+	case !stoppedForMove && !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()):
+		p.showStuckDrain(ps, m)
 	case ps.needsReconfiguration(m) && !ps.allUpToDate(p): // Wait for the remaining members.
 	case !p.jobEnded(ps, m): // Wait for the running job.
 	// The slot is moving, so the machine stays until its replacement takes over. advanceMove continues from s.drained, unless the copy
@@ -62,6 +65,29 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	default:
 		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
 	}
+}
+
+// showStuckDrain asks for a person if a machine must drain (rollout.mustDrain), has used up leaveWithin, and waits for a workflow that is
+// getting nowhere: its run is paused, has failed or never started, or the machine's agent is away.
+// It withdraws the request when that has changed.
+func (p *planner) showStuckDrain(ps *poolState, m *provisionrv1.Machine) {
+	id, status, d := m.GetMetadata().GetName(), m.GetStatus(), storedDiagnosis(m)
+	// Keep any other failure, such as the provider's notice that it takes the machine away, which ends the wait too.
+	if d.failure != nil && d.failure.GetSubject() != findings.DrainSubject {
+		return
+	}
+	d.failure = nil
+	workflow, run := p.Snapshot.PendingDrain(m)
+	overdueAt := p.readyToLeave(m, status.GetSince().AsTime()).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
+	progresses := (run.GetState() == runstate.Running || run.GetState() == runstate.Waiting) && p.Presence[id].Connected
+	if workflow != "" && !progresses && p.Snapshot.MustDrain(ps.pool) && p.due(overdueAt) {
+		d.failure = &provisionrv1.Failure{
+			Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: findings.DrainSubject, Since: timestamppb.New(overdueAt),
+			Cause: p.Snapshot.DrainHint(m), Next: "make the workflow succeed, or delete the machine without it",
+			Command: "provisionr delete machine " + id,
+		}
+	}
+	p.storeDiagnosis(m, d)
 }
 
 // needsReconfiguration reports whether the remaining members must be reconfigured before this machine is removed.
@@ -99,8 +125,8 @@ func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Tim
 	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
 	// The command is needed if there is one, it has not succeeded during this drain (Left), and leaveWithin has not passed.
 	runCommand = len(policy.GetBeforeLeaving()) > 0 && !p.memoryOf(id).Left.After(since) && !p.due(clientsGoneAt.Add(leaveWithin(policy)))
-	// Wait for the drain's workflows until leaveWithin has passed, or without limit if mustDrain is set.
-	if m.GetStatus().GetPhase() == draining && (policy.GetMustDrain() || !p.due(clientsGoneAt.Add(leaveWithin(policy)))) {
+	// Wait for the drain's workflows until leaveWithin has passed, or without limit if the pool must drain.
+	if m.GetStatus().GetPhase() == draining && (p.Snapshot.MustDrain(ps.pool) || !p.due(clientsGoneAt.Add(leaveWithin(policy)))) {
 		if workflow, _ := p.Snapshot.PendingDrain(m); workflow != "" {
 			return false, runCommand && p.reclaimed(m) // Otherwise the command follows the workflows.
 		}

@@ -53,11 +53,3 @@ func (p *planner) planHold(m *provisionrv1.Machine) {
 		p.warn(reason, m.GetSpec().GetPool(), m, m.GetSpec().GetSlot()+" is still "+state.PhaseName(status.GetPhase())+" after its maintenance")
 	}
 }
-
-// stepAwaitsAgentUpgrade reports whether a workflow step on m must wait for an agent upgrade, because the agent is too old to support holds.
-func (ps *poolState) stepAwaitsAgentUpgrade(p *planner, m *provisionrv1.Machine) bool {
-	w, wanted := p.works[m.GetMetadata().GetName()]
-	// The step has neither started nor finished (Settles) on this machine, which has no turn for it yet.
-	waits := wanted && !w.Running() && !w.Settles && m.GetStatus().GetTurn() == nil
-	return waits && p.Snapshot.FeatureLevel() >= state.LevelHolds && m.GetStatus().GetAgent() != nil && !p.Snapshot.CanHold(m)
-}

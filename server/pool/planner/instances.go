@@ -5,7 +5,6 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // duplicated reports whether the provider lists several instances for one machine record, at least one of which is starting or running.
@@ -35,7 +34,7 @@ func (p *planner) identify(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	listing := p.Listings[m.GetSpec().GetProvider()]
 	instance, listed := listing.Instances[id]
-	readdressed := instance.Public.Is4() && instance.Public.String() != status.GetPublicAddress() && p.Snapshot.FeatureLevel() >= state.LevelPaths
+	readdressed := instance.Public.Is4() && instance.Public.String() != status.GetPublicAddress()
 	fresh := listing.Complete && listing.Started.After(p.memoryOf(id).Pruned)
 	found := listed && startingOrRunning(instance) && instance.ProviderID != ""
 	differs := instance.ProviderID != status.GetProviderId() || readdressed

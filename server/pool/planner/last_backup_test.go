@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 func TestRepairBeginsNoBackupBeforeTheDrain(t *testing.T) {
@@ -14,10 +14,9 @@ func TestRepairBeginsNoBackupBeforeTheDrain(t *testing.T) {
 		s.Safety.MaxSurge = new(uint32(1))
 		s.Backups = &provisionrv1.Backups{Paths: []string{"/data"}, Repository: "rest:http://backups.example.com", StartFrom: "self"}
 	}).machine(1, provisionrv1.Phase_PHASE_DEGRADED, func(m *provisionrv1.Machine) {
-		m.Status.Replace, m.Status.ProvenGeneration, m.Status.Agent.Level = "requested", 1, state.LevelLosses
+		m.Status.Replace, m.Status.ProvenGeneration, m.Status.Agent.Level = "requested", 1, version.Current.Level
 		m.Status.Facts = &provisionrv1.Facts{Backup: &provisionrv1.BackupReport{}}
 	})
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelLosses})
 	got := s.plan(t, epoch.Add(time.Minute))
 	if !slices.Contains(got, "move m-web-1 to draining: replaced: requested") || slices.Contains(got, "back up m-web-1") {
 		t.Errorf("got %q, want a drain and no backup yet", got)

@@ -109,14 +109,14 @@ func HasContacted(m *provisionrv1.Machine) bool {
 
 // showWaiting shows in a pending machine's status why it is not launched.
 func (p *planner) showWaiting(m *provisionrv1.Machine, why string) {
-	if set := BlockedPhase(m, why, p.now, p.storesFailures); set != nil && m.GetStatus().GetPhase() == pending {
+	if set := BlockedPhase(m, why, p.now); set != nil && m.GetStatus().GetPhase() == pending {
 		p.setPhase(set)
 	}
 }
 
 // showBlock shows in a pending machine's status why it cannot have its disks, and whether that needs a person.
 func (p *planner) showBlock(m *provisionrv1.Machine, block *replace.Block) {
-	if set := BlockedPhase(m, block.String(), p.now, p.storesFailures); set != nil && m.GetStatus().GetPhase() == pending {
+	if set := BlockedPhase(m, block.String(), p.now); set != nil && m.GetStatus().GetPhase() == pending {
 		if block.Remedy != "" {
 			set.Failure.Command = "provisionr why " + m.GetSpec().GetSlot()
 		}

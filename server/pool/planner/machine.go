@@ -85,6 +85,9 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		p.planReplacement(ps, s)
 		return
 	}
+	if p.recordCachedGeneration(m) {
+		return
+	}
 	switch status.GetPhase() {
 	case pending:
 		p.beginLaunch(ps, m)
@@ -139,6 +142,9 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 	if status.GetPhase() == converging && status.GetDeadline() == nil {
 		// It has just taken over a slot, or its record predates deadlines.
 		p.move(m, converging, status.GetReason(), p.now.Add(ps.safety.convergeDeadline))
+		return
+	}
+	if p.extendForUpgrade(ps, m) {
 		return
 	}
 	var d diagnosis
@@ -259,9 +265,6 @@ func (p *planner) missedDeadline(ps *poolState, m *provisionrv1.Machine) string 
 // allProven is the reason of machines that are ready.
 const allProven = "every assumption is proven"
 
-// provingTime is how long to wait for the proofs of an older agent, which does not report when they are complete.
-const provingTime = 10 * time.Second
-
 // converged reports whether the agent has applied the current desired state and has repeated all its proofs since.
 func (p *planner) converged(m *provisionrv1.Machine) bool {
 	agent := m.GetStatus().GetAgent()
@@ -269,19 +272,20 @@ func (p *planner) converged(m *provisionrv1.Machine) bool {
 	case !agent.GetConverged() || agent.GetDesiredHash() == "":
 		return false
 	// The agent has applied its desired state, but has not repeated its proofs yet.
-	case agent.ProvenHash != nil && agent.GetProvenHash() != agent.GetDesiredHash():
-		return false
-	// The agent's report is about a different desired state than the current one.
-	case agent.GetDesiredHash() != p.DesiredHash(m.GetMetadata().GetName()):
+	case agent.GetProvenHash() != agent.GetDesiredHash():
 		return false
 	}
-	return agent.ProvenHash != nil || p.due(agent.GetReported().AsTime().Add(provingTime))
+	// The agent's report may be about a different desired state than the current one.
+	return agent.GetDesiredHash() == p.DesiredHash(m.GetMetadata().GetName())
 }
 
 // serves reports whether a machine whose proofs pass is in service. It must have converged, or have been ready before and still run its
 // previous configuration.
 func (p *planner) serves(m *provisionrv1.Machine) bool {
 	agent := m.GetStatus().GetAgent()
+	if hasObsoleteAgent(m) {
+		return state.Served(m) || agent.GetConverged() // It gets no desired state, and keeps running the one that it has cached.
+	}
 	// If a systemd unit has failed although the current proofs pass, its new files must have been rejected.
 	refused := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT && agent.GetProvenHash() == agent.GetDesiredHash()
 	// Interrupts lists the disruptive changes that the agent postpones until the machine's turn.
@@ -290,7 +294,7 @@ func (p *planner) serves(m *provisionrv1.Machine) bool {
 
 // hasUnprovenGeneration reports whether a machine has yet to prove its target generation, and can do so without being replaced.
 func (p *planner) hasUnprovenGeneration(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.hasTurns && m.GetStatus().GetProvenGeneration() != state.Wanted(ps.pool, m) && p.outdatedReason(ps, m) == ""
+	return m.GetStatus().GetProvenGeneration() != state.Wanted(ps.pool, m) && p.outdatedReason(ps, m) == ""
 }
 
 // markReady plans to mark a machine ready, and records its target generation as proven if it has converged to it.

@@ -86,7 +86,8 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 	arrived := status.GetAgent().GetConverged() && (status.GetProvenGeneration() == state.Wanted(pool, m) ||
 		s.Slot(m.GetSpec().GetSlot()).GetHeir() == m.GetMetadata().GetName())
 	// The wait for an upgrade of the agent, which is long in a large wave, does not count towards the change's deadline.
-	awaitsAgentUpgrade := status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
+	awaitsAgentUpgrade := hasObsoleteAgent(m) ||
+		status.GetAgent() != nil && status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BLOCKED
 	// Ahead means that the machine has a newer configuration than the restored state, so it is not behind either.
 	if arrived || awaitsAgentUpgrade || s.Ahead(m) {
 		known.BehindSince = time.Time{}
@@ -100,7 +101,7 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 	if status.GetReboot() == nil {
 		known.RebootAsked = time.Time{}
 	}
-	if agentUpToDate(s, status.GetAgent()) {
+	if status.GetAgent().GetLevel() >= s.FeatureLevel() {
 		known.Upgraded = time.Time{} // A restore can bring back the old agent's status, and that is no failed upgrade.
 	}
 }
@@ -147,6 +148,9 @@ func mayInterrupt(m *provisionrv1.Machine, desiredHash func(machineID string) st
 	// A machine that has never been ready has no clients, so it may restart services freely.
 	case !poolview.Works(m):
 		return !state.Served(m)
+	// The agent gets no change to apply.
+	case hasObsoleteAgent(m):
+		return false
 	}
 	// An agent that cannot run a state reports its failure under the previous hash.
 	return before && !status.GetAgent().GetFailed() && status.GetAgent().GetDesiredHash() != desiredHash(m.GetMetadata().GetName())

@@ -22,11 +22,11 @@ func TestDeadMachineToReboot(t *testing.T) {
 		"asked, then silent":     {-4 * time.Minute, nil},
 	} {
 		// The agent of web-1 disconnected three minutes ago, and the provider does not list the instance.
-		s := newRebootScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
+		s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
 			m.Status.Since = timestamppb.New(now.Add(-150 * time.Second))
 			m.Status.Reboot = &provisionrv1.Reboot{BootId: "b1", Since: timestamppb.New(now.Add(tt.asked)), Deadline: timestamppb.New(now.Add(5 * time.Minute))}
 		}).silent(1, now.Add(-3*time.Minute)).down(1)
-		if got := s.plan(t, now); !slices.Equal(got, tt.want) {
+		if got := s.decisions(t, now); !slices.Equal(got, tt.want) {
 			t.Errorf("%s: %v, want %v", name, got, tt.want)
 		}
 	}

@@ -51,11 +51,7 @@ func poolNames(s *state.Snapshot) map[string]bool {
 }
 
 func newPlanner(v View, now time.Time, firewalls map[string][]*compiledFirewall) *planner {
-	level := v.Snapshot.FeatureLevel()
-	return &planner{
-		View: v, now: now, hasTurns: level >= state.LevelProven, storesFailures: level >= state.LevelFailures,
-		busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, compiled: firewalls,
-	}
+	return &planner{View: v, now: now, busy: map[string]bool{}, failures: map[string]*provisionrv1.Failure{}, compiled: firewalls}
 }
 
 // plan plans the given pools, and also networks, firewall groups and orphaned instances.
@@ -78,11 +74,6 @@ type planner struct {
 	now     time.Time
 	actions []Action
 	wake    time.Time
-	// hasTurns is set if all servers support turns: machines record the generation that they have proven, and wait for permission (a turn)
-	// to interrupt services.
-	hasTurns bool
-	// storesFailures is set if all servers support a structured failure in a machine's status, besides its message.
-	storesFailures bool
 	// failures contains the failures that this plan has diagnosed, by machine id. They are newer than those in the machines' status.
 	failures map[string]*provisionrv1.Failure
 	// current is the pool that is being planned.

@@ -100,6 +100,7 @@ func TestPlanForClouds(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
 	deleted := func(p *provisionrv1.Pool) { p.Metadata.Deleted = timestamppb.New(epoch) }
 	spot := &provisionrv1.Notice{Kind: "spot"}
+	soon := &provisionrv1.Notice{Kind: "maintenance", At: timestamppb.New(now.Add(time.Minute))}
 	announced := func(n *provisionrv1.Notice) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Notice = n }
 	}
@@ -195,42 +196,44 @@ func TestPlanForClouds(t *testing.T) {
 		"notice is recorded": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).editListing(func(l *planner.Listing) {
 			l.Instances["m-web-1"] = provider.Instance{MachineID: "m-web-1", State: provider.Running, Notice: spot}
 		}), []string{"notice m-web-1"}},
-		"notice is withdrawn":      {newScene(1, nil).machine(1, ready, announced(&provisionrv1.Notice{Kind: "maintenance", At: timestamppb.New(now.Add(time.Hour))})).proof(1, 1, proven), []string{"notice m-web-1"}},
-		"replacement for a notice": {noticed(newScene(2, nil), 1, spot).machine(2, ready, nil), []string{"create replacement of web-1"}},
+		"notice is withdrawn": {newScene(1, nil).machine(1, ready, announced(&provisionrv1.Notice{Kind: "maintenance", At: timestamppb.New(now.Add(time.Hour))})).proof(1, 1, proven), []string{"notice m-web-1"}},
+		"a reclaimed machine drains at once": {noticed(newScene(2, nil), 1, spot).machine(2, ready, nil),
+			[]string{"move m-web-1 to draining: the provider reclaims it", "create replacement of web-1"}},
+		"replacement for a notice": {noticed(newScene(2, nil), 1, soon).machine(2, ready, nil), []string{"create replacement of web-1"}},
 		"no replacement before its time": {noticed(newScene(2, nil), 1, &provisionrv1.Notice{Kind: "maintenance", At: timestamppb.New(now.Add(11 * time.Minute))}).
 			machine(2, ready, nil), nil},
 		"replacement in time": {noticed(newScene(2, nil), 1, &provisionrv1.Notice{Kind: "maintenance", At: timestamppb.New(now.Add(10 * time.Minute))}).
 			machine(2, ready, nil), []string{"create replacement of web-1"}},
-		"replacements within the budget": {noticed(noticed(newScene(2, nil), 1, spot), 2, spot), []string{"create replacement of web-1",
+		"replacements within the budget": {noticed(noticed(newScene(2, nil), 1, soon), 2, soon), []string{"create replacement of web-1",
 			"say RepairHeld: the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (1): the others wait"}},
-		"no replacement if repair is disabled": {noticed(newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.RepairDisabled = true }), 1, spot), nil},
-		"replacement begins":                   {noticed(newScene(1, nil), 1, spot).replacement(1, pending, nil), []string{"begin m-web-1-replacement"}},
-		"replacement is late":                  {noticed(newScene(1, nil), 1, spot).replacement(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-replacement to failed: no sign of life within the boot deadline"}},
+		"no replacement if repair is disabled": {noticed(newScene(1, func(p *provisionrv1.Pool) { p.Spec.Safety.RepairDisabled = true }), 1, soon), nil},
+		"replacement begins":                   {noticed(newScene(1, nil), 1, soon).replacement(1, pending, nil), []string{"begin m-web-1-replacement"}},
+		"replacement is late":                  {noticed(newScene(1, nil), 1, soon).replacement(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = old }), []string{"fail m-web-1-replacement to failed: no sign of life within the boot deadline"}},
 		// To take over, a replacement must have converged and pass its checks. DNS checks are ignored, because it lacks the slot's
 		// name.
-		"replacement is never ready": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).
+		"replacement is never ready": {noticed(newScene(1, nil), 1, soon).replacement(1, converging, func(m *provisionrv1.Machine) { m.Status.Agent.Converged = false }).
 			replacementProof(1, "clock", proven), nil},
-		"replacement lacks a proof": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).replacementProof(1, "clock", refuted), nil},
-		"replacement has no proof":  {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).replacementProof(1, "dns.forward", refuted), nil},
-		"replacement takes over": {noticed(newScene(1, nil), 1, spot).replacement(1, converging, nil).replacementProof(1, "clock", proven).replacementProof(1, "dns.forward", refuted),
-			[]string{"hand over web-1 to m-web-1-replacement: the provider announces spot"}},
-		"prepared replacement does not fail": {newScene(2, surge(1)).machine(2, converging, fresh).machine(1, ready, nil).
+		"replacement lacks a proof": {noticed(newScene(1, nil), 1, soon).replacement(1, converging, nil).replacementProof(1, "clock", refuted), nil},
+		"replacement has no proof":  {noticed(newScene(1, nil), 1, soon).replacement(1, converging, nil).replacementProof(1, "dns.forward", refuted), nil},
+		"replacement takes over": {noticed(newScene(1, nil), 1, soon).replacement(1, converging, nil).replacementProof(1, "clock", proven).replacementProof(1, "dns.forward", refuted),
+			[]string{"hand over web-1 to m-web-1-replacement: the provider announces maintenance"}},
+		"prepared replacement does not fail": {newScene(2, surge(1)).machine(2, converging, func(m *provisionrv1.Machine) { fresh(m); m.Status.ProvenGeneration = 2 }).machine(1, ready, nil).
 			replacement(1, converging, func(m *provisionrv1.Machine) { fresh(m); m.Status.Deadline = old }).replacementProof(1, "clock", proven), nil},
 		// If the old machine is out of service, the replacement takes over without being ready.
-		"replacement of a lost machine": {noticed(newScene(1, nil), 1, spot).machine(1, failed, announced(spot)).replacement(1, booting, nil),
+		"replacement of a lost machine": {noticed(newScene(1, nil), 1, soon).machine(1, failed, announced(soon)).replacement(1, booting, nil),
 			[]string{"notice m-web-1", "move m-web-1 to terminating: replaced after a failure: ", "hand over web-1 to m-web-1-replacement: its machine is failed"}},
 		"replacement of a terminating machine": {newScene(1, nil).machine(1, terminating, nil).replacement(1, launching, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }).listed(epoch),
 			[]string{"terminate m-web-1", "hand over web-1 to m-web-1-replacement: its machine is terminating", "launch m-web-1-replacement"}},
-		"replacement of a silent machine": {newScene(1, nil).machine(1, unreachable, announced(spot)).replacement(1, booting, nil).silent(1, epoch).down(1),
+		"replacement of a silent machine": {newScene(1, nil).machine(1, unreachable, announced(soon)).replacement(1, booting, nil).silent(1, epoch).down(1),
 			[]string{"hand over web-1 to m-web-1-replacement: the agent is silent and the instance is not running"}},
 		"replacement is not needed": {newScene(1, nil).machine(1, ready, nil).proof(1, 1, proven).replacement(1, converging, nil),
 			[]string{"move m-web-1-replacement to terminating: this replacement is no longer needed"}},
 		"replacement of a deleted pool": {newScene(1, deleted).machine(1, ready, nil).replacement(1, converging, nil),
 			[]string{"move m-web-1 to terminating: the pool was deleted", "move m-web-1-replacement to terminating: the pool was deleted"}},
-		"silent replacement": {noticed(newScene(1, nil), 1, spot).replacement(1, unreachable, nil).editView(func(v *planner.View) {
+		"silent replacement": {noticed(newScene(1, nil), 1, soon).replacement(1, unreachable, nil).editView(func(v *planner.View) {
 			v.Presence["m-web-1-replacement"] = planner.Presence{SilentSince: epoch}
 		}), []string{"move m-web-1-replacement to terminating: the agent of this replacement is silent"}},
-		"replacement is back":           {noticed(newScene(1, nil), 1, spot).replacement(1, unreachable, nil), []string{"move m-web-1-replacement to converging: the agent is back"}},
+		"replacement is back":           {noticed(newScene(1, nil), 1, soon).replacement(1, unreachable, nil), []string{"move m-web-1-replacement to converging: the agent is back"}},
 		"nobody waits for replacements": {newScene(2, nil).machine(1, converging, nil).proof(1, 1, proven).machine(2, terminating, nil).replacement(2, converging, nil).editListing(func(l *planner.Listing) { *l = planner.Listing{} }), []string{"hand over web-2 to m-web-2-replacement: its machine is terminating", "move m-web-1 to ready: every assumption is proven"}},
 		// After a hand-over, the old machine drains for the DNS TTL of 30 seconds.
 		"former drains":            {newScene(1, nil).machine(1, ready, nil).formerHolder(1, draining, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now.Add(-29 * time.Second)) }), nil},
@@ -256,7 +259,7 @@ func TestPlanForClouds(t *testing.T) {
 		"replacement of a deleted machine": {newScene(1, nil).machine(1, ready, func(m *provisionrv1.Machine) { m.Metadata.Deleted = timestamppb.New(epoch) }).
 			replacement(1, booting, func(m *provisionrv1.Machine) { m.Status.Deadline = timestamppb.New(now.Add(1)) }),
 			[]string{"move m-web-1 to terminating: the machine was deleted", "hand over web-1 to m-web-1-replacement: its machine was deleted"}},
-		"replacements of a storm count with what is being replaced": {noticed(noticed(newScene(8, nil).machine(1, converging, nil).formerHolder(1, terminating, nil).machine(2, converging, nil).formerHolder(2, terminating, nil), 3, spot), 4, spot).
+		"replacements of a storm count with what is being replaced": {noticed(noticed(newScene(8, nil).machine(1, converging, nil).formerHolder(1, terminating, nil).machine(2, converging, nil).formerHolder(2, terminating, nil), 3, soon), 4, soon).
 			machine(5, ready, nil).machine(6, ready, nil).machine(7, ready, nil).machine(8, ready, nil).editListing(func(l *planner.Listing) { l.Started = now }).
 			editView(func(v *planner.View) {
 				v.Machine("m-web-1-replacement").Terminated, v.Machine("m-web-2-replacement").Terminated = now.Add(time.Second), now.Add(time.Second)
@@ -293,7 +296,7 @@ func TestPlanForClouds(t *testing.T) {
 			[]string{"move m-web-1 to gone: "}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(test.want, test.scene.plan(t, now)); diff != "" {
+			if diff := cmp.Diff(test.want, test.scene.decisions(t, now)); diff != "" {
 				t.Errorf("plan (-want +got):\n%s", diff)
 			}
 		})

@@ -7,14 +7,18 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 	"pgregory.net/rapid"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 )
 
 var (
@@ -53,8 +57,17 @@ func newScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	if pool.Spec.Hardware != nil {
 		pool.Metadata.Generation++
 	}
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
+	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: version.Current.Level})
 	s.tx.Put(pool)
+	// The plan that a user approved has shown the removal and the replacement of every machine.
+	consents := &provisionrv1.Consents{}
+	for i := range uint32(10) {
+		loss.Allow(consents, loss.Remove, provisionrv1.Permission_PERMISSION_PLAN, 0, i+1)
+		loss.Allow(consents, loss.Replace, provisionrv1.Permission_PERMISSION_PLAN, pool.Metadata.Generation, i+1)
+	}
+	s.tx.Put(&provisionrv1.Revision{
+		Pool: "web", Generation: pool.Metadata.Generation, Spec: pool.Spec, Consents: consents, Proven: pool.Metadata.Generation == 1,
+	})
 	for i := range size {
 		s.slot(i+1, "", "")
 	}
@@ -64,7 +77,10 @@ func newScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 // slot writes a slot.
 func (s *scene) slot(index uint32, holder, replacement string) {
 	name := fmt.Sprintf("web-%d", index)
-	s.tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: name}, Pool: "web", Index: index, Holder: holder, Heir: replacement})
+	s.tx.Put(&provisionrv1.Slot{
+		Metadata: &provisionrv1.Metadata{Name: name}, Pool: "web", Index: index, Holder: holder, Heir: replacement,
+		Served: state.Served(s.tx.Machine(holder)),
+	})
 }
 
 // machine adds a machine that has been in the given phase since the epoch. change, if not nil, edits it.
@@ -89,8 +105,14 @@ func (s *scene) machine(index uint32, phase provisionrv1.Phase, change func(*pro
 	if phase >= provisionrv1.Phase_PHASE_CONVERGING && phase <= provisionrv1.Phase_PHASE_UNREACHABLE {
 		m.Status.SessionSeen = true
 		m.Status.Deadline = timestamppb.New(epoch.Add(time.Hour))
-		m.Status.Agent = &provisionrv1.AgentStatus{Converged: true, DesiredHash: "h"}
+		m.Status.Agent = &provisionrv1.AgentStatus{Converged: true, DesiredHash: "h", ProvenHash: new("h"), Level: version.Current.Level}
 		s.view.Presence["m-"+slot] = planner.Presence{Connected: true}
+	}
+	if phase == provisionrv1.Phase_PHASE_READY || phase == provisionrv1.Phase_PHASE_DEGRADED {
+		m.Status.ProvenGeneration = 1
+	}
+	if phase == provisionrv1.Phase_PHASE_UNREACHABLE {
+		m.Status.Deadline = timestamppb.New(epoch) // Users have been told of its repair.
 	}
 	if change != nil {
 		change(m)
@@ -110,8 +132,8 @@ func (s *scene) proof(observer, machine uint32, outcome provisionrv1.ProofState)
 	return s
 }
 
-// plan returns the actions as text.
-func (s *scene) plan(t *testing.T, now time.Time) []string {
+// actions returns the plan.
+func (s *scene) actions(t *testing.T, now time.Time) []planner.Action {
 	t.Helper()
 	if s.tx != nil {
 		if err := s.tx.Commit(); err != nil {
@@ -121,12 +143,37 @@ func (s *scene) plan(t *testing.T, now time.Time) []string {
 		s.tx = nil
 	}
 	s.view.Snapshot = s.store.Read()
-	var out []string
 	actions, _ := planner.Plan(s.view, now)
-	for _, a := range actions {
+	return actions
+}
+
+// plan returns the actions as text.
+func (s *scene) plan(t *testing.T, now time.Time) (out []string) {
+	t.Helper()
+	for _, a := range s.actions(t, now) {
 		out = append(out, a.String())
 	}
 	return out
+}
+
+// decisions is like plan, but omits the actions that only describe a machine's problems or a rollout's wait to users.
+func (s *scene) decisions(t *testing.T, now time.Time) (out []string) {
+	t.Helper()
+	for _, a := range s.actions(t, now) {
+		if a.Op != planner.PublishWait && !(a.Op == planner.Move && onlyDiagnoses(a.Phase, s.view.Snapshot.Machine(a.Machine).GetStatus())) {
+			out = append(out, a.String())
+		}
+	}
+	return out
+}
+
+func onlyDiagnoses(set *raftlogv1.SetPhase, status *provisionrv1.MachineStatus) bool {
+	if set.GetTo() != status.GetPhase() || set.GetProvenGeneration() != 0 {
+		return false
+	}
+	// The reason of a machine that is down repeats its failure.
+	down := set.GetTo() == provisionrv1.Phase_PHASE_DEGRADED || set.GetTo() == provisionrv1.Phase_PHASE_UNREACHABLE
+	return down || set.GetReason() == status.GetReason() && proto.Equal(set.GetDeadline(), status.GetDeadline())
 }
 
 // silent marks a machine's agent as disconnected since the given time.
@@ -179,9 +226,7 @@ func TestPlan(t *testing.T) {
 	unlaunched := func(m *provisionrv1.Machine) { m.Status.Launch = nil; m.Status.ProviderId = "" }
 	unanswered := func(m *provisionrv1.Machine) { m.Status.ProviderId = "" }
 	atSecondGeneration := func() *scene {
-		s := newScene(1, func(p *provisionrv1.Pool) { p.Metadata.Generation = 2 })
-		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelProven})
-		return s
+		return newScene(1, func(p *provisionrv1.Pool) { p.Metadata.Generation = 2 })
 	}
 	withProvenHash := func(hash string) func(*provisionrv1.Machine) {
 		return func(m *provisionrv1.Machine) { m.Status.Agent.ProvenHash = &hash }
@@ -249,9 +294,6 @@ func TestPlan(t *testing.T) {
 			m.Status.ProvenGeneration = 2
 		}).proof(1, 1, proven), []string{"steer web: generation 2 is proven"}},
 		"not ready with proofs from before": {atSecondGeneration().machine(1, converging, withProvenHash("before")).proof(1, 1, proven), nil},
-		"an older agent is given time": {atSecondGeneration().machine(1, converging, func(m *provisionrv1.Machine) {
-			m.Status.Agent.Reported = timestamppb.New(now.Add(-time.Second))
-		}).proof(1, 1, proven), nil},
 
 		// A machine whose agent is disconnected is unreachable after 30 seconds. It is replaced after 120 seconds if a recent list
 		// lacks it, and after ten times silentAfter if it still runs.
@@ -305,13 +347,15 @@ func TestPlan(t *testing.T) {
 			machine(1, failed, func(m *provisionrv1.Machine) { m.Status.Since = timestamppb.New(now) }), []string{"move m-web-1 to terminating: replaced after a failure: "}},
 
 		"scale down, highest first": {newScene(1, nil).machine(1, ready, nil).machine(2, ready, nil).machine(3, booting, nil),
-			[]string{"move m-web-3 to terminating: the pool was scaled to 1", "move m-web-2 to terminating: the pool was scaled to 1"}},
+			[]string{"move m-web-3 to terminating: the pool was scaled to 1", "move m-web-2 to draining: the pool was scaled to 1"}},
 		"pool deleted":    {newScene(2, deleted).machine(1, ready, nil).machine(2, gone, nil), []string{"move m-web-1 to terminating: the pool was deleted"}},
 		"machine deleted": {newScene(1, nil).machine(1, ready, func(m *provisionrv1.Machine) { m.Metadata.Deleted = timestamppb.New(epoch) }), []string{"move m-web-1 to terminating: the machine was deleted"}},
 		"rollout one by one": {newScene(3, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, ready, nil).machine(2, ready, nil).machine(3, ready, nil),
-			[]string{"move m-web-1 to terminating: replaced: the pool has other hardware"}},
+			[]string{"move m-web-1 to draining: replaced: the pool has other hardware"}},
 		"rollout waits": {newScene(3, func(p *provisionrv1.Pool) { p.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }).machine(1, ready, nil).machine(2, ready, nil).
-			machine(3, converging, func(m *provisionrv1.Machine) { m.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2} }), nil},
+			machine(3, converging, func(m *provisionrv1.Machine) {
+				m.Spec.Hardware, m.Status.ProvenGeneration = &provisionrv1.Hardware{Cpus: 2}, 2
+			}), nil},
 
 		// A machine is gone once it is missing from a list that began after the deletion, and after any launch call has timed out.
 		"terminate":                 {newScene(0, deleted).machine(1, terminating, nil), []string{"terminate m-web-1"}},
@@ -332,7 +376,7 @@ func TestPlan(t *testing.T) {
 		"launch is over": {newScene(0, deleted).machine(1, terminating, unanswered).down(1).terminated(1, epoch).listed(now), []string{"move m-web-1 to gone: "}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if diff := cmp.Diff(test.want, test.scene.plan(t, now)); diff != "" {
+			if diff := cmp.Diff(test.want, test.scene.decisions(t, now)); diff != "" {
 				t.Errorf("plan (-want +got):\n%s", diff)
 			}
 		})
@@ -347,7 +391,7 @@ func TestOrphansOfARestore(t *testing.T) {
 	for incarnation, want := range map[uint64]string{1: "reap m-orphan", 2: "say OrphanFound: provider local has a machine that is not on record, " +
 		"perhaps because it is newer than the snapshot that was restored: it is terminated after 1h0m0s"} {
 		s := newScene(0, nil)
-		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: incarnation})
+		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: version.Current.Level, Incarnation: incarnation})
 		s.view.Listings["local"].Instances["m-orphan"] = provider.Instance{MachineID: "m-orphan", State: provider.Running}
 		s.view.Unexplained["local/m-orphan"] = epoch
 		if got := s.plan(t, epoch.Add(planner.OrphanGrace)); !slices.Equal(got, []string{want}) {
@@ -363,7 +407,7 @@ func TestDeadlinesOfARestore(t *testing.T) {
 			m.Metadata.Version = &provisionrv1.Version{Incarnation: 1}
 			m.Status.Deadline = timestamppb.New(epoch)
 		})
-		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", Incarnation: 2})
+		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: version.Current.Level, Incarnation: 2})
 		want := "move m-web-1 to " + state.PhaseName(phase) + ": its record was restored from a snapshot"
 		if got := s.plan(t, epoch.Add(10*time.Minute)); !slices.Equal(got, []string{want}) {
 			t.Errorf("%s: got %q, want %q", state.PhaseName(phase), got, want)
@@ -409,6 +453,7 @@ func TestPlanProperties(t *testing.T) {
 			phaseOf[id], indexOf[id] = phase, i
 			s.machine(i, phase, func(m *provisionrv1.Machine) {
 				m.Status.Since, m.Status.Deadline = timestamppb.New(past("since")), timestamppb.New(past("deadline").Add(30*time.Minute))
+				m.Status.ProvenGeneration = 1 // The budget protects only slots that have served.
 				if rapid.Bool().Draw(rt, "new hardware") {
 					m.Spec.Hardware = &provisionrv1.Hardware{Cpus: 2}
 				}
@@ -463,6 +508,9 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 			ready++
 		}
 	}
+	removes := func(to provisionrv1.Phase) bool {
+		return to == provisionrv1.Phase_PHASE_DRAINING || to == provisionrv1.Phase_PHASE_TERMINATING
+	}
 	keys := map[string]bool{}
 	taken, served := 0, 0
 	for _, a := range actions {
@@ -480,7 +528,7 @@ func checkPlan(t *rapid.T, s *scene, now time.Time, known bool, size, limit int,
 		if a.Op == planner.Reap && now.Sub(s.view.Unexplained["local/m-orphan"]) < planner.OrphanGrace {
 			t.Fatalf("%v within the grace period", a)
 		}
-		if a.Op != planner.Move || a.Phase.GetTo() != provisionrv1.Phase_PHASE_TERMINATING || int(indexOf[a.Machine]) > size {
+		if a.Op != planner.Move || !removes(a.Phase.GetTo()) || int(indexOf[a.Machine]) > size {
 			continue
 		}
 		switch phaseOf[a.Machine] {

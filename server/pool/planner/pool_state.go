@@ -72,8 +72,6 @@ type round struct {
 	firstWave *bool
 	// tried caches anyTried.
 	tried *bool
-	// upgrading is set while old agents are being upgraded and no upgrade has failed.
-	upgrading bool
 	// served caches hasServingMachine.
 	served *bool
 	// lasting caches hasLastingServer.

@@ -45,7 +45,8 @@ type peerReport struct {
 // changed.
 func (p *planner) evaluateProofs(pool *provisionrv1.Pool, m *provisionrv1.Machine) (verdict, *provisionrv1.Failure) {
 	v, objection, peers := p.evaluateOwnProofs(pool, m)
-	if v != proven {
+	// A machine with an obsolete agent does not learn of new peers, and its firewall may refuse them, so their objections are expected.
+	if v != proven || hasObsoleteAgent(m) {
 		return v, objection
 	}
 	id := m.GetMetadata().GetName()
@@ -181,6 +182,9 @@ func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Mac
 		return refuted, refutingFailure, peers
 	case own == 0:
 		return waiting, missingProofFailure("nothing is proven yet"), peers
+	// The agent cannot add the proofs that it does not know.
+	case hasObsoleteAgent(m):
+		return proven, nil, peers
 	}
 	for _, name := range p.requiredProofs(pool.GetSpec()) {
 		if p.Snapshot.Proof(id, name, id) == nil {
@@ -205,7 +209,7 @@ func (p *planner) isNewCheck(pool *provisionrv1.Pool, m *provisionrv1.Machine, p
 	})
 }
 
-// requiredProofs returns the proofs that a pool asks for. An older agent omits those it does not support, and must not count as ready.
+// requiredProofs returns the proofs that a pool asks for. A machine that lacks one of them is not ready.
 func (p *planner) requiredProofs(pool *provisionrv1.PoolSpec) []string {
 	if p.required.of != pool {
 		p.required.of, p.required.proofs = pool, spec.RequiredProofs(pool)
@@ -220,6 +224,9 @@ func (p *planner) requiredProofs(pool *provisionrv1.PoolSpec) []string {
 func (p *planner) probesPeers(m *provisionrv1.Machine) bool {
 	if m == nil || m.GetMetadata().GetDeleted() != nil || !m.GetStatus().GetSessionSeen() || m.GetStatus().GetQuarantined() != "" {
 		return false
+	}
+	if hasObsoleteAgent(m) {
+		return false // It does not learn of new peers.
 	}
 	switch m.GetStatus().GetPhase() {
 	case converging, ready, degraded:

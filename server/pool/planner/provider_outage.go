@@ -79,7 +79,7 @@ func (p *planner) showProviderOutage(m *provisionrv1.Machine) bool {
 		f = Obstacle(m, outagePrefix(m)+why+fmt.Sprintf("; if it is gone for good, `provisionr provider lost %s` gives its machines up", name), p.now)
 		set.Reason += outageMark + f.GetCause()
 	}
-	if m.GetStatus().GetPhase() == terminating && p.storesFailures {
+	if m.GetStatus().GetPhase() == terminating {
 		set.Failure = f // An unreachable machine keeps its own failure, the disconnected agent.
 	}
 	if set.Reason == m.GetStatus().GetReason() && proto.Equal(set.Failure, m.GetStatus().GetFailure()) {

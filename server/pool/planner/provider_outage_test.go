@@ -38,7 +38,6 @@ func TestUnreachableProviderShowsInStatus(t *testing.T) {
 		want   []string
 	}{
 		"silent":         {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent", []string{"move m-web-1 to unreachable: the agent is silent" + advice}},
-		"silent, told":   {provisionrv1.Phase_PHASE_UNREACHABLE, "the agent is silent" + advice, nil},
 		"on its way out": {provisionrv1.Phase_PHASE_TERMINATING, "the pool was deleted", []string{"move m-web-1 to terminating: the pool was deleted" + advice}},
 		"not launched": {provisionrv1.Phase_PHASE_PENDING, "recorded", []string{
 			"move m-web-1 to pending: waiting: provider local runs on server s3, which is no longer a member: apply it with another owner, or move the pool to another provider",
@@ -48,11 +47,19 @@ func TestUnreachableProviderShowsInStatus(t *testing.T) {
 			t.Errorf("%s: %q, want %q", name, got, tt.want)
 		}
 	}
+	told := why("the agent is silent" + advice)
+	diagnosis := sceneWithRemovedOwner(provisionrv1.Phase_PHASE_UNREACHABLE, told).status(t, now)
+	if got := sceneWithRemovedOwner(provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
+		told(m)
+		m.Status.Failure, m.Status.Deadline = diagnosis.GetFailure(), diagnosis.GetDeadline()
+	}).plan(t, now); got != nil {
+		t.Errorf("once the status is stored: got %q, want no actions", got)
+	}
 	s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, why("the agent is silent")).silent(1, epoch)
 	s.view.Listings["local"] = planner.Listing{}
 	s.view.ListFailures = map[string]planner.Unanswered{"local": {Since: epoch, Why: "connection refused"}}
-	if got := s.plan(t, epoch.Add(time.Minute)); got != nil {
-		t.Errorf("after a minute without an answer: got %q, want no actions", got)
+	if got := s.plan(t, epoch.Add(time.Minute)); strings.Contains(strings.Join(got, "\n"), "no answer") {
+		t.Errorf("after a minute without an answer: got %q, want no mention of it yet", got)
 	}
 	if got := s.plan(t, now); len(got) != 1 || !strings.Contains(got[0], "no answer since 2026-01-01T00:00:00Z: connection refused") {
 		t.Errorf("after ten minutes: got %q, want the error in the status", got)

@@ -44,7 +44,6 @@ func TestClosedPortCountsOnlyAgainstTheChangeThatClosedIt(t *testing.T) {
 				p.Metadata.Generation, p.Rollout, spec = 2, &provisionrv1.Rollout{Settled: 2, Members: 1}, p.Spec
 				spec.Endpoints = []*provisionrv1.PoolEndpoint{{Service: "http", Port: 80}}
 			})
-			s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelPublished})
 			s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: spec, Proven: true})
 			s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: spec, EnforcedEndpoints: tt.enforced, OpenEndpoints: tt.open})
 			phase := provisionrv1.Phase_PHASE_READY

@@ -36,9 +36,8 @@ func (p *planner) requestReboot(ps *poolState, m *provisionrv1.Machine) {
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
 		return
 	}
-	// Drain first, if the cluster's feature level supports turns. advanceDrain plans the drain's next step, and reports whether it is
-	// complete.
-	if p.hasTurns && !p.advanceDrain(ps, m, r.GetSince().AsTime()) {
+	// Drain first. advanceDrain plans the drain's next step, and reports whether it is complete.
+	if !p.advanceDrain(ps, m, r.GetSince().AsTime()) {
 		return
 	}
 	if p.due(later(r.GetSince().AsTime().Add(firstRebootRequestGrace), p.memoryOf(id).RebootAsked.Add(rebootRetryInterval))) {

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -24,13 +23,6 @@ func needsReboot(m *provisionrv1.Machine) {
 
 func coordinated(p *provisionrv1.Pool) {
 	p.Spec.OsPolicy = &provisionrv1.OsPolicy{Reboot: "coordinated"}
-}
-
-// newRebootScene returns a test scene at the base feature level, which supports reboots.
-func newRebootScene(size uint32, change func(*provisionrv1.Pool)) *scene {
-	s := newScene(size, change)
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.BaseLevel})
-	return s
 }
 
 // With the coordinated policy, machines that need a reboot get it one at a time, within maxUnavailable, and at most once a day.
@@ -52,8 +44,11 @@ func TestPlanReboots(t *testing.T) {
 			m.Status.LastReboot = &provisionrv1.Reboot{BootId: boot, Since: timestamppb.New(now.Add(since)), Deadline: timestamppb.New(now.Add(since + 10*time.Minute))}
 		}
 	}
+	inTurn := func(m *provisionrv1.Machine) {
+		m.Status.Agent.DesiredHash, m.Status.Turn = "old", &provisionrv1.Turn{Since: timestamppb.New(now), Deadline: timestamppb.New(now.Add(time.Minute))}
+	}
 	twoMachines := func(pool func(*provisionrv1.Pool), first, second func(*provisionrv1.Machine)) *scene {
-		return newRebootScene(2, pool).proof(1, 1, proofPasses).proof(2, 2, proofPasses).machine(1, readyPhase, first).machine(2, readyPhase, second)
+		return newScene(2, pool).proof(1, 1, proofPasses).proof(2, 2, proofPasses).machine(1, readyPhase, first).machine(2, readyPhase, second)
 	}
 	for name, tt := range map[string]struct {
 		scene *scene
@@ -63,36 +58,36 @@ func TestPlanReboots(t *testing.T) {
 		"the lowest one first":  {twoMachines(coordinated, needsReboot, needsReboot), []string{"reboot m-web-1: a new kernel"}},
 		"the one that needs it": {twoMachines(coordinated, nil, needsReboot), []string{"reboot m-web-2: a new kernel"}},
 		"one at a time":         {twoMachines(coordinated, booting(-5*time.Second, time.Minute), needsReboot), nil},
-		// The leader repeats a request that has had no effect after 15 seconds.
-		"asked again": {twoMachines(coordinated, booting(-20*time.Second, time.Minute), needsReboot), []string{"reboot m-web-1: a new kernel"}},
+		// The leader repeats a request that has had no effect, once the machine has drained.
+		"asked again": {twoMachines(coordinated, booting(-40*time.Second, time.Minute), needsReboot), []string{"reboot m-web-1: a new kernel"}},
 		"not in time": {twoMachines(coordinated, booting(-11*time.Minute, -time.Second), needsReboot), []string{
 			"move m-web-1 to degraded: it did not reboot by 2026-01-01T00:09:59Z",
 		}},
 		"an overdue one stays degraded": {
-			newRebootScene(2, coordinated).proof(1, 1, proofPasses).proof(2, 2, proofPasses).
+			newScene(2, coordinated).proof(1, 1, proofPasses).proof(2, 2, proofPasses).
 				machine(1, provisionrv1.Phase_PHASE_DEGRADED, lastRebooted("b1", -time.Hour)).machine(2, readyPhase, needsReboot),
 			[]string{"say ChangeHeld: a change waits: web-1 does not serve (it did not reboot by 2025-12-31T23:20:00Z), and safety.maxUnavailable is 1"},
 		},
 		"it has booted not long ago":   {twoMachines(coordinated, lastRebooted("b0", -time.Hour), nil), nil},
 		"it has booted the day before": {twoMachines(coordinated, lastRebooted("b0", -25*time.Hour), nil), []string{"reboot m-web-1: a new kernel"}},
 		"the budget is used up": {
-			newRebootScene(2, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, needsReboot).
-				machine(2, provisionrv1.Phase_PHASE_CONVERGING, nil), nil,
+			newScene(2, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, needsReboot).
+				machine(2, provisionrv1.Phase_PHASE_CONVERGING, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 }), nil,
 		},
 		// web-2 is applying a change, which uses up the default maxUnavailable of 1.
-		"another converges": {twoMachines(coordinated, needsReboot, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }), nil},
+		"another converges": {twoMachines(coordinated, needsReboot, inTurn), nil},
 		"a higher budget": {twoMachines(func(p *provisionrv1.Pool) {
 			coordinated(p)
 			p.Spec.Safety.MaxUnavailable = new(uint32)
 			*p.Spec.Safety.MaxUnavailable = 2
-		}, needsReboot, func(m *provisionrv1.Machine) { m.Status.Agent.DesiredHash = "old" }), []string{"reboot m-web-1: a new kernel"}},
+		}, needsReboot, inTurn), []string{"reboot m-web-1: a new kernel"}},
 		"no budget at all": {twoMachines(func(p *provisionrv1.Pool) {
 			coordinated(p)
 			p.Spec.Safety.MaxUnavailable = new(uint32)
 		}, needsReboot, nil), []string{"say ChangeHeld: a change waits: safety.maxUnavailable is 0: nothing that works is interrupted"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := tt.scene.plan(t, now); !slices.Equal(got, tt.want) {
+			if got := tt.scene.decisions(t, now); !slices.Equal(got, tt.want) {
 				t.Errorf("planned %q, want %q", got, tt.want)
 			}
 		})
@@ -101,7 +96,7 @@ func TestPlanReboots(t *testing.T) {
 
 func TestRebootRequestIsRepeatedAfterAnInterval(t *testing.T) {
 	now := epoch.Add(10 * time.Minute)
-	s := newRebootScene(1, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, func(m *provisionrv1.Machine) {
+	s := newScene(1, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, func(m *provisionrv1.Machine) {
 		needsReboot(m)
 		m.Status.Reboot = &provisionrv1.Reboot{BootId: "b1", Since: timestamppb.New(now.Add(-time.Minute)), Deadline: timestamppb.New(now.Add(time.Minute))}
 	})

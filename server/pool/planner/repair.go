@@ -57,9 +57,8 @@ func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) 
 	case status.GetPhase() != unreachable, r.blockedBy != "":
 	case status.GetDeadline() != nil:
 		r.at = later(r.at, status.GetDeadline().AsTime()) // Nothing happens earlier than it was announced.
-	// No time has been announced, which means that the repair was blocked until this plan. storesFailures only excludes clusters at an
-	// older feature level.
-	case p.storesFailures:
+	// No time has been announced, which means that the repair was blocked until this plan.
+	default:
 		r.at = later(r.at, p.now.Add(p.cacheTime(m))) // The repair was just unblocked: allow time to leave DNS.
 	}
 	return r
@@ -99,9 +98,8 @@ func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 	restart := m.GetStatus().GetRestart()
 	lifeless := p.memoryOf(m.GetMetadata().GetName()).PortProbe.unanswered() && !m.GetStatus().GetStillServes()
 	switch {
-	// Skip the restart if the cluster is at an older feature level (!storesFailures), if the machine has never been ready (!Served), or
-	// if the provider has already accepted a restart.
-	case !p.storesFailures, !state.Served(m), restart.GetAccepted():
+	// Skip the restart if the machine has never been ready (!Served), or if the provider has already accepted a restart.
+	case !state.Served(m), restart.GetAccepted():
 		return false
 	case restart.GetError() != "":
 		return !lifeless

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // web-1 has lost its agent but still serves. It is restarted if web-2 is ready, but not if a degraded web-2 uses up maxUnavailable.
@@ -14,7 +13,6 @@ func TestServingMachineIsRestartedWithinTheBudget(t *testing.T) {
 	now := epoch.Add(time.Hour)
 	for other, want := range map[provisionrv1.Phase]bool{readyPhase: true, provisionrv1.Phase_PHASE_DEGRADED: false} {
 		s := newTurnScene(2, func(*provisionrv1.PoolSpec) {})
-		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelFailures})
 		s.machine(1, provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
 			m.Status.ProvenGeneration, m.Status.StillServes = 1, true
 		}).silent(1, epoch).machine(2, other, nil)

@@ -88,14 +88,10 @@ func (p *planner) handOver(s *slot, reason string) { p.add(p.handOverAction(s, r
 
 func (p *planner) handOverAction(s *slot, reason string) Action {
 	spec := s.holder.GetSpec()
-	a := Action{
+	return Action{
 		Op: HandOver, Pool: spec.GetPool(), Index: spec.GetIndex(), Machine: s.holder.GetMetadata().GetName(),
-		Replacement: s.replacement.GetMetadata().GetName(), Reason: reason,
+		Replacement: s.replacement.GetMetadata().GetName(), Reason: reason, Generation: p.Snapshot.Pool(spec.GetPool()).GetMetadata().GetGeneration(),
 	}
-	if p.Snapshot.FeatureLevel() >= state.LevelLosses {
-		a.Generation = p.Snapshot.Pool(a.Pool).GetMetadata().GetGeneration()
-	}
-	return a
 }
 
 // planReplacement plans the next step of a replacement: a new machine that starts while the slot's current machine, the holder, still

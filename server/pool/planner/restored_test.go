@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // An instance without a machine record is not deleted while the cluster is paused, nor after a restore until an operator gives it up.
@@ -74,7 +74,7 @@ func TestMachineAheadOfARestoreServesUnlessItsServicesFail(t *testing.T) {
 		s := newScene(1, nil).machine(1, c.from, func(m *provisionrv1.Machine) {
 			m.Status.ProvenGeneration, m.Status.Comparison = 1, &provisionrv1.Comparison{Restore: 1, Differs: []string{"its spec"}}
 		})
-		s.tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelLosses, LastRestore: &provisionrv1.LastRestore{Id: 1}})
+		s.tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: version.Current.Level, LastRestore: &provisionrv1.LastRestore{Id: 1}})
 		s.tx.Put(&provisionrv1.Proof{Machine: "m-web-1", Observer: "m-web-1", Assumption: c.fails, State: provisionrv1.ProofState_PROOF_STATE_FAILED})
 		now := epoch.Add(time.Minute)
 		if !c.connected {

@@ -64,9 +64,8 @@ const waitMessageInterval = 10 * time.Second
 func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 	name, before := ps.name, ps.pool.GetRollout().GetWait()
 	same := before.GetKind() == wait.GetKind() && before.GetSlot() == wait.GetSlot() && proto.Equal(before.GetUntil(), wait.GetUntil())
-	// Store nothing if the cluster's feature level is too old for it, if nothing has changed, or if only the message has changed and
-	// the last update is recent.
-	if !p.storesFailures || same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(waitMessageInterval))) {
+	// Store nothing if nothing has changed, or if only the message has changed and the last update is recent.
+	if same && (before.GetMessage() == wait.GetMessage() || !p.due(p.Published[name].Add(waitMessageInterval))) {
 		return
 	}
 	p.add(Action{Op: PublishWait, Pool: name, Steer: &raftlogv1.SteerRollout{
@@ -92,15 +91,12 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 			p.removeMachine(ps, m, "replaced: "+s.Reason, true)
 		}
 	case rollout.Reboot:
-		a := Action{
-			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
-			Deadline: p.now.Add(RebootDeadline), AfterDrain: p.hasTurns,
-		}
 		// The agent is asked to reboot only after the machine has drained, so the deadline must cover the drain too.
-		if a.AfterDrain {
-			a.Deadline = a.Deadline.Add(max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(ps.pool.GetSpec().GetRollout()))
-		}
-		p.add(a)
+		drain := max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(ps.pool.GetSpec().GetRollout())
+		p.add(Action{
+			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
+			Deadline: p.now.Add(drain + RebootDeadline),
+		})
 	default:
 		p.add(Action{Op: BeginTurn, Pool: ps.name, Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline})
 	}
@@ -110,7 +106,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	c := ps.rollout
 	c.Leaving, c.Health = ps.leaving, p.Health[c.Name]
-	c.Done = c.Done || !p.hasTurns || !ps.needsAll // Completion cannot be decided from a subset of the slots.
+	c.Done = c.Done || !ps.needsAll // Completion cannot be decided from a subset of the slots.
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
 	c.Slots = slices.Grow(c.Slots[:0], len(ps.considered))
 	for _, s := range ps.considered {
@@ -215,14 +211,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 		// Check results from before the workflow step ended are stale.
 		out.Reported = later(out.Reported, w.Machine.GetEnded().AsTime())
 	}
-	if !p.hasTurns {
-		out.Proven = out.Wanted // This feature level does not record proven generations.
-	}
-	out.IgnoresTurns = p.hasTurns && !status.GetAgent().GetTakesTurns()
-	if !converged && (!p.hasTurns || out.IgnoresTurns) {
-		out.Ready = false // An agent that predates turns may interrupt its service whenever it converges.
-	}
-	// Skip machines that may or may not be serving: those that just came back, and older agents that are converging.
+	// Skip machines that may or may not be serving, such as those that just came back.
 	var want rollout.Want
 	if out.Ready || status.GetPhase() == degraded {
 		want = ps.neededInterruption(p, s)
@@ -283,9 +272,12 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	if s.uninstallable != nil && p.works[m.GetMetadata().GetName()].Action == "replace" {
 		return rollout.Want{}
 	}
-	// The machine is on hold, or its agent must be upgraded before a workflow step can run.
-	if status.GetHold() != nil || ps.upgrading && ps.stepAwaitsAgentUpgrade(p, m) {
+	if status.GetHold() != nil {
 		return rollout.Want{}
+	}
+	// Only a replacement needs nothing of the agent. Everything else waits for its upgrade.
+	if hasObsoleteAgent(m) {
+		return s.replacementTurn()
 	}
 	// An unfinished workflow step takes precedence over the pool's own changes.
 	if w, ok := p.works[m.GetMetadata().GetName()]; ok && !w.Settles {
@@ -315,16 +307,21 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 		return rollout.Want{Kind: rollout.InPlace, Reason: firstOf(waits)}
 	}
 	if s.Cause != replace.None {
-		// A machine that does not work is left to repair, and one that gets a replacement waits for it.
-		if !poolview.Works(m) || s.Order != replace.DeleteFirst || s.mustStay() {
-			return rollout.Want{}
-		}
-		return rollout.Want{Kind: rollout.Replace, Reason: s.Why}
+		return s.replacementTurn()
 	}
 	if why := ps.rebootReason(p, m); why != "" {
 		return rollout.Want{Kind: rollout.Reboot, Reason: why}
 	}
 	return rollout.Want{}
+}
+
+// replacementTurn returns the interruption in which a slot's machine is deleted to make way for its successor, if it needs one.
+func (s *slot) replacementTurn() rollout.Want {
+	// A machine that does not work is left to repair, and one that gets a replacement waits for it.
+	if s.Cause == replace.None || !poolview.Works(s.holder) || s.Order != replace.DeleteFirst || s.mustStay() {
+		return rollout.Want{}
+	}
+	return rollout.Want{Kind: rollout.Replace, Reason: s.Why}
 }
 
 // interruptionForStep returns the interruption that a workflow step needs. A machine that has already rebooted is not rebooted again.

@@ -8,7 +8,6 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // phases returns the changes of phase that a scene's plan has for web-1.
@@ -22,7 +21,6 @@ func (s *scene) phases(t *testing.T) []planner.Action {
 func TestAPublicAddressIsRecordedOnce(t *testing.T) {
 	for recorded, want := range map[string]bool{"": true, "192.0.2.1": true, "192.0.2.7": false} {
 		s := newScene(1, nil).machine(1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) { m.Status.PublicAddress = recorded })
-		s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelPaths})
 		instance := s.view.Listings["local"].Instances["m-web-1"]
 		instance.Public = netip.MustParseAddr("192.0.2.7")
 		s.view.Listings["local"].Instances["m-web-1"] = instance
@@ -39,7 +37,6 @@ func TestAMachineThatOnlyItsOwnPlaceReachesGetsAWarning(t *testing.T) {
 	s := newScene(3, func(p *provisionrv1.Pool) { p.Spec.Providers = []string{"local", "far"} }).
 		machine(1, ready, nil).machine(2, ready, func(m *provisionrv1.Machine) { m.Spec.Provider, m.Spec.Network = "far", "" }).
 		machine(3, ready, nil).proof(1, 1, proven).proof(3, 1, proven)
-	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: state.LevelPaths})
 	s.tx.Put(&provisionrv1.Proof{
 		Machine: "m-web-1", Observer: "m-web-2", Assumption: "peer.firewall", State: provisionrv1.ProofState_PROOF_STATE_FAILED,
 		Found: "port 22 does not answer",

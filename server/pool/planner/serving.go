@@ -22,14 +22,14 @@ func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, proof
 //	a change moves a published port off its address        it leaves; see [planner.judgeEndpoint]
 //	its peers cannot reach it                              it leaves, unless they cannot reach each other either
 func (p *planner) stillServes(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.ownProofsShowService(ps, m) && !p.cutOffFromPeers(ps, m)
+	return p.ownProofsShowService(ps, m) && (hasObsoleteAgent(m) || !p.cutOffFromPeers(ps, m))
 }
 
 // ownProofsShowService reports whether a machine was proven once, and its services and checks give no reason to keep clients from it.
 func (p *planner) ownProofsShowService(ps *poolState, m *provisionrv1.Machine) bool {
-	// A degraded machine stays in service only if the cluster's feature level supports that, it has been ready before (Served), and it
-	// has not stopped its services for a move (Standby).
-	if p.Snapshot.FeatureLevel() < state.LevelServing || !state.Served(m) || m.GetStatus().GetStandby() != nil {
+	// A degraded machine stays in service only if it has been ready before (Served), and has not stopped its services for a move
+	// (Standby).
+	if !state.Served(m) || m.GetStatus().GetStandby() != nil {
 		return false
 	}
 	id, pool := m.GetMetadata().GetName(), ps.activePool(p, m)

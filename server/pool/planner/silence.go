@@ -89,7 +89,7 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	s, cause, r := p.assessSilentMachine(ps, m)
 	f := &provisionrv1.Failure{
 		Kind: silent, Subject: "agent", Cause: cause, Since: timestamppb.New(p.Presence[id].SilentSince), Next: p.describeRepair(ps, m, r),
-		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent",
+		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent", InstanceState: p.instanceState(m),
 	}
 	// Keep the stored start of the silence, which an earlier leader may have observed.
 	if status.GetFailure().GetKind() == silent {
@@ -104,9 +104,6 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	}
 	if start := status.GetStart(); start.GetError() != "" && start.GetTryingSince() != nil {
 		f.Evidence = append(f.Evidence, start.GetError())
-	}
-	if p.Snapshot.FeatureLevel() >= state.LevelLosses {
-		f.InstanceState = p.instanceState(m)
 	}
 	// A repair does not wait for the packages of the next machine.
 	aboutPackages := func(w *provisionrv1.Failure) bool { return w.GetSubject() == replace.InstallSubject }

@@ -42,7 +42,7 @@ func (p *planner) planPortProbe(ps *poolState, m *provisionrv1.Machine) {
 // machine as running, because the machine may have been moved to a host that the provider does not list.
 func (p *planner) shouldProbePorts(ps *poolState, m *provisionrv1.Machine) bool {
 	ended := p.stopped(m) && (p.endedAsPlanned(ps, m) || p.simulationEnded(m))
-	return p.CanProbePorts && p.storesFailures && state.Served(m) && !ended
+	return p.CanProbePorts && state.Served(m) && !ended
 }
 
 // probedSinceStop reports whether a machine's ports have been tried since its provider last listed it as running, even without a result.

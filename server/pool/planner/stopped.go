@@ -101,9 +101,6 @@ func (p *planner) stoppedRepairWaitReason(ps *poolState, m *provisionrv1.Machine
 func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at time.Time) time.Time {
 	announced, latest := m.GetStatus().GetDeadline(), p.now.Add(ps.safety.silentAfter)
 	switch {
-	// A cluster at an older feature level gets no extra warning time.
-	case !p.storesFailures:
-		return at
 	// Users have already been shown a time that is at most silentAfter away. Do not act before it.
 	case m.GetStatus().GetPhase() == unreachable && announced != nil && !announced.AsTime().After(latest):
 		return later(at, announced.AsTime())
@@ -171,13 +168,16 @@ func (p *planner) bootsAfterStart(ps *poolState, m *provisionrv1.Machine) bool {
 	return status.GetStart().GetAccepted() && !asked.Before(status.GetSince().AsTime()) && !p.due(asked.Add(ps.safety.bootDeadline))
 }
 
+// bootReportWithin is how long an agent that has reconnected gets to report on its machine's new boot.
+const bootReportWithin = 10 * time.Second
+
 // awaitsReportOfBoot reports whether a machine that was off has connected, but its proofs are still those from before it stopped. They
 // must not return it to service. The wait is limited, because an agent that never stopped has nothing new to report.
 func (p *planner) awaitsReportOfBoot(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	wasOff := findings.Stopped(m) || status.GetStart().GetTryingSince() != nil || status.GetRestart().GetAccepted()
 	stale := status.GetAgent().GetReported().AsTime().Before(status.GetSince().AsTime())
-	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].ReachableAgainAt.Add(provingTime))
+	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].ReachableAgainAt.Add(bootReportWithin))
 }
 
 // describeStopped returns a message that says what will happen to a stopped or unlisted machine. loss describes the data that a

@@ -75,8 +75,8 @@ func (ps *poolState) outOfDate(s *state.Snapshot) bool {
 // keepsConfiguration reports whether the pool has at most been resized in a snapshot, with no rollout under way before or after that.
 func (ps *poolState) keepsConfiguration(s *state.Snapshot) bool {
 	is := s.Pool(ps.name)
-	// The shortcut needs both rollout records and servers that all support CarryProofs. It is not used for pools that run jobs.
-	if ps.pool.GetRollout() == nil || is.GetRollout() == nil || is.GetSpec().GetJobs() != nil || s.FeatureLevel() < state.LevelCarried {
+	// The shortcut needs both rollout records. It is not used for pools that run jobs.
+	if ps.pool.GetRollout() == nil || is.GetRollout() == nil || is.GetSpec().GetJobs() != nil {
 		return false
 	}
 	idle := func(r rollout.Pool) bool { return !rolloutInProgress(r) && len(r.Unproven) == 0 && r.Unresolved == nil }

@@ -42,7 +42,7 @@ func (p *planner) hasUntrackedInputs(ps *poolState, s *slot) bool {
 	// An interruption is under way or pending: a reboot, an announced or unapproved replacement, the reclaiming of spot capacity,
 	// or an agent upgrade. Or the machine is being watched as a canary.
 	case status.GetReboot() != nil, s.Announced != "", s.unapproved != nil, s.reclaimed,
-		!ps.watchedUntil[id].IsZero(), ps.agentUpgradeReason(p, m) != "":
+		!ps.watchedUntil[id].IsZero(), ps.awaitsUpgrade(p, m):
 	// The machine stays only because its successor could not install the pool's packages.
 	case s.uninstallable != nil:
 	// Duplicate instances were deleted (pruned), and no newer list has shown the result yet.
@@ -84,7 +84,7 @@ func (p *planner) isIdle(ps *poolState, s *slot) bool {
 	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returnsToSpot:
 	// The machine differs from its desired state, or its last maintenance ended less than the rollout's deadline ago.
 	case !known.BehindSince.IsZero(), !p.due(known.MaintenanceEnded.Add(poolview.Deadline(ps.rollout.Policy))):
-	case status.GetAgent() == nil || status.GetAgent().ProvenHash == nil: // An older agent does not report when its proofs are complete.
+	case status.GetAgent() == nil:
 	case status.GetFacts().GetRebootRequired() != "" && ps.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":
 	default:
 		return true

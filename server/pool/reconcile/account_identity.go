@@ -15,11 +15,10 @@ import (
 // example after a change of credentials, because machines missing from such a list must not be considered gone. accountErr is the error
 // from identifying the account, or nil.
 func (c executor) checkListing(ctx context.Context, name string, l planner.Listing, account string, accountErr error) error {
-	s := c.Store.Read()
-	hasNoAccounts := account == "" && accountErr == nil
-	if hasNoAccounts || s.FeatureLevel() < state.LevelAccounts {
+	if hasNoAccounts := account == "" && accountErr == nil; hasNoAccounts {
 		return nil
 	}
+	s := c.Store.Read()
 	object, found := s.Provider(name), state.FindsMachines(s, name, l.Instances)
 	if accountErr != nil {
 		// The account is unknown. Trust the list if it contains known machines, or if no account has been recorded to compare with.

@@ -35,7 +35,7 @@ type Agents interface {
 	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
 }
 
-// reboot commits a reboot if necessary, and then sends the request to the agent.
+// reboot commits a new reboot, or sends the request for a recorded one to the agent.
 func (c executor) reboot(ctx context.Context, a planner.Action) result {
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout+askTimeout)
 	defer cancel()
@@ -56,9 +56,7 @@ func (c executor) reboot(ctx context.Context, a planner.Action) result {
 		}
 		c.Hook("reboot.committed")
 		// The machine must drain first. A later action sends the request to the agent.
-		if a.AfterDrain {
-			return result{}
-		}
+		return result{}
 	// The plan is outdated: the record has no reboot for this boot, or the machine has already booted again.
 	case recorded.GetBootId() != a.BootID || m.GetStatus().GetAgent().GetBootId() != a.BootID:
 		return result{err: errMachineChanged}
@@ -126,6 +124,10 @@ func (c executor) upgradeAgent(ctx context.Context, a planner.Action) result {
 	_, err := c.Agents.Ask(ctx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Upgrade{Upgrade: &agentv1.Upgrade{
 		Sha256: c.AgentProgram(state.Architecture(m)), Version: c.AgentVersion,
 	}}})
+	// The agent has just changed servers, and was not asked. That is no failed upgrade, so the request is repeated.
+	if errs.Is(err, errs.NotFound) || errs.Is(err, errs.Unavailable) {
+		return result{err: err}
+	}
 	if err != nil {
 		c.Logger.Warn("an agent cannot be upgraded", "machine", a.Machine, "error", err)
 	}

@@ -20,7 +20,7 @@ const sourceTimeout = 10 * time.Second
 // A disk that is attached again keeps its current size. If the machine replaces a machine at another provider, a disk that will receive
 // a copy gets the size of the original. For example, if the manifest says 10 GiB and the original has 50, the request asks for 50.
 func (c executor) setDiskSizes(ctx context.Context, s *state.Snapshot, request *provisionrv1.LaunchRequest, existing []*provisionrv1.KeptDisk) {
-	if len(request.GetKeptDisks()) == 0 || s.FeatureLevel() < state.LevelLosses {
+	if len(request.GetKeptDisks()) == 0 {
 		return
 	}
 	raise := func(number, gib uint32) {

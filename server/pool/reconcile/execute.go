@@ -15,7 +15,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // Limits of a single call.
@@ -152,15 +151,8 @@ func (c executor) command(a planner.Action) (*raftlogv1.Command, error) {
 	return nil, errs.New(errs.Internal, "cannot execute action %q", a.Op)
 }
 
-// storesFailures reports whether all servers support structured failures in a machine's status, as opposed to plain messages.
-func (c executor) storesFailures() bool { return c.Store.Read().FeatureLevel() >= state.LevelFailures }
-
-// propose commits a command with a new request id. If some servers are too old for structured failures, it removes those from the
-// command.
+// propose commits a command with a new request id.
 func (c executor) propose(ctx context.Context, command *raftlogv1.Command) error {
-	if !c.storesFailures() {
-		state.Lower(command, state.LevelFailures-1)
-	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	_, err := c.Leadership.Do(ctx, c.Loop.caller, rand.Text(), command)
@@ -223,12 +215,8 @@ func (c executor) terminate(ctx context.Context, a planner.Action) error {
 	return err
 }
 
-// commitDeletion asks the state machine to permit the deletion of an orphaned or duplicate instance. It does nothing until all servers
-// support that check.
+// commitDeletion asks the state machine to permit the deletion of an orphaned or duplicate instance.
 func (c executor) commitDeletion(ctx context.Context, d *raftlogv1.DeleteInstance) error {
-	if c.Store.Read().FeatureLevel() < state.LevelLosses {
-		return nil
-	}
 	return c.propose(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_DeleteInstance{DeleteInstance: d}})
 }
 

@@ -153,7 +153,7 @@ func (c executor) recordWaitReason(ctx context.Context, m *provisionrv1.Machine,
 	if current.GetStatus().GetPhase() != m.GetStatus().GetPhase() || current.GetStatus().GetAttempt() != m.GetStatus().GetAttempt() {
 		return
 	}
-	set := planner.BlockedPhase(current, what, time.Now(), c.storesFailures())
+	set := planner.BlockedPhase(current, what, time.Now())
 	if set == nil {
 		return
 	}

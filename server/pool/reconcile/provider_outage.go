@@ -9,7 +9,6 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -32,9 +31,8 @@ type outageRecorder struct {
 
 // observe handles the result of one attempt to list instances. If the commit fails, it is retried after the next attempt.
 func (o *outageRecorder) observe(ctx context.Context, failure error, now time.Time) {
-	s := o.Store.Read()
-	outage := o.next(s.Provider(o.name).GetOutage(), failure, now)
-	if outage == nil || s.FeatureLevel() < state.LevelOutages || ctx.Err() != nil {
+	outage := o.next(o.Store.Read().Provider(o.name).GetOutage(), failure, now)
+	if outage == nil || ctx.Err() != nil {
 		return
 	}
 	record := &raftlogv1.RecordOutage{Provider: o.name, Outage: outage}

@@ -118,7 +118,7 @@ func (t *term) recordSuccess(r result) {
 	case planner.UpgradeAgent:
 		t.Machine(a.Machine).Upgraded = r.at
 	case planner.Reboot:
-		if !a.AfterDrain {
+		if a.Deadline.IsZero() { // An action with a deadline only commits the reboot.
 			t.Machine(a.Machine).RebootAsked = r.at
 		}
 	case planner.Ensure:

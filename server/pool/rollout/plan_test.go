@@ -262,11 +262,6 @@ func TestPlan(t *testing.T) {
 			p.Generation, p.Done, p.Leaving, p.Leaver = 1, true, 1, "zk-4"
 			p.Slots[0].AtRest, p.Slots[0].Want = false, restart
 		}},
-		{name: "an agent without turns gets it in one", want: "begin m-1, release m-1", change: func(p *rollout.Pool) {
-			for i := range p.Slots {
-				p.Slots[i].IgnoresTurns = true
-			}
-		}},
 		{name: "not done while halted", change: func(p *rollout.Pool) { p.Generation, p.Halted = 1, "asked for by ann" }},
 		{name: "not done before the checks of the last turn", want: "ask", change: func(p *rollout.Pool) {
 			p.Generation, p.HasChecks, p.Slots[2].Turn = 1, true, &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}

@@ -133,8 +133,6 @@ type Slot struct {
 	Want         Want
 	// Busy is set if the machine may be running a job. It gets a turn only to be replaced, because draining waits for the job.
 	Busy bool
-	// IgnoresTurns is set if the agent predates turns and applies disruptive changes as soon as it gets them.
-	IgnoresTurns bool
 	// NeverGetsTarget is set if the machine stays on an older generation until it is replaced, for example because it lacks a disk.
 	NeverGetsTarget bool
 	// ReplacementBlocked is why a machine that is due for replacement must stay, or nil: either its deletion is not permitted, or its

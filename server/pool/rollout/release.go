@@ -163,26 +163,17 @@ func (w *planner) releaseWave(released int, others []Slot) {
 	left := len(others)
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Hold != nil })
 	next := others[:min(len(others), waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), released)-released)]
-	ignoresTurns := func(s Slot) bool { return s.IgnoresTurns && s.Served }
-	// This wave covers all remaining machines, so release to the whole pool. Old agents that ignore turns prevent that: they apply a
-	// change immediately, so each needs room in the budget first.
-	if len(next) == left && !slices.ContainsFunc(others, ignoresTurns) {
+	// This wave covers all remaining machines, so release to the whole pool.
+	if len(next) == left {
 		w.step(Step{Op: Release})
 		return
 	}
 	var machines []string
 	for _, s := range next {
-		// The slot has no machine with an agent.
-		if s.Machine == "" {
-			continue
+		// Skip a slot that has no machine with an agent.
+		if s.Machine != "" {
+			machines = append(machines, s.Machine)
 		}
-		if ignoresTurns(s) {
-			if !w.mayInterrupt(s) {
-				break
-			}
-			w.beginTurn(s, InPlace, fmt.Sprintf("generation %d, at once: its agent is of an earlier release", w.Generation))
-		}
-		machines = append(machines, s.Machine)
 	}
 	w.releaseTo(machines)
 }

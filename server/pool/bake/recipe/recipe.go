@@ -51,7 +51,7 @@ var errUnresolved = errors.New("the packages have yet to be resolved")
 func Bakes(s *state.Snapshot, p *provisionrv1.Pool, provider string) bool {
 	object, settings := s.Provider(provider), p.GetSpec()
 	switch {
-	case s.FeatureLevel() < state.LevelBakes, !spec.Traits(object).GetBakes():
+	case !spec.Traits(object).GetBakes():
 		return false
 	case settings == nil, p.GetMetadata().GetDeleted() != nil, settings.GetMode() == "audit":
 		return false
