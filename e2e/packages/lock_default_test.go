@@ -24,7 +24,9 @@ func TestRunningPoolIsLockedAtItsVersions(t *testing.T) {
 	byDefault := d.WriteManifest(strings.Replace(unlocked, "  packageLock: \"none\"\n", "", 1))
 	repo.publish(first...)
 	d.ApplyAndWait(unlocked)
-	invocation := func() string { return d.CLI("exec", "web-1", "--", "systemctl", "show", "--property=InvocationID", "app", "chrony") }
+	invocation := func() string {
+		return d.CLI("exec", "web-1", "--", "systemctl", "show", "--property=InvocationID", "app", "chrony")
+	}
 	packages, started := d.InstalledPackages("web-1"), invocation()
 
 	repo.publish(second...)

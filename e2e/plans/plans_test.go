@@ -187,6 +187,13 @@ func (r *review) plannedFields(m *machine, path string) []*provisionrv1.FieldCha
 	return slices.DeleteFunc(slices.Clone(c.Fields), func(f *provisionrv1.FieldChange) bool { return !strings.HasPrefix(f.Path, "spec."+path) })
 }
 
+// announcesLock reports whether the plan names a pool's next package lock, or says that a new one is resolved.
+func (r *review) announcesLock(pool string) bool {
+	c := r.changeOf(pool)
+	return mention(c.GetOutlook(), "the packages are resolved again") ||
+		slices.ContainsFunc(c.GetFields(), func(f *provisionrv1.FieldChange) bool { return f.Path == "lock" })
+}
+
 // checkMachines checks that exactly the planned machines were created, replaced and deleted.
 func (r *review) checkMachines() {
 	happened := map[string]bool{}
@@ -301,6 +308,7 @@ func (r *review) checkDesiredState(was, is *machine) {
 		explainedBySpec = explainedBySpec || i.field == "backups" && len(r.plannedFields(is, "timers"))+len(r.plannedFields(is, "services")) > 0
 		// A pool's own time sources hide and reveal those of its network.
 		explainedBySpec = explainedBySpec || i.field == "ntpServers" && len(r.plannedFields(is, "ntp")) > 0
+		explainedBySpec = explainedBySpec || i.field == "packageLock" && r.announcesLock(is.pool)
 		r.expect("differences", explainedBySpec || effects[i.field] != "" && r.listsIndirectEffect(is.pool, effects[i.field]),
 			"%s changed without being in the plan", what)
 		if !has && undone[i.field] != "" && !removalPattern.MatchString(old) || removalPattern.MatchString(now) && !removalPattern.MatchString(old) {
