@@ -1,4 +1,4 @@
-//go:build machine && long
+//go:build machine
 
 package packages
 
@@ -13,6 +13,8 @@ import (
 
 // TestRunningPoolIsLockedAtItsVersions applies a running pool without its opt-out, which leaves it as one that was stored without a lock.
 // Safeguard: The default lock upgrades no package and restarts no service.
+//
+//test:run release
 func TestRunningPoolIsLockedAtItsVersions(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)

@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package storage
+
+//test:run long
 
 import (
 	"bytes"

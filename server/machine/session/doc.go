@@ -20,3 +20,5 @@
 //   - Tokens and secrets never appear in errors, events or logs. A machine gets only the secrets that its desired state refers to.
 //   - Reachability checks connect only to a machine's recorded address, on the ports of sshd and the agent.
 package session
+
+//test:run race
