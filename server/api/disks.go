@@ -65,9 +65,6 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 	if err != nil {
 		return nil, err
 	}
-	if p.Command.GetReleaseDisks() != nil {
-		return s.abandonDisks(ctx, snapshot, req)
-	}
 	providerName, disk := p.Command.GetDeleteDisk().GetProvider(), p.Command.GetDeleteDisk().GetDisk()
 	listed, _ := list(providerName) // Planning already fetched and cached this list.
 	last := isLastDisk(snapshot, providerName, disk, listed)

@@ -14,10 +14,9 @@ import (
 
 // Safeguard: An agent that is older than the previous release gets no desired state.
 func TestOnlySupportedAgentsGetADesiredState(t *testing.T) {
-	l, p, _ := newTestPusher(t)
-	id := l.launch(t, "zk", 3)
+	l, p, sessions := newTestPusher(t)
 	for level, want := range map[uint32]bool{0: false, version.Previous.Level - 1: false, version.Previous.Level: true, fsm.Level: true} {
-		s := &session{machine: id, level: level, out: newOutbox(nil)}
+		s := &session{machine: sessions[0].machine, level: level, out: newOutbox(nil)}
 		if p.offer(l.store.Read(), []*session{s}); s.out.hasOfferedState() != want {
 			t.Errorf("level %d: got a desired state: %t, want %t", level, !want, want)
 		}

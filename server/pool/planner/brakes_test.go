@@ -26,7 +26,7 @@ func changedScene(edit func(*provisionrv1.Pool)) *scene {
 		edit(p)
 	})
 	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: &provisionrv1.PoolSpec{Size: 3, Os: debian}, Proven: true})
-	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: changed.GetSpec()})
+	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: changed.GetSpec(), Consents: approved(2)})
 	return s
 }
 
@@ -131,7 +131,6 @@ func countReplacements(t *testing.T, s *scene, reason string) (n int) {
 	for i := range uint32(3) {
 		s.machine(i+1, provisionrv1.Phase_PHASE_READY, func(m *provisionrv1.Machine) {
 			m.Status.LaunchedAt, m.Status.ProvenGeneration = timestamppb.New(epoch), 1
-			m.Status.Agent.ProvenHash, m.Status.Agent.TakesTurns = new("h"), true
 		}).proof(i+1, i+1, provisionrv1.ProofState_PROOF_STATE_PROVEN)
 	}
 	for _, action := range s.plan(t, epoch.Add(10*time.Minute)) {

@@ -59,19 +59,22 @@ func newScene(size uint32, change func(*provisionrv1.Pool)) *scene {
 	}
 	s.tx.PutCluster(&provisionrv1.Cluster{Id: "c", FeatureLevel: version.Current.Level})
 	s.tx.Put(pool)
-	// The plan that a user approved has shown the removal and the replacement of every machine.
-	consents := &provisionrv1.Consents{}
-	for i := range uint32(10) {
-		loss.Allow(consents, loss.Remove, provisionrv1.Permission_PERMISSION_PLAN, 0, i+1)
-		loss.Allow(consents, loss.Replace, provisionrv1.Permission_PERMISSION_PLAN, pool.Metadata.Generation, i+1)
-	}
-	s.tx.Put(&provisionrv1.Revision{
-		Pool: "web", Generation: pool.Metadata.Generation, Spec: pool.Spec, Consents: consents, Proven: pool.Metadata.Generation == 1,
-	})
+	generation := pool.Metadata.Generation
+	s.tx.Put(&provisionrv1.Revision{Pool: "web", Generation: generation, Spec: pool.Spec, Consents: approved(generation), Proven: generation == 1})
 	for i := range size {
 		s.slot(i+1, "", "")
 	}
 	return s
+}
+
+// approved returns the consents of a generation whose plan has shown the removal and the replacement of every machine.
+func approved(generation uint64) *provisionrv1.Consents {
+	consents := &provisionrv1.Consents{}
+	for i := range uint32(10) {
+		loss.Allow(consents, loss.Remove, provisionrv1.Permission_PERMISSION_PLAN, 0, i+1)
+		loss.Allow(consents, loss.Replace, provisionrv1.Permission_PERMISSION_PLAN, generation, i+1)
+	}
+	return consents
 }
 
 // slot writes a slot.
