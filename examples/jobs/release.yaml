@@ -3,7 +3,6 @@ apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: deploy}
 spec:
-  writtenFor: 0.3.0
   description: Put a version on the shop's machines
   parameters: [{name: version}]
   steps:
@@ -41,7 +40,6 @@ apiVersion: provisionr/v1
 kind: Workflow
 metadata: {name: release}
 spec:
-  writtenFor: 0.3.0
   description: Deploy a version, place an order, and roll back if that fails
   parameters: [{name: version}]
   steps:

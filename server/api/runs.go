@@ -17,7 +17,6 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/workflow"
 )
 
 const defaultRuns = 50
@@ -72,12 +71,12 @@ func (s *workflowService) GetWorkflowRun(ctx context.Context, req *provisionrv1.
 			return nil, runNotFound(req.Name)
 		}
 		if run.GetRevision() > req.Revision || run.GetEnded() != nil {
-			return withPermittedPlans(ctx, snapshot, s.withOutput(ctx, run, req)), nil
+			return withPermittedPlans(ctx, s.withOutput(ctx, run, req)), nil
 		}
 		select {
 		case <-changed:
 		case <-timer.C:
-			return withPermittedPlans(ctx, snapshot, s.withOutput(ctx, run, req)), nil
+			return withPermittedPlans(ctx, s.withOutput(ctx, run, req)), nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -118,14 +117,12 @@ func (s *workflowService) AnswerApproval(ctx context.Context, req *provisionrv1.
 		return nil, runNotFound(req.Name)
 	}
 	ctx = withCallerScope(ctx, run.GetScope())
-	// req.Shown is the text that the approver saw. The state machine compares it with the stored text, which has placeholders instead
-	// of the output of steps, so convert it back to that form.
-	shown := req.Shown
-	if step := state.CurrentStep(run); slices.Equal(shown, workflow.ShownWithOutput(snapshot, run, step)) {
-		shown = step.GetGate().GetShown()
+	// The state machine refuses this too, but its hint is stored in the log's results, and names a former flag.
+	if !req.Approve && req.Comment == "" {
+		return nil, errs.New(errs.Invalid, "a rejection needs a reason").WithHint("give one with --reason")
 	}
 	_, err = s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_AnswerGate{AnswerGate: &raftlogv1.AnswerGate{
-		Run: req.Name, Shown: shown, Answer: &provisionrv1.ApprovalAnswer{Approved: req.Approve, Comment: req.Comment, From: from},
+		Run: req.Name, Shown: req.Shown, Answer: &provisionrv1.ApprovalAnswer{Approved: req.Approve, Comment: req.Comment, From: from},
 	}}})
 	if err != nil {
 		return nil, err
@@ -238,18 +235,13 @@ func hidePlan(step *provisionrv1.StepRun) {
 }
 
 // withPermittedPlans filters the approval gates of r, which must be a copy. If the caller may neither operate the run nor answer a
-// gate, the gate's plan is removed, because it can contain the output of steps. Otherwise that output is also filled into the gate's
-// text.
-func withPermittedPlans(ctx context.Context, s *state.Snapshot, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
-	stored := s.Run(r.GetMetadata().GetName())
+// gate, the gate's plan is removed, because it can contain the output of steps.
+func withPermittedPlans(ctx context.Context, r *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
 	ctx = withCallerScope(ctx, r.GetScope())
-	for i, step := range r.Steps {
+	for _, step := range r.Steps {
 		// MayAnswer returns an error if the caller may not answer.
 		if !mayOperate(ctx, r) && state.MayAnswer(r, step.GetGate().GetApproval(), auth.CallerOf(ctx)) != nil {
 			hidePlan(step)
-		} else if step.Gate != nil {
-			step.Gate = state.ShallowCopy(step.Gate)
-			step.Gate.Shown = workflow.ShownWithOutput(s, stored, stored.Steps[i])
 		}
 	}
 	return r

@@ -41,7 +41,7 @@ func (s *workflowService) ListWorkflows(ctx context.Context, req *provisionrv1.L
 		}
 		run := last[w.GetMetadata().GetName()]
 		info := &provisionrv1.WorkflowInfo{Workflow: w, Last: run.GetMetadata().GetName(), LastState: run.GetState()}
-		if next := workflow.NextRun(snapshot, w, time.Now()); !next.IsZero() {
+		if next := workflow.NextRun(w, time.Now()); !next.IsZero() {
 			info.Next = timestamppb.New(next)
 		}
 		resp.Workflows = append(resp.Workflows, info)

@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/console/lists"
@@ -72,7 +72,7 @@ func (r *request) mayOperate(role provisionrv1.Role) bool {
 func nextFirings(w *provisionrv1.Workflow, now time.Time) []firing {
 	var firings []firing
 	for _, trigger := range w.GetSpec().GetTriggers() {
-		times, err := meaning.Stored(w).Schedule(trigger)
+		times, err := schedule.Parse(trigger.GetSchedule(), trigger.GetTimezone())
 		if err != nil {
 			continue // An event trigger has no schedule.
 		}

@@ -148,6 +148,7 @@ func (r Request) applyCommand(objects []*provisionrv1.Object) *raftlogv1.Command
 	cmd := &raftlogv1.ApplyObjects{
 		Objects: withoutOutputFields(spec.FitContainers(objects, r.Before.Provider)), PackageLocks: r.PackageLocks, Undo: r.Undo, Origins: r.Origins,
 	}
+	markReviewed(r.Before, cmd.Objects)
 	for range objects {
 		cmd.Uids = append(cmd.Uids, r.NewID())
 	}

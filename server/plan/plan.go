@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/lint"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -35,6 +35,7 @@ func (r *Plan) describeObjects(ctx context.Context) error {
 		r.Changes = append(r.Changes, c)
 		before := snapshot.Object(c.Kind, c.Name)
 		c.Fields = changedFields(before, o)
+		describeReview(before.GetWorkflow(), o.GetWorkflow(), c)
 		if p := before.GetPool(); p != nil {
 			oldRevision, newRevision := snapshot.CurrentRevision(p), after.CurrentRevision(after.Pool(c.Name))
 			c.Fields = slices.Concat(c.Fields, secretFields(snapshot, oldRevision, newRevision), settingsFields(snapshot, after, oldRevision, newRevision))
@@ -65,7 +66,7 @@ func (r *Plan) describeObjects(ctx context.Context) error {
 			describeZoneChange(snapshot, before.GetZone(), z, c)
 		}
 		c.Warnings = append(c.Warnings, selectionWarnings(after, o.GetWorkflow())...)
-		c.Warnings = append(c.Warnings, meaning.Warnings(o.GetWorkflow().GetSpec())...)
+		c.Warnings = append(c.Warnings, lint.Workflow(o.GetWorkflow().GetSpec())...)
 		c.Losses = append(c.Losses, objectLosses(snapshot, after, before, o)...)
 		if user := before.GetUser(); user != nil && lasting.Shrinks(user, after.User(c.Name)) {
 			r.describeUserRevocation(c)

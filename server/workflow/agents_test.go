@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/text/mask"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // fakeAgents is a fake of the machines' agents, embedded in the test environment. A command takes two seconds, or as long as "sleep
-// DURATION" says, and prints its arguments with environment variables expanded. Each collected file has 1 MiB. The `last` command
-// succeeds on web-1.
+// DURATION" says, and prints its arguments with environment variables expanded and secrets masked. Each collected file has 1 MiB. The
+// `last` command succeeds on web-1.
 type fakeAgents struct {
 	tasks []*task
 	// failing lists the commands that exit with 3, as "SLOT COMMAND".
@@ -109,11 +110,18 @@ func (w *testEnv) newTask(machine string, request *agentv1.Task) *task {
 	if err != nil {
 		takes = 2 * time.Second
 	}
-	output := os.Expand(args, func(name string) string { return request.GetEnvironment()[name] })
+	masks := mask.Set{}
+	for variable, name := range request.GetSecrets() {
+		masks.Add(name, request.GetEnvironment()[variable])
+	}
+	for _, m := range request.GetMasks() {
+		masks[string(m.GetText())] = m.GetLabel()
+	}
+	output := masks.Replace(os.Expand(args, func(name string) string { return request.GetEnvironment()[name] }))
 	t := &task{
 		id: request.GetId(), machine: machine, command: m.GetSpec().GetSlot() + " " + strings.Join(request.GetCommand(), " "),
 		start: time.Now(), end: time.Now().Add(takes), hadTurn: m.GetStatus().GetTurn() != nil,
-		result: &agentv1.TaskResult{State: "ended", Output: []byte(output)},
+		result: &agentv1.TaskResult{State: "ended", Printed: uint64(len(output)), Output: []byte(output), Stdout: []byte(output)},
 	}
 	if result := w.prints[request.GetCommand()[0]]; result != nil {
 		t.result = result

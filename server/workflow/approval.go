@@ -96,10 +96,7 @@ func (p *planner) recordPlanChanged(steps []string, approvalsDiscarded bool) {
 
 // requestApproval stores gate in the current step, and makes the run wait for approval.
 func (p *planner) requestApproval(gate *provisionrv1.Gate) {
-	gate.Asked, gate.Renewal = p.after(0), p.awaitsRenewal()
-	if p.snapshot.FeatureLevel() >= state.LevelRunRights {
-		gate.Earlier = passedGates(p.step)
-	}
+	gate.Asked, gate.Renewal, gate.Earlier = p.after(0), p.awaitsRenewal(), passedGates(p.step)
 	s := p.editStep()
 	s.State, s.Gate = runstate.Waiting, gate
 	p.setState(runstate.Waiting, "for approval: "+gate.GetShown()[0])
@@ -122,7 +119,7 @@ func (p *planner) approvalRequest(a *provisionrv1.Approval) (*provisionrv1.Gate,
 	// runplan.Shown is empty for a request that has no plan. If such a request has answers, keep its format, so that the answers stay
 	// valid.
 	answeredBeforeUpgrade := len(gate.GetAnswers()) > 0 && runplan.Shown(gate) == "" && !gate.GetRenewal()
-	if p.snapshot.FeatureLevel() < state.LevelPlans || answeredBeforeUpgrade {
+	if answeredBeforeUpgrade {
 		return &provisionrv1.Gate{Approval: a, Shown: p.withRemainingSteps(p.approvalMessage(a))}, nil
 	}
 	switch out := p.request(p.id("plan", p.run.GetRevision()), watchPlan{}); {
@@ -138,18 +135,6 @@ func (p *planner) approvalRequest(a *provisionrv1.Approval) (*provisionrv1.Gate,
 func (p *planner) gateFor(a *provisionrv1.Approval, plan []*provisionrv1.StepPlan) *provisionrv1.Gate {
 	public := &planner{view: p.view, run: withPlaceholders(p.run, 0), step: p.step}
 	return &provisionrv1.Gate{Approval: a, Shown: append(public.approvalText(a), runplan.Line(plan)), Plan: plan}
-}
-
-// ShownWithOutput returns the text of a step's approval request, with the placeholders replaced by the outputs of earlier steps. Use it
-// only for callers who may see the plan. It exists because clients of release 0.2.0 print only this text.
-func ShownWithOutput(s *state.Snapshot, run *provisionrv1.WorkflowRun, step *provisionrv1.StepRun) []string {
-	gate := step.GetGate()
-	wavesContinued := len(step.GetMachines()) > 0 && step.GetState() != runstate.Waiting // Fresh text would name other machines.
-	if runplan.Shown(gate) == "" || wavesContinued || !anyText(run.GetSpec(), usesOutput.MatchString) {
-		return gate.GetShown()
-	}
-	p := &planner{view: view{snapshot: s}, run: withPlaceholders(run, int(step.GetStep())), step: step}
-	return append(p.approvalText(gate.GetApproval()), gate.Shown[len(gate.Shown)-1])
 }
 
 // approvalText returns the text that approvers see.

@@ -61,13 +61,8 @@ func (p *planner) findLapsedApproval() *provisionrv1.Approval {
 // [planner.advanceApproval] later adds the plan to the request.
 func (p *planner) renewApproval() bool {
 	a := p.findLapsedApproval()
-	switch {
-	case a == nil || p.step.GetState() != runstate.Running:
+	if a == nil || p.step.GetState() != runstate.Running {
 		return false
-	// Older servers do not support renewals.
-	case p.snapshot.FeatureLevel() < state.LevelRunRights:
-		p.failStep(lapsedApproval)
-		return true
 	}
 	gate := &provisionrv1.Gate{
 		Approval: a, Renewal: true, Earlier: passedGates(p.step), Shown: []string{lapsedApproval},

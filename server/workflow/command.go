@@ -109,10 +109,7 @@ func taskOutcome(r *agentv1.TaskResult, used secrets) outcome {
 	out := outcome{
 		unknown: r.GetState() != "ended", exit: r.GetExit(), problem: clip(used.redact(r.GetError())), output: clip(used.redact(string(r.GetOutput()))),
 	}
-	if killed := !out.unknown && out.problem != "" && r.GetStarted() != nil; killed && !r.GetLogged() {
-		out.problem += "; this machine's old agent may leave child processes running: see `provisionr agents upgrade`"
-	}
-	out.printed = outputFields(r, used)
+	out.printed = outputFields(r)
 	for _, f := range r.GetFiles() {
 		data := []byte(used.redact(string(f.GetData())))
 		out.files = append(out.files, &provisionrv1.CollectedFile{Path: f.GetPath(), Size: f.GetSize(), Data: data, Error: f.GetError()})

@@ -54,7 +54,7 @@ func Plan(ctx context.Context, s *state.Snapshot, previewer Previewer, run *prov
 // checkPlanSize refuses a run whose approvers could not be shown all that it does.
 func checkPlanSize(s *state.Snapshot, run *provisionrv1.WorkflowRun) error {
 	asks := func(step *provisionrv1.WorkflowStep) bool { return approvalOf(step) != nil }
-	if s.FeatureLevel() < state.LevelPlans || !slices.ContainsFunc(run.GetSpec().GetSteps(), asks) {
+	if !slices.ContainsFunc(run.GetSpec().GetSteps(), asks) {
 		return nil
 	}
 	_, err := (&drafter{snapshot: s, seen: Versions{}}).draftRemaining(run)

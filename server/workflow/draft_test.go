@@ -95,8 +95,6 @@ func TestOnlyThePlanHoldsOutput(t *testing.T) {
 			stepOnWeb(`steps: [{run: [use, '{{ output "a" }}']}]`))
 		gate := w.waitForApprovalRequest("ask")
 		w.wantContains(planText(gate.GetPlan()), "Use confidential?")
-		shown := strings.Join(ShownWithOutput(w.Read(), w.run(), w.run().GetSteps()[1]), "\n")
-		w.wantContains(shown, "Use confidential?\nthen work: use confidential, on web-1 at once\n"+gate.GetShown()[2])
 		public := fmt.Sprint(gate.GetShown(), w.run().GetReason(), w.events("WorkflowWaiting"), strings.TrimPrefix(w.notifications(), "confidential"))
 		if strings.Contains(public, "confidential") {
 			t.Errorf("the public texts contain the output, want it omitted: %s", public)

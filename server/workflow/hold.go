@@ -9,13 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
-
-// usesHold reports whether the run puts the machine on hold while its commands execute. During a hold the agent repairs nothing, so it
-// does not restart a service that a command has stopped. Only steps with waves take holds: their machines are interrupted in turns, a
-// few at a time. See [state.Snapshot.RunHold].
-func (p *machinePlanner) usesHold() bool { return p.inTurns() && p.snapshot.CanHold(p.record) }
 
 // machineStopped is the reason recorded for a machine that was powered off during its steps.
 const machineStopped = "the machine has stopped"
@@ -67,14 +61,6 @@ func (p *planner) newUndoRecord(m *provisionrv1.MachineRun) *provisionrv1.Machin
 		part.Started = p.after(0)
 	}
 	return part
-}
-
-// warnOfOldAgent warns, once per step, that an agent is too old for holds and so keeps repairing the machine during the commands.
-func (p *machinePlanner) warnOfOldAgent() {
-	if p.inTurns() && !p.usesHold() {
-		p.warn(fmt.Sprintf("agents that are too old for holds start a stopped service again at once; run `%s`",
-			feature.UpgradeCommand(p.record.GetSpec().GetPool())))
-	}
 }
 
 // warnOfRepairs warns if an agent repaired a service during a step without waves. Such a step does not put its machines on hold.

@@ -6,15 +6,11 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/machine/drill"
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
-
-// mixedOutput is the warning for a step whose output comes from an agent of release 0.2.0.
-const mixedOutput = "its output includes standard error, because an agent is too old to tell them apart: `provisionr agents upgrade` mends that"
 
 // Logs keeps the output of commands outside the replicated state.
 type Logs interface {
@@ -24,12 +20,12 @@ type Logs interface {
 }
 
 // RunningCommand returns the log ID and the text of the command that m is executing in the run's current step. Both are empty if m is
-// not executing a command, or if the cluster's feature level is too low for separate logs.
+// not executing a command.
 func RunningCommand(s *state.Snapshot, run *provisionrv1.WorkflowRun, m *provisionrv1.MachineRun) (log, text string) {
 	step := state.CurrentStep(run)
 	w := &wavePlanner{planner: &planner{view: view{snapshot: s}, run: run, step: step}, steps: state.MachineSteps(run, step)}
 	p := w.machine(m)
-	if s.FeatureLevel() < state.LevelOutput || m.GetState() != runstate.Running || !isCommand(p.current()) {
+	if m.GetState() != runstate.Running || !isCommand(p.current()) {
 		return "", ""
 	}
 	if _, err := p.command(); err != nil {
@@ -43,7 +39,7 @@ func isCommand(s *provisionrv1.MachineStep) bool { return s.GetWait() == nil && 
 // saveLog copies a command's log from the machine. It runs before the outcome is reported, because the next step may remove the
 // machine.
 func (x *executor) saveLog(ctx context.Context, machine string, out outcome) outcome {
-	if ctx.Err() == nil && x.Store.Read().FeatureLevel() >= state.LevelOutput {
+	if ctx.Err() == nil {
 		x.Logs.Keep(ctx, machine, x.key, out.printed)
 		out.log = x.key
 	}
@@ -52,17 +48,10 @@ func (x *executor) saveLog(ctx context.Context, machine string, out outcome) out
 
 // outputFields returns the output fields of a task's result, with Stdout truncated to its last maxPassed bytes. Secrets are masked in
 // every field except Unmasked.
-func outputFields(r *agentv1.TaskResult, used secrets) *agentv1.TaskResult {
+func outputFields(r *agentv1.TaskResult) *agentv1.TaskResult {
 	p := &agentv1.TaskResult{
-		State: r.GetState(), Logged: r.GetLogged(), Printed: r.GetPrinted(),
+		State: r.GetState(), Printed: r.GetPrinted(),
 		Output: r.GetOutput(), Stdout: r.GetStdout(), StdoutCut: r.GetStdoutCut(), Unmasked: r.GetUnmasked(),
-	}
-	if !r.GetLogged() { // An agent of 0.2.0 masks nothing, and does not say whether it has cut the output.
-		p.Output = []byte(used.redact(string(r.GetOutput())))
-		p.Stdout, p.Printed = p.Output, uint64(len(p.Output))
-		if len(r.GetOutput()) >= maxOutput {
-			p.StdoutCut = 1
-		}
 	}
 	if excess := len(p.Stdout) - maxPassed; excess > 0 {
 		p.Stdout, p.StdoutCut = p.Stdout[excess:], p.StdoutCut+uint64(excess)
@@ -85,16 +74,6 @@ func (p *machinePlanner) replaceOutputWithLogID(result *provisionrv1.CommandResu
 	}
 	printed, unmasked := out.printed, out.printed.GetUnmasked()
 	truncated := printed.GetPrinted() > uint64(len(printed.GetOutput()))
-	if p.writtenFor() == meaning.Old { // The workflow was written for release 0.2.0, which passed on both streams.
-		result.Output = out.output
-		if truncated {
-			p.warn("only the last 16 KiB of its output are passed on, as in 0.2.0")
-		}
-		if unmasked != nil {
-			result.SealedOutput = p.vault.seal(&agentv1.UnmaskedOutput{Output: unmasked.Output, Masks: unmasked.Masks})
-		}
-		return
-	}
 	result.Stdout, result.StdoutCut = printed.GetStdout(), printed.GetStdoutCut()
 	if unmasked != nil {
 		result.SealedOutput = p.vault.seal(&agentv1.UnmaskedOutput{
@@ -103,12 +82,10 @@ func (p *machinePlanner) replaceOutputWithLogID(result *provisionrv1.CommandResu
 	}
 	// Later steps can also read KEY=VALUE lines from standard error, so retain the combined output if it may have more of them.
 	switch keysOnStderr := strings.Count(out.output, "=") > strings.Count(string(result.Stdout), "="); {
-	case !printed.GetLogged():
-		p.warn(mixedOutput)
 	case keysOnStderr && !truncated:
 		result.Output = out.output
 	case len(result.Stdout) == 0 && printed.GetPrinted() > 0:
-		p.warn("it printed only on standard error, which later steps do not get: if they need it, add 2>&1, or set writtenFor: 0.2.0")
+		p.warn("it printed only on standard error, which later steps do not get: if they need it, add 2>&1")
 	}
 }
 
@@ -126,7 +103,7 @@ func (p *machinePlanner) outputIsNeeded() bool {
 
 // passLimit returns how many bytes of the current command's output the agent should return for later steps, or 0 if none are needed.
 func (p *machinePlanner) passLimit() uint32 {
-	if p.snapshot.FeatureLevel() < state.LevelSealedOutput || !p.outputIsNeeded() {
+	if !p.outputIsNeeded() {
 		return 0
 	}
 	return uint32(min(maxPassed, max(maxOutput, maxPassedByAll/len(p.step.GetMachines()))))

@@ -185,7 +185,6 @@ func (p *machinePlanner) start(delay time.Duration) {
 		m.Started = p.after(0)
 	}
 	if s := p.current(); s.GetWait() == nil {
-		p.warnOfOldAgent()
 		command := p.commandText()
 		p.started[command] = append(p.started[command], m.GetName())
 		p.addedBytes += len(command)
@@ -228,9 +227,6 @@ func (p *machinePlanner) advanceRunning() {
 	s := p.current()
 	switch {
 	case p.stopReason == "" && p.m.GetAttempt() > 1 && !p.due(p.attemptStart()): // Back off before a retry.
-	// The machine's agent is too old for the separate stop command of a backup restore.
-	case p.skipsStop():
-		p.succeed()
 	// This case precedes the check of stopReason, because a running command must be aborted on the machine.
 	case isCommand(s):
 		p.advanceCommand()
@@ -359,12 +355,6 @@ func (p *machinePlanner) advanceCommand() {
 		p.end(runstate.Failed, err.Error())
 		return
 	}
-	// revealed has the secrets that were rendered into commands. Agents of exactly this level keep logs, but cannot mask those secrets
-	// in them.
-	if len(p.revealed) > 0 && p.record.GetStatus().GetAgent().GetLevel() == state.LevelOutput {
-		p.end(runstate.Failed, "its agent would log the secret in an earlier step's output: run `provisionr agents upgrade`")
-		return
-	}
 	c.task.Masks, c.task.Passes = listMasks(p.revealed), p.passLimit()
 	p.warnOfOptions(p.current().GetRun(), c.task.GetCommand())
 	var out outcome
@@ -419,13 +409,15 @@ func (p *machinePlanner) command() (command, error) {
 	}
 	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
 	if script := s.GetScript(); script != "" {
-		var err error
-		if task.Command, err = r.release.Script(script); err != nil {
+		if err := shebang.Check(script); err != nil {
 			return command{}, fmt.Errorf("cannot run the script: %w", err)
 		}
+		task.Command = shebang.Command(script)
 		r.passOutputs(script, p.run.GetSteps()[:p.step.GetStep()], env)
 	}
-	task.Held = p.usesHold()
+	// Only steps with waves put the machine on hold, so that its agent does not restart a service that a command has stopped. See
+	// [state.Snapshot.RunHold].
+	task.Held = p.inTurns()
 	names := p.renderer(p.record)
 	c := command{machine: p.m.GetId(), task: task, secrets: names.values(s.GetSecrets()), deadline: p.m.GetDeadline().AsTime()}
 	c.addParameters(p.run)

@@ -10,13 +10,11 @@ import (
 	"unicode/utf8"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/mask"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 // unreadable replaces the bytes of an output that a template or a variable cannot carry.
@@ -28,7 +26,7 @@ const maxPassed, maxPassedByAll = 120 << 10, 1 << 20
 
 // Values of StepRun.output_problem, which says why an output cannot be used in full.
 var (
-	problemCut     = fmt.Sprintf("is too long (%d KiB at most; %d KiB with older agents or many machines)", maxPassed>>10, maxOutput>>10)
+	problemCut     = fmt.Sprintf("is too long (%d KiB at most; %d KiB with many machines)", maxPassed>>10, maxOutput>>10)
 	problemNUL     = "contains a NUL byte"
 	problemInvalid = "is not valid UTF-8"
 )
@@ -78,11 +76,8 @@ func (r *renderer) read(step *provisionrv1.StepRun, key string) (string, error) 
 	if err != nil || label == "" {
 		return value, err
 	}
-	stepNamesSecret := anyText(r.run.GetSpec().GetSteps()[step.GetStep()], func(text string) bool { return text == mask.Name(label) })
-	remedy := "give it to this step with `secrets`; one of the pool is passed on once the servers and agents are upgraded"
+	remedy := "give it to this step with `secrets`"
 	switch {
-	case stepNamesSecret && r.release == meaning.Old:
-		return value, nil // 0.2.0 masked a step's own secrets too, and passed the masks on.
 	case sealed && r.vault == nil:
 		remedy = "this field would store it unencrypted, so name the secret instead"
 	case r.run.GetSpec().GetSteps()[step.GetStep()].GetCall() != nil:
@@ -163,15 +158,13 @@ func outputIsRead(s *state.Snapshot, run *provisionrv1.WorkflowRun) bool {
 
 // CombinedOutput joins the distinct standard outputs of results, some of which may be nil. If the output is truncated or altered,
 // problem says why. Truncation keeps the last complete lines.
-//
-// For a workflow written for release 0.2.0, it returns the last 16 KiB of both streams without validating them.
-func CombinedOutput(release meaning.Release, results []*provisionrv1.CommandResult) (output, problem string) {
+func CombinedOutput(results []*provisionrv1.CommandResult) (output, problem string) {
 	var outputs []string
 	seen := map[string]bool{"": true}
 	for _, result := range results {
 		stdout := result.GetStdout()
-		// A result without a separate log has only the combined output of both streams, which is also what release 0.2.0 passed on.
-		if result.GetLog() == "" || (release == meaning.Old && result.GetOutput() != "") {
+		// A result without a separate log has only the combined output of both streams.
+		if result.GetLog() == "" {
 			stdout = []byte(result.GetOutput())
 		}
 		// The beginning of the output was cut off, so its first line may be incomplete.
@@ -182,9 +175,6 @@ func CombinedOutput(release meaning.Release, results []*provisionrv1.CommandResu
 		if one := strings.TrimSpace(string(stdout)); !seen[one] {
 			seen[one], outputs = true, append(outputs, one)
 		}
-	}
-	if release == meaning.Old {
-		return clip(strings.Join(outputs, "\n")), problem
 	}
 	output, fault := sanitizeOutput(strings.Join(outputs, "\n"))
 	if len(output) > maxPassed {
@@ -197,9 +187,6 @@ func CombinedOutput(release meaning.Release, results []*provisionrv1.CommandResu
 // responseOutput is like [CombinedOutput] for an HTTP response body, but truncation keeps the first complete lines. If even the first
 // line is too long, it is cut and marked as unreadable.
 func (x *executor) responseOutput(body string) (output, problem string) {
-	if feature.RunWrittenFor(x.Store.Read(), x.run) == meaning.Old {
-		return clip(body), ""
-	}
 	// Store a long body in full only if a later step reads it. Otherwise the smaller limit maxOutput applies.
 	if len(body) <= maxPassed && outputIsRead(x.Store.Read(), x.run) {
 		return sanitizeOutput(body)
@@ -223,9 +210,6 @@ func sanitizeOutput(output string) (_, problem string) {
 
 // setOutput records the output of the current step.
 func (p *planner) setOutput(output, problem string, sealed []byte) {
-	if p.snapshot.FeatureLevel() < state.LevelOutput {
-		problem = ""
-	}
 	if output != p.step.GetOutput() || problem != p.step.GetOutputProblem() {
 		s := p.editStep()
 		s.Output, s.OutputProblem, s.SealedOutput = output, problem, sealed

@@ -15,7 +15,7 @@ func (w *testEnv) stepThatPrints(stdout, stderr string) string {
 	cut := max(0, len(stdout)-maxPassed)
 	w.locked(func() {
 		w.prints = map[string]*agentv1.TaskResult{"make": {
-			State: "ended", Logged: true, Printed: uint64(len(both)), Output: []byte(both[max(0, len(both)-maxOutput):]),
+			State: "ended", Printed: uint64(len(both)), Output: []byte(both[max(0, len(both)-maxOutput):]),
 			Stdout: []byte(stdout[cut:]), StdoutCut: uint64(cut),
 		}}
 	})
@@ -102,15 +102,6 @@ func TestAParentReadsTheOutputOfItsChild(t *testing.T) {
 	})
 }
 
-// By default, the fake agents respond like an old release, which mixes standard error into the output.
-func TestAnOldAgentsOutputIsPassedOnWithAWarning(t *testing.T) {
-	withWebPoolOfSize(t, 1, func(w *testEnv) {
-		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [echo, hello]}]`), `{name: use, tell: '{{ output "work" }}'}`)
-		w.wantContains(strings.Join(w.waitForRun(runstate.Succeeded, "").GetSteps()[0].GetWarnings(), ""), "agents upgrade")
-		w.wantContains(w.notifications(), "hello")
-	})
-}
-
 // A step prints the secrets swordfish and marlin. Later commands get the real values, even under a new leader, but no run record,
 // notification or log may contain them. A step fails if it would have to store a secret or quote it in an error.
 func TestASecretIsPassedOnButNotRecorded(t *testing.T) {
@@ -148,20 +139,6 @@ func TestASecretIsPassedOnButNotRecorded(t *testing.T) {
 					t.Errorf("a secret is visible, want it masked: %s", seen)
 				}
 			})
-		})
-	}
-}
-
-// Release 0.2.0 passed on the last maxOutput bytes of standard error and standard output together. writtenFor preserves that behaviour.
-func TestAnOldWorkflowGetsTheEndOfBothStreams(t *testing.T) {
-	long := strings.Repeat("x", 2*maxPassed)
-	for stdout, want := range map[string]string{"gr\xfcn\n": "nginx/1.22\ngr?n", long: long[:maxOutput]} {
-		withWebPoolOfSize(t, 1, func(w *testEnv) {
-			w.installWorkflow("flow", "writtenFor: 0.2.0, steps: ["+w.stepThatPrints(stdout, "nginx/1.22\n")+`, {name: use, tell: '{{ output "work" }}'}]`)
-			w.must(w.startWorkflow("flow", nil))
-			if w.waitForRun(runstate.Succeeded, ""); w.notifications() != want {
-				t.Errorf("notified %.40q, want %.40q", w.notifications(), want)
-			}
 		})
 	}
 }

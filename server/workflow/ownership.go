@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/plan"
@@ -42,10 +43,14 @@ func Confine(s *state.Snapshot, r state.Rights, w *provisionrv1.Workflow) error 
 	name := w.GetMetadata().GetName()
 	stored, builtInVersion := s.Workflow(name), builtIn(name)
 	refuse := func(why any) *errs.Error { return errs.New(errs.Denied, "cannot apply Workflow %q: %v", name, why) }
-	switch known := cmp.Or(stored, builtInVersion); {
+	// Applying a workflow that awaits a review lets it run, which is a change.
+	awaitsReview := len(meaning.Differences(stored)) > 0
+	known := cmp.Or(stored, builtInVersion)
+	same := proto.Equal(known.GetSpec(), w.GetSpec()) && sameLabelsAndAnnotations(known.GetMetadata(), w.GetMetadata())
+	switch {
 	case r.Scope() == nil:
 		return refuse("it needs the role operator on the whole cluster, or a grant with owner: true").WithHint(grantsHint)
-	case known != nil && Sees(s, r, known) && proto.Equal(known.GetSpec(), w.GetSpec()) && sameLabelsAndAnnotations(known.GetMetadata(), w.GetMetadata()):
+	case known != nil && Sees(s, r, known) && same && !awaitsReview:
 		return nil // The workflow is unchanged.
 	case builtInVersion != nil, strings.HasPrefix(name, "backups-"):
 		return refuse("the name is reserved for a built-in workflow").WithHint("choose another name, or ask an operator of the whole cluster")

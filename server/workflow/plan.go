@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,8 +10,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/status/runstate"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/mask"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -57,8 +58,6 @@ type planner struct {
 	step *provisionrv1.StepRun
 	// stopReason is why the current step must end early; empty if it may continue.
 	stopReason string
-	// cachedRelease caches the result of writtenFor.
-	cachedRelease *meaning.Release
 	// revealed has the secrets that were rendered into the operations of this plan.
 	revealed mask.Set
 }
@@ -73,6 +72,8 @@ func planRun(v view, run *provisionrv1.WorkflowRun) decision {
 	case run.GetRestoredState() != "": // Paused by a restore of the cluster, which also suspends the current step.
 	case v.snapshot.StarterLostRight(run):
 		p.stopForLostRight()
+	case p.changedMeaning() != "":
+		p.stopForChangedMeaning()
 	case p.step.GetState() == runstate.Running || p.step.GetState() == runstate.Waiting:
 		p.advanceStep()
 	case p.paused():
@@ -179,13 +180,15 @@ func (p *planner) beginStep() {
 // condition evaluates the field "if" of the current step.
 func (p *planner) condition() (bool, error) {
 	r := p.unmaskingRenderer(nil)
-	value, known, err := r.reader().Condition(p.spec().GetIf())
-	r.recordError(p.spec().GetIf(), err)
+	value, known := text.Truth(r.text(cmp.Or(p.spec().GetIf(), "true")))
+	if r.err != nil {
+		return false, r.err
+	}
 	if !known {
 		// The value may be an output, which not everybody who sees the warning may read.
 		p.warn(fmt.Sprintf("its condition %s is neither true nor false, so the step runs; compare the value with eq", p.spec().GetIf()))
 	}
-	return value, r.err
+	return value, nil
 }
 
 // beginUndo begins undoing the newest step that still needs it, or ends the run if there is none.

@@ -9,14 +9,8 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// levelPutBack is the agent feature level that introduced the backup commands stop and put-back.
-const levelPutBack = 8
-
-// The positions of the commands in [backupWorkflowBuilder.replaceData].
-const (
-	stopCommandIndex = iota
-	restoreCommandIndex
-)
+// restoreCommandIndex is the position of the command restore in [backupWorkflowBuilder.replaceData].
+const restoreCommandIndex = 1
 
 const thisRun = "{{ .Run }}"
 
@@ -43,19 +37,9 @@ func (p *planner) isRestore(s *provisionrv1.StepRun) bool {
 // fails, for example because the pool stays unhealthy, the restored data remains.
 func (p *planner) needsUndo(s *provisionrv1.StepRun, m *provisionrv1.MachineRun) bool {
 	if p.isRestore(s) {
-		return p.run.GetOutcome() == runstate.Cancelled && m.GetStep() >= restoreCommandIndex && supportsPutBack(p.snapshot.Machine(m.GetId()))
+		return p.run.GetOutcome() == runstate.Cancelled && m.GetStep() >= restoreCommandIndex
 	}
 	return m.GetStarted() != nil
-}
-
-func supportsPutBack(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetAgent().GetLevel() >= levelPutBack
-}
-
-// skipsStop reports whether the current command is a restore's stop command, and the agent is too old for it. Such an agent stops the
-// services as part of its restore command.
-func (p *machinePlanner) skipsStop() bool {
-	return p.isRestore(p.step) && !p.step.GetUndoes() && p.m.GetStep() == stopCommandIndex && !supportsPutBack(p.record)
 }
 
 // undoesRestore reports whether a restore is being undone. That undo does not wait for the machine to become healthy, because the previous

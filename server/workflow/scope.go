@@ -21,14 +21,12 @@ func outOfScope(kind, name string) error {
 // setScope fails if the workflow is known to need more.
 func setScope(s *state.Snapshot, w *provisionrv1.Workflow, run *provisionrv1.WorkflowRun) error {
 	needed, limit := needsOfRun(s, w, run.GetParameters()), cmp.Or(w.GetSpec().GetScope(), run.GetStarter().GetScope())
-	if s.FeatureLevel() >= state.LevelRunRights {
-		run.Scope = cmp.Or(needed.scope(), limit)
-	}
+	run.Scope = cmp.Or(needed.scope(), limit)
 	if limit == nil {
 		return nil
 	}
 	run.Starter = state.ShallowCopy(run.Starter)
-	run.Starter.Role, run.Starter.Scope = provisionrv1.Role_ROLE_UNSPECIFIED, cmp.Or(run.Scope, limit)
+	run.Starter.Role, run.Starter.Scope = provisionrv1.Role_ROLE_UNSPECIFIED, run.Scope
 	return needed.checkWithin(limit)
 }
 

@@ -64,7 +64,7 @@ func (p *planner) sealCombined(results []*provisionrv1.CommandResult) []byte {
 	if len(found) == 0 {
 		return nil
 	}
-	output, problem := CombinedOutput(p.writtenFor(), results)
+	output, problem := CombinedOutput(results)
 	return p.vault.seal(&agentv1.UnmaskedOutput{Stdout: []byte(output), Problem: problem, Masks: listMasks(found)})
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -21,6 +22,10 @@ func Prepare(s *state.Snapshot, name string, given map[string]string, starter *p
 	if required := state.RoleOf(w.GetSpec().GetRole()); !rights.HasRoleIn(required, cmp.Or(w.GetSpec().GetScope(), starter.GetScope())) {
 		return nil, errs.New(errs.Denied, "cannot run workflow %s: it requires the role %s", name, state.RoleName(required))
 	}
+	if differences := meaning.Differences(w); len(differences) > 0 {
+		return nil, errs.New(errs.Conflict, "cannot run workflow %s until you review it and apply it again: it was written for 0.2.0: %s",
+			name, differences[0]).WithHint("`provisionr get workflow %s -o manifest` prints it", name)
+	}
 	parameters, err := completeParameters(s, w.GetSpec().GetParameters(), given)
 	if err != nil {
 		return nil, errs.New(errs.Invalid, "cannot run workflow %s: %w", name, err).WithHint("%s", listParameters(w))
@@ -32,9 +37,6 @@ func Prepare(s *state.Snapshot, name string, given map[string]string, starter *p
 		return nil, errs.New(errs.Denied, "cannot run workflow %s: %w", name, err).WithHint(grantsHint)
 	}
 	p := &planner{view: view{snapshot: s}, run: run}
-	if err := p.writtenFor().Check(w.GetSpec(), p.renderer(nil).data()); err != nil {
-		return nil, errs.New(errs.Invalid, "cannot run workflow %s: %w", name, err)
-	}
 	if err := p.pinMachines(); err != nil {
 		return nil, err
 	}

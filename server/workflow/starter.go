@@ -30,17 +30,12 @@ func (p *planner) stopForLostRight() {
 	// recorded the pause.
 	note := state.TakeOverNote(p.run)
 	earlierReason, hasNote := strings.CutSuffix(p.run.GetReason(), note)
-	// The work has stopped if the code above had nothing to commit and no abort to wait for. A run whose Outcome is set is being
-	// undone, and Outcome is the state in which it ends.
-	switch workHasStopped := p.change == nil && len(p.operations) == 0; {
-	case workHasStopped && p.run.GetOutcome() != "" && p.snapshot.FeatureLevel() < state.LevelRunRights: // Older servers support no takeover.
-		c := p.editRun()
-		c.State, c.Reason = p.run.GetOutcome(), earlierReason+"; no further undo steps ran, because "+p.stopReason
+	switch {
 	// The pause is not recorded yet.
 	case !hasNote || !p.paused():
 		p.setState(runstate.Paused, text.Clip(cmp.Or(earlierReason, "before its first step"), maxReason)+note)
-	// The pause is recorded and nothing is in progress, so notify people.
-	case workHasStopped:
+	// The pause is recorded, and the code above had nothing to commit and no abort to wait for, so notify people.
+	case p.change == nil && len(p.operations) == 0:
 		p.request(p.id("starter", p.run.GetSince().AsTime().UnixNano()), notify("run "+p.name()+" is paused: "+p.run.GetReason()))
 	}
 }

@@ -2,12 +2,11 @@ package workflow
 
 import (
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/fill"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/mask"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 // maxOutput bounds the output of a step or a command, in bytes.
@@ -21,9 +20,7 @@ func clip(s string) string { return text.Clip(s, maxOutput) }
 
 // renderer renders the templates of a run. A template that fails renders as "", and err keeps the first failure.
 type renderer struct {
-	run *provisionrv1.WorkflowRun
-	// release is the Provisionr release whose template rules apply. Package meaning implements the rules of each release.
-	release meaning.Release
+	run     *provisionrv1.WorkflowRun
 	machine tmpl.RunMachine
 	budget  tmpl.Budget
 	err     error
@@ -36,29 +33,13 @@ type renderer struct {
 
 // renderer returns a renderer for the current run. m is the value of .Machine in templates, and may be nil.
 func (p *planner) renderer(m *provisionrv1.Machine) *renderer {
-	return &renderer{run: p.run, release: p.writtenFor(), budget: tmpl.Budget{Operations: maxOperations}, machine: tmpl.RunMachine{
+	return &renderer{run: p.run, budget: tmpl.Budget{Operations: maxOperations}, machine: tmpl.RunMachine{
 		Name: m.GetSpec().GetSlot(), FQDN: m.GetSpec().GetFqdn(), Address: m.GetStatus().GetAddress(), Pool: m.GetSpec().GetPool(),
 	}}
 }
 
-// writtenFor returns the release that the workflow was written for, which determines how its templates and scripts are interpreted. The
-// result is cached, because finding it may scan all events.
-func (p *planner) writtenFor() meaning.Release {
-	if p.snapshot == nil { // Describe uses a planner without a snapshot.
-		return meaning.Release(p.run.GetWrittenFor())
-	}
-	if p.cachedRelease == nil {
-		p.cachedRelease = new(feature.RunWrittenFor(p.snapshot, p.run))
-	}
-	return *p.cachedRelease
-}
-
-func (r *renderer) reader() meaning.Reader {
-	return meaning.Reader{Release: r.release, Budget: &r.budget, Data: r.data(), Output: r.output}
-}
-
 func (r *renderer) text(template string) string {
-	out, err := r.reader().Text(template)
+	out, err := r.budget.Text(template, r.data(), r.output)
 	r.recordError(template, err)
 	return out
 }
@@ -70,20 +51,26 @@ func (r *renderer) message(template string) string {
 	return r.text(template)
 }
 
-func (r *renderer) url(template string) string {
-	out, err := r.reader().URL(template)
-	r.recordError(template, err)
-	return out
-}
+func (r *renderer) url(template string) string { return r.escaped(template, r.budget.Pieces, fill.URL) }
 
 func (r *renderer) body(c *provisionrv1.HttpCall) string {
-	out, err := r.reader().Body(c)
-	r.recordError(c.GetBody(), err)
-	return out
+	return r.escaped(c.GetBody(), r.budget.Pieces, func(pieces []tmpl.Piece) (string, error) {
+		return fill.Body(pieces, fill.ContentType(c.GetHeaders()))
+	})
 }
 
 func (r *renderer) manifest(template string) string {
-	out, err := r.reader().Manifest(template)
+	return r.escaped(template, r.budget.ManifestPieces, fill.Manifest)
+}
+
+// escaped renders a template into pieces with split, and has join escape each value for its place.
+func (r *renderer) escaped(
+	template string, split func(string, tmpl.Run, tmpl.Outputs) ([]tmpl.Piece, error), join func([]tmpl.Piece) (string, error),
+) (out string) {
+	pieces, err := split(template, r.data(), r.output)
+	if err == nil {
+		out, err = join(pieces)
+	}
 	r.recordError(template, err)
 	return out
 }

@@ -40,17 +40,3 @@ func TestValueThatLooksLikeAnOptionIsWarnedOf(t *testing.T) {
 		w.wantCommands("web-1 a --version", "web-1 b -- --version", "web-1 c -f")
 	})
 }
-
-// A workflow written for release 0.2.0 inserts values into JSON without escaping them. A value that would inject a field is rejected
-// when the run starts, while a harmless list still works.
-func TestOldMeaningStopsARunBeforeAValueAddsFields(t *testing.T) {
-	withWebPoolOfSize(t, 0, func(w *testEnv) {
-		w.serve(func(out http.ResponseWriter, r *http.Request) { _, _ = io.Copy(out, r.Body) })
-		w.installWorkflow("flow", `writtenFor: 0.2.0, parameters: [{name: v}],
-			steps: [{name: a, call: {url: "https://hooks.example", body: '{"ids": [{{ .Params.v }}]}'}}]`)
-		// The error mentions the template function asIs, with which an author can allow such a value.
-		w.wantContains(fmt.Sprint(w.startWorkflow("flow", map[string]string{"v": `1], "more": [2`})), "| asIs")
-		w.must(w.startWorkflow("flow", map[string]string{"v": "1,2,3"}))
-		w.wantContains(w.waitForRun(runstate.Succeeded, "").GetSteps()[0].GetOutput(), "[1,2,3]")
-	})
-}

@@ -10,26 +10,22 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 // scheduleGrace is how long after its time a schedule still starts a run.
 const scheduleGrace = time.Minute
 
 // schedules yields the schedules of a workflow by the index of their trigger.
-func schedules(snapshot *state.Snapshot, w *provisionrv1.Workflow) iter.Seq2[int, meaning.Schedule] {
-	return func(yield func(int, meaning.Schedule) bool) {
+func schedules(w *provisionrv1.Workflow) iter.Seq2[int, schedule.Schedule] {
+	return func(yield func(int, schedule.Schedule) bool) {
 		for i, t := range w.GetSpec().GetTriggers() {
-			s, err := meaning.Unknown.Schedule(t)
-			if len(s) > 1 { // Releases interpret this schedule differently, so look up which one the workflow was written for.
-				s, err = feature.WrittenFor(snapshot, w).Schedule(t)
-			}
+			s, err := schedule.Parse(t.GetSchedule(), t.GetTimezone())
 			// Manifests are validated, so only event triggers fail to parse.
 			if err == nil && !yield(i, s) {
 				return
@@ -39,8 +35,8 @@ func schedules(snapshot *state.Snapshot, w *provisionrv1.Workflow) iter.Seq2[int
 }
 
 // NextRun returns the first scheduled time of a workflow after the given one that is not suspended, or zero if there is none.
-func NextRun(snapshot *state.Snapshot, w *provisionrv1.Workflow, after time.Time) (next time.Time) {
-	for _, s := range schedules(snapshot, w) {
+func NextRun(w *provisionrv1.Workflow, after time.Time) (next time.Time) {
+	for _, s := range schedules(w) {
 		next = times.Earliest(next, triggerstate.Next(w, s, after))
 	}
 	return next
@@ -48,11 +44,11 @@ func NextRun(snapshot *state.Snapshot, w *provisionrv1.Workflow, after time.Time
 
 // nextTriggerCheck returns when a workflow's triggers must next be checked: at its next scheduled time, or when its suspension ends. Zero means
 // never.
-func nextTriggerCheck(s *state.Snapshot, w *provisionrv1.Workflow) time.Time {
+func nextTriggerCheck(w *provisionrv1.Workflow) time.Time {
 	if until := w.GetStatus().GetSuspension().GetUntil(); until != nil {
 		return until.AsTime()
 	}
-	return NextRun(s, w, w.GetStatus().GetSeenTime().AsTime())
+	return NextRun(w, w.GetStatus().GetSeenTime().AsTime())
 }
 
 // firing is a run that a trigger wants to start.
@@ -79,7 +75,7 @@ func (t *leaderTerm) fireTriggers(ctx context.Context) (wake time.Time) {
 		} else {
 			scanned[name] = index
 		}
-		if next := nextTriggerCheck(s, w); !next.IsZero() && !next.After(now) {
+		if next := nextTriggerCheck(w); !next.IsZero() && !next.After(now) {
 			due, missed := scheduleFirings(s, w, now)
 			firings = append(firings, due...)
 			cursor.Missed, cursor.Time = missed, timestamppb.New(now)
@@ -177,7 +173,7 @@ func eventParameters(s *state.Snapshot, t *provisionrv1.WorkflowTrigger, e *prov
 // scheduleFirings returns the schedules that are due now, and the reasons why scheduled times since the cursor start no run.
 func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time) (firings []firing, missed []string) {
 	oldest := now.Add(-scheduleGrace)
-	for i, times := range schedules(s, w) {
+	for i, times := range schedules(w) {
 		trigger := w.GetSpec().GetTriggers()[i]
 		cause := "schedule " + trigger.GetSchedule()
 		at := triggerstate.Next(w, times, w.GetStatus().GetSeenTime().AsTime())
@@ -186,11 +182,6 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 			at = times.Next(oldest)
 		}
 		if at.IsZero() || at.After(now) {
-			continue
-		}
-		// Releases disagree on whether the schedule includes this time, and it is unknown which one the workflow was written for.
-		if times.Disputed(at) {
-			missed = append(missed, fmt.Sprintf("%s: %v", cause, meaning.ErrUnknown))
 			continue
 		}
 		key := triggerstate.ScheduleKey(i, at.Unix())

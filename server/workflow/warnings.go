@@ -16,7 +16,7 @@ import (
 // the output of commands.
 func (p *planner) warn(warning string) {
 	step := cmp.Or(p.change.GetStep(), p.step) // Include the warnings that are not committed yet.
-	if p.snapshot.FeatureLevel() >= state.LevelRunDetails && !slices.Contains(step.GetWarnings(), warning) {
+	if !slices.Contains(step.GetWarnings(), warning) {
 		s := p.editStep()
 		s.Warnings = append(slices.Clip(s.Warnings), warning)
 	}

@@ -71,7 +71,7 @@ func (p *planner) advanceMachines() {
 			}
 		}
 		results := lastResults(inState(p.step, runstate.Succeeded))
-		output, problem := CombinedOutput(p.writtenFor(), results)
+		output, problem := CombinedOutput(results)
 		p.setOutput(output, problem, p.sealCombined(results))
 		p.endStep(result, summarizeReasons(inState(p.step, runstate.Failed, runstate.Skipped)))
 	// If an earlier approval has lapsed, renewApproval requests it again, and the next wave waits.

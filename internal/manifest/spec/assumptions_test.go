@@ -5,10 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -82,22 +80,11 @@ func proofsBelow(t *testing.T, f protoreflect.FieldDescriptor) (proofs []string)
 	return proofs
 }
 
-// Each field that is sent to agents must name a proof. An agent of 0.1.0 ignores fields of feature level 5, so without a proof to wait
-// for, its machine would wrongly become ready. Fields of higher levels are exempt, because they are never sent to agents that do not
-// know them.
-func TestWhatReachesAgentsNamesItsProof(t *testing.T) {
-	// Every agent knows these, except checks, which name their own proofs.
-	exempt := []protoreflect.Name{"packages", "files", "users", "groups", "ssh", "variables", "aliases", "roles", "checks"}
-	received := new(agentv1.PoolComponent).ProtoReflect().Descriptor().Fields()
+func TestFieldsNameProofsThatExist(t *testing.T) {
 	fields := new(provisionrv1.PoolSpec).ProtoReflect().Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		proofs := proofsBelow(t, f)
-		withheld := proto.GetExtension(f.Options(), provisionrv1.E_SinceLevel).(uint32) > 5
-		if proofs == nil && !withheld && received.ByName(f.Name()) != nil && !slices.Contains(exempt, f.Name()) {
-			t.Errorf("%s reaches agents and names no proof", f.FullName())
-		}
-		for _, proof := range proofs {
+		for _, proof := range proofsBelow(t, f) {
 			if !slices.Contains(Assumptions(), proof) {
 				t.Errorf("%s needs the proof %s, which agent.v1.Proof.Name lacks", f.FullName(), proof)
 			}

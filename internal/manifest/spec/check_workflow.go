@@ -30,7 +30,12 @@ type workflowChecker struct {
 	runsOnDrain bool
 }
 
+const writtenForHint = "delete the line: all workflows follow the same rules; if it names 0.2.0, review the workflow first"
+
 func checkWorkflow(d *document, s *provisionrv1.WorkflowSpec) {
+	if s.GetWrittenFor() != "" {
+		d.addProblem("spec.writtenFor", writtenForHint, "cannot be set")
+	}
 	f := &workflowChecker{document: d, data: tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}, earlierSteps: map[string]bool{}}
 	f.runsOnDrain = slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
 	d.checkUnique("spec.parameters", len(s.GetParameters()), func(i int) (string, string) { return "name", s.Parameters[i].GetName() })

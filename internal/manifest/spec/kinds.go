@@ -92,6 +92,8 @@ func OutputOnly(f protoreflect.FieldDescriptor) bool {
 		return f.Name() == "held"
 	case "VpnPeer":
 		return f.Name() == "address"
+	case "WorkflowSpec":
+		return f.Name() == "written_for"
 	case "Provider", "Workflow":
 		return f.Name() == "status" || f.Name() == "outage"
 	}

@@ -27,10 +27,8 @@ func (s *Budget) checkOne(text string, data Data) error {
 		return err
 	}
 	// Sample values can cause false errors: a sample secret is not valid JSON, the sample zone is not a key in the user's map, and
-	// other pools have sample members. Such an error is ignored only if the pool has list or map variables, or the template uses
-	// functions or fields that were added after release 0.2.0 (Newer).
-	usedSampleValues := b.readSecret || b.listedMembers || ReadsZone(text)
-	if usedSampleValues && (len(data.structured) > 0 || Newer(text)) {
+	// other pools have sample members.
+	if usedSampleValues := b.readSecret || b.listedMembers || ReadsZone(text); usedSampleValues {
 		return nil
 	}
 	return err
@@ -56,10 +54,8 @@ func checkRun[T any](render func(string, Run, Outputs) (T, error), text string, 
 		return value, err
 	})
 	usedSampleValues := strings.Contains(text, "output") || strings.Contains(text, ".Params") || strings.Contains(text, ".Machine")
-	// As in checkOne, ignore an error that a placeholder may have caused only if the template uses features added after release 0.2.0
-	// (Newer). A manifest with other programs' actions does not parse as a whole, so Newer cannot tell, and the error is ignored too.
 	// An error from output, such as an unknown step, is never ignored.
-	if err != nil && outputErr == nil && usedSampleValues && (Newer(text) || !parses(text)) && !failsWithAnyValue(err) {
+	if err != nil && outputErr == nil && usedSampleValues && !failsWithAnyValue(err) {
 		return result, nil
 	}
 	return result, err

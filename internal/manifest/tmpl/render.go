@@ -65,20 +65,6 @@ func (s *Budget) Text(text string, dot Run, output Outputs) (string, error) {
 	return string(out), err
 }
 
-// OldText is like Text, but the function quote uses Go's escapes, as it did in release 0.2.0.
-func (s *Budget) OldText(text string, dot Run, output Outputs) (string, error) {
-	b, funcs := s.startRun(dot, output)
-	funcs["quote"] = func(value any) (string, error) {
-		text, err := asText(value)
-		if err != nil {
-			return "", err
-		}
-		return b.printf("%q", text)
-	}
-	out, err := b.render(text, dot, funcs)
-	return string(out), err
-}
-
 // outputFunc is the name of the function that gives the output of an earlier step.
 const outputFunc = "output"
 

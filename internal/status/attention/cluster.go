@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/status/delivery"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
@@ -91,10 +92,17 @@ func runConcerns(runs []*provisionrv1.WorkflowRun) []Concern {
 	return append(approvals, paused...)
 }
 
-// workflowConcerns returns a concern for each workflow whose triggered runs fail.
+// workflowConcerns returns a concern for each workflow that refuses to run, or whose triggered runs fail.
 func workflowConcerns(workflows []*provisionrv1.WorkflowInfo) (concerns []Concern) {
 	for _, info := range workflows {
 		name, f := info.GetWorkflow().GetMetadata().GetName(), info.GetWorkflow().GetStatus().GetFailure()
+		if differences := meaning.Differences(info.GetWorkflow()); len(differences) > 0 {
+			concerns = append(concerns, Concern{
+				State: "failing", Title: "Workflow " + name + " does not run until you review it and apply it again",
+				Detail: "It was written for 0.2.0: " + differences[0], URL: "/workflows/" + name, Command: "provisionr get workflow " + name + " -o manifest",
+			})
+			continue
+		}
 		if f == nil {
 			continue
 		}

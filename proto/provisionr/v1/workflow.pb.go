@@ -121,8 +121,8 @@ type WorkflowSpec struct {
 	Triggers []*WorkflowTrigger `protobuf:"bytes,4,rep,name=triggers,proto3" json:"triggers,omitempty"`
 	// The role required to start and control runs and to read their output: operator or admin. Default: operator.
 	Role Role `protobuf:"varint,5,opt,name=role,proto3,enum=provisionr.v1.Role" json:"role,omitempty"`
-	// Selects the behavior of release 0.2.0 or 0.3.0, which interpret some workflow text differently. Default: a stored workflow keeps
-	// its behavior, and a new workflow uses 0.3.0.
+	// Output only. 0.2.0 or unknown marks a workflow that may have been written for the rules of release 0.2.0. If it would behave
+	// differently today, it refuses to run until it is applied again.
 	WrittenFor string `protobuf:"bytes,6,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	// Limits every run to these pools and secrets, whoever starts it, and lets their owners change the workflow. Default: no limit. If a
 	// pool owner applies the workflow, the default is the part of that owner's grants that the workflow needs.
@@ -1247,8 +1247,7 @@ type WorkflowStatus struct {
 	Suspension *Suspension `protobuf:"bytes,5,opt,name=suspension,proto3" json:"suspension,omitempty"`
 	// Set from when a trigger's run fails or cannot start until the same job succeeds or a person acknowledges it.
 	Failure *TriggerFailure `protobuf:"bytes,6,opt,name=failure,proto3" json:"failure,omitempty"`
-	// The release whose behavior applies if spec.writtenFor is not set: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last
-	// 10,000 events do not show which release stored the workflow.
+	// Like spec.writtenFor. Always empty once the upgrade from 0.5.0 is finished.
 	WrittenFor    string `protobuf:"bytes,7,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1588,7 +1587,7 @@ type WorkflowRun struct {
 	Selected []*StepMachines `protobuf:"bytes,17,rep,name=selected,proto3" json:"selected,omitempty"`
 	// The run whose workflow step started this one, if any.
 	Parent string `protobuf:"bytes,18,opt,name=parent,proto3" json:"parent,omitempty"`
-	// The release whose behavior the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.
+	// The workflow's status.writtenFor when the run started. If it is set, the run pauses at a step that would behave differently today.
 	WrittenFor string `protobuf:"bytes,19,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
 	// The state that the run had in a restored snapshot. While this is set, the run is paused until a person resumes or cancels it.
 	RestoredState string `protobuf:"bytes,200,opt,name=restored_state,json=restoredState,proto3" json:"restored_state,omitempty"`
@@ -2877,7 +2876,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x04kind\x18\x02 \x01(\tR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x127\n" +
 	"\x04spec\x18\x04 \x01(\v2\x1b.provisionr.v1.WorkflowSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x125\n" +
-	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.WorkflowStatusR\x06status\"\xaf\x03\n" +
+	"\x06status\x18\x05 \x01(\v2\x1d.provisionr.v1.WorkflowStatusR\x06status\"\x98\x03\n" +
 	"\fWorkflowSpec\x12*\n" +
 	"\vdescription\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\vdescription\x12J\n" +
 	"\n" +
@@ -2886,8 +2885,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05steps\x18\x03 \x03(\v2\x1b.provisionr.v1.WorkflowStepB\n" +
 	"\xbaH\a\x92\x01\x04\b\x01\x10dR\x05steps\x12D\n" +
 	"\btriggers\x18\x04 \x03(\v2\x1e.provisionr.v1.WorkflowTriggerB\b\xbaH\x05\x92\x01\x02\x10\x10R\btriggers\x125\n" +
-	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\x126\n" +
-	"\vwritten_for\x18\x06 \x01(\tB\x15\xbaH\x12r\x10R\x00R\x050.2.0R\x050.3.0R\n" +
+	"\x04role\x18\x05 \x01(\x0e2\x13.provisionr.v1.RoleB\f\xbaH\t\x82\x01\x06\x18\x00\x18\x02\x18\x03R\x04role\x12\x1f\n" +
+	"\vwritten_for\x18\x06 \x01(\tR\n" +
 	"writtenFor\x123\n" +
 	"\x05scope\x18\xb6\x02 \x01(\v2\x1c.provisionr.v1.WorkflowScopeR\x05scope\"\xa3\x02\n" +
 	"\x11WorkflowParameter\x127\n" +

@@ -21320,7 +21320,7 @@ components:
         workflow:
           type: string
         writtenFor:
-          description: 'The release whose behavior the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
+          description: The workflow's status.writtenFor when the run started. If it is set, the run pauses at a step that would behave differently today.
           type: string
       required:
         - workflow
@@ -21457,7 +21457,7 @@ components:
             - string
             - "null"
         writtenFor:
-          description: 'The release whose behavior the workflow had when the run started: 0.2.0, unknown, or empty for 0.3.0.'
+          description: The workflow's status.writtenFor when the run started. If it is set, the run pauses at a step that would behave differently today.
           type:
             - string
             - "null"
@@ -21533,7 +21533,7 @@ components:
             $ref: '#/components/schemas/WorkflowTrigger'
           type: array
         writtenFor:
-          description: 'Selects the behavior of release 0.2.0 or 0.3.0, which interpret some workflow text differently. Default: a stored workflow keeps its behavior, and a new workflow uses 0.3.0.'
+          description: Output only. 0.2.0 or unknown marks a workflow that may have been written for the rules of release 0.2.0. If it would behave differently today, it refuses to run until it is applied again.
           type: string
       required:
         - description
@@ -21588,14 +21588,10 @@ components:
             - array
             - "null"
         writtenFor:
-          anyOf:
-            - enum:
-                - ""
-                - 0.2.0
-                - 0.3.0
-              type: string
-            - type: "null"
-          description: 'Selects the behavior of release 0.2.0 or 0.3.0, which interpret some workflow text differently. Default: a stored workflow keeps its behavior, and a new workflow uses 0.3.0.'
+          description: Output only. 0.2.0 or unknown marks a workflow that may have been written for the rules of release 0.2.0. If it would behave differently today, it refuses to run until it is applied again.
+          type:
+            - string
+            - "null"
       required:
         - steps
       type: object
@@ -21626,7 +21622,7 @@ components:
           $ref: '#/components/schemas/Suspension'
           description: Set while the workflow's schedules start no runs.
         writtenFor:
-          description: 'The release whose behavior applies if spec.writtenFor is not set: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not show which release stored the workflow.'
+          description: Like spec.writtenFor. Always empty once the upgrade from 0.5.0 is finished.
           type: string
       required:
         - runs
@@ -21676,7 +21672,7 @@ components:
             - type: "null"
           description: Set while the workflow's schedules start no runs.
         writtenFor:
-          description: 'The release whose behavior applies if spec.writtenFor is not set: 0.2.0, unknown, or empty for 0.3.0. It is unknown if the last 10,000 events do not show which release stored the workflow.'
+          description: Like spec.writtenFor. Always empty once the upgrade from 0.5.0 is finished.
           type:
             - string
             - "null"

@@ -36,6 +36,7 @@ func (a *applier) migrate() {
 	for m := range a.Machines() {
 		a.storeProofResults(m.GetMetadata().GetName())
 	}
+	a.runs().MigrateMeanings()
 	a.RewriteEvents(withFieldsFromMessage)
 }
 

@@ -39,10 +39,9 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 			Runs: status.GetRuns(), SeenEvent: a.version.GetIndex(), SeenTime: a.now, Suspension: status.GetSuspension(), Failure: status.GetFailure(),
 		}
 	}
-	// Releases interpret some templates differently. An edited workflow keeps the semantics of the release that it was written for,
-	// because its unchanged steps must behave as before.
+	// A mark in the status survives an edit. The migration moves the marks into the specs, where an apply clears them.
 	status = state.ShallowCopy(status)
-	status.WrittenFor = string(meaning.Stored(&provisionrv1.Workflow{Spec: w.GetSpec(), Status: present.GetStatus()}))
+	status.WrittenFor = meaning.Mark(&provisionrv1.Workflow{Spec: w.GetSpec(), Status: present.GetStatus()})
 	a.Put(&provisionrv1.Workflow{ApiVersion: w.GetApiVersion(), Kind: w.GetKind(), Metadata: m, Spec: w.GetSpec(), Status: status})
 	a.changeEvent(change, "Workflow", name, "")
 	a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.Workflow, Name: name})

@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
@@ -28,7 +27,6 @@ const (
 func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 	ctx, cancel := context.WithTimeout(ctx, fillTimeout)
 	defer cancel()
-	release := feature.RunWrittenFor(l.config.State.Read(), run)
 	room := uint64(maxFilled)
 	for _, step := range run.GetSteps() {
 		var group errgroup.Group
@@ -48,7 +46,7 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 				group.Go(func() error {
 					stdout := l.fillCommand(ctx, command{step: step, machine: m, log: result.GetLog(), result: result})
 					if m.GetState() == runstate.Succeeded && n == len(m.GetResults())-1 {
-						lastResults[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Output: result.GetOutput(), Stdout: stdout}
+						lastResults[i] = &provisionrv1.CommandResult{Log: result.GetLog(), Stdout: stdout}
 					}
 					return nil
 				})
@@ -58,7 +56,7 @@ func (l *Logs) Fill(ctx context.Context, run *provisionrv1.WorkflowRun) {
 		if step.GetState() != runstate.Succeeded || step.GetOutput() != "" {
 			continue
 		}
-		step.Output, _ = workflow.CombinedOutput(release, lastResults)
+		step.Output, _ = workflow.CombinedOutput(lastResults)
 		// The output of a step that called a workflow is the output of that run's last step.
 		if child := l.config.State.Read().Run(step.GetHandle()); child != nil && child.GetParent() == run.GetMetadata().GetName() {
 			last := state.ShallowCopy(child)

@@ -84,18 +84,12 @@ func (l *Logs) copy(ctx context.Context, job copyJob) {
 		dropped := job.result.GetPrinted() - min(job.result.GetPrinted(), uint64(len(tail)))
 		return tasklog.Append(w, &agentv1.OutputChunk{Data: tail[max(0, len(tail)-tasklog.MaxChunk):], Dropped: dropped})
 	}
-	var err error
-	switch {
-	case job.result != nil && !job.result.GetLogged() && len(tail) > 0: // An old agent has no log, only the output in its result.
-		err = l.store(job.id, writeTail)
-	case job.result.GetState() == "ended" && job.result.GetPrinted() == 0: // There is nothing to copy.
-	default:
-		err = l.store(job.id, func(w io.Writer) error { return l.fetch(ctx, job, w) })
-		if err != nil && len(tail) > 0 {
-			err = errors.Join(err, l.store(job.id+tailSuffix, writeTail))
-		}
+	if printedNothing := job.result.GetState() == "ended" && job.result.GetPrinted() == 0; printedNothing {
+		return
 	}
+	err := l.store(job.id, func(w io.Writer) error { return l.fetch(ctx, job, w) })
 	if err != nil && len(tail) > 0 {
+		err = errors.Join(err, l.store(job.id+tailSuffix, writeTail))
 		l.config.Logger.Warn("cannot copy a command's output", "log", job.id, "error", err)
 	}
 }

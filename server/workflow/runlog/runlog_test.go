@@ -57,7 +57,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 			}}},
 		}
 		s.put(s.run)
-		s.setMachine(provisionrv1.Phase_PHASE_READY, state.LevelOutput)
+		s.setMachine(provisionrv1.Phase_PHASE_READY)
 		go s.Run(t.Context())
 		test(s)
 		time.Sleep(copyTimeout) // Long polls outlive their followers.
@@ -73,16 +73,15 @@ func (s *fixture) must(err error) {
 
 func (s *fixture) put(row proto.Message) {
 	tx := s.store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: state.LevelOutput})
 	tx.Put(row)
 	s.must(tx.Commit())
 	s.store.Publish()
 }
 
-func (s *fixture) setMachine(phase provisionrv1.Phase, level uint32) {
+func (s *fixture) setMachine(phase provisionrv1.Phase) {
 	s.put(&provisionrv1.Machine{
 		Metadata: &provisionrv1.Metadata{Name: "m-1"}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: "web-1"},
-		Status: &provisionrv1.MachineStatus{Phase: phase, Agent: &provisionrv1.AgentStatus{Level: level}},
+		Status: &provisionrv1.MachineStatus{Phase: phase},
 	})
 }
 
@@ -114,7 +113,7 @@ func (s *fixture) record(result *provisionrv1.CommandResult) {
 	s.put(s.run)
 }
 
-var resultWithLog = &agentv1.TaskResult{State: "ended", Logged: true, Printed: 100, Output: []byte("the end")}
+var resultWithLog = &agentv1.TaskResult{State: "ended", Printed: 100, Output: []byte("the end")}
 
 func (s *fixture) Ask(ctx context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	s.mu.Lock()
@@ -224,7 +223,7 @@ func TestOutputOutlivesItsMachineAndResumesInAnotherServersCopy(t *testing.T) {
 		s.end(resultWithLog)
 		// Delete the machine, and move the only copy to the other server. The stream resumes after "first", and ignores the unknown log
 		// ID.
-		s.setMachine(provisionrv1.Phase_PHASE_GONE, state.LevelOutput)
+		s.setMachine(provisionrv1.Phase_PHASE_GONE)
 		s.must(os.Rename(filepath.Join(string(s.config.Copies), task), filepath.Join(string(s.other), task)))
 		offsets := map[string]uint64{task: offset, "../other": 1}
 		s.wantStream(&provisionrv1.GetWorkflowOutputRequest{Offsets: offsets}, "$make "+strings.Repeat(large, 20)+".")
@@ -254,18 +253,8 @@ func TestFailedCopySavesTheTailAndDoesNotBlockTheRun(t *testing.T) {
 func TestLostOutputIsExplained(t *testing.T) {
 	withFixture(t, func(s *fixture) {
 		s.record(&provisionrv1.CommandResult{Command: "make", Log: task, Printed: 1})
-		s.setMachine(provisionrv1.Phase_PHASE_GONE, state.LevelOutput)
+		s.setMachine(provisionrv1.Phase_PHASE_GONE)
 		s.wantStream(nil, "$make [no copy of the output was found (each server keeps 30 days and 1 GiB), and the machine no longer exists].")
-	})
-}
-
-// An agent at feature level 0 has no log to read while the command runs. Afterwards, the output in its result serves as the log.
-func TestAnOldAgentsTailBecomesTheLog(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		s.setMachine(provisionrv1.Phase_PHASE_READY, 0)
-		s.wantStream(nil, "$make ["+errOldAgent.Error()+"]")
-		s.end(&agentv1.TaskResult{State: "ended", Output: []byte("done"), Printed: 4})
-		s.wantStream(nil, "$make done.")
 	})
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -23,12 +22,7 @@ const (
 	pollInterval = 250 * time.Millisecond
 )
 
-// Reasons why an agent is not asked.
-var (
-	errGone     = errs.New(errs.NotFound, "the machine no longer exists")
-	errOldAgent = errs.New(errs.Unsupported, "the machine's agent shows output only when a command has ended, and keeps 16 KiB of it: "+
-		"`provisionr agents upgrade` mends that")
-)
+var errGone = errs.New(errs.NotFound, "the machine no longer exists")
 
 // agentLimiter limits this server's concurrent requests to one agent. polls and reads are semaphores, and users is a reference count.
 type agentLimiter struct {
@@ -54,13 +48,10 @@ func (l *Logs) limiterFor(machine string) (p *agentLimiter, release func()) {
 	}
 }
 
-// ask sends one read request to a machine's agent, unless the machine is gone or its agent is too old to store logs.
+// ask sends one read request to a machine's agent, unless the machine is gone.
 func (l *Logs) ask(ctx context.Context, machine string, req *agentv1.ReadOutput) (*agentv1.OutputPart, error) {
-	switch m := l.config.State.Read().Machine(machine); {
-	case m == nil || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE:
+	if m := l.config.State.Read().Machine(machine); m == nil || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_GONE {
 		return nil, errGone
-	case m.GetStatus().GetAgent().GetLevel() < state.LevelOutput:
-		return nil, errOldAgent
 	}
 	answer, err := l.config.Fleet.Ask(ctx, machine, &agentv1.Ask{Kind: &agentv1.Ask_ReadOutput{ReadOutput: req}})
 	return answer.GetOutput(), err
@@ -149,7 +140,7 @@ func (l *Logs) read(ctx context.Context, c command, offset, tail uint64) (*agent
 	switch {
 	case errAgent == errGone:
 		machine = errGone.Error()
-	case errAgent == nil || errAgent == errOldAgent:
+	case errAgent == nil:
 		machine = "the machine has none either"
 	default:
 		kind, machine = errs.Unavailable, "the machine's agent does not answer"

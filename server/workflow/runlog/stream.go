@@ -159,7 +159,7 @@ func (s *stream) sendCommand(ctx context.Context, c command, tail uint64) error 
 		return err
 	}
 	var failingSince time.Time
-	for errorReported := false; ctx.Err() == nil; {
+	for ctx.Err() == nil {
 		b, readErr, err := s.sendBatch(ctx, c, offset, tail)
 		if err != nil {
 			return err
@@ -180,13 +180,13 @@ func (s *stream) sendCommand(ctx context.Context, c command, tail uint64) error 
 			}
 			last = s.fallbackPiece(ctx, c, offset, readErr)
 		default: // The command is still running.
-			// In follow mode a failed read is retried silently, except that an agent that is too old is reported once.
-			if readErr != nil && !errorReported && (readErr == errOldAgent || !s.req.GetFollow()) {
-				last.Missing, errorReported = readErr.Error(), true
-				err = s.emit(last)
-			}
-			if err != nil || !s.req.GetFollow() {
-				return err
+			// In follow mode a failed read is retried silently.
+			if !s.req.GetFollow() {
+				if readErr == nil {
+					return nil
+				}
+				last.Missing = readErr.Error()
+				return s.emit(last)
 			}
 			if readErr == nil {
 				tail = 0

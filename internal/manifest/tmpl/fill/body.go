@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"encoding/xml"
 	"errors"
+	"maps"
 	"mime"
 	"slices"
 	"strings"
@@ -28,10 +29,14 @@ func Body(pieces []tmpl.Piece, contentType string) (string, error) {
 	return join(pieces, plainEscaper{boundary: parameters["boundary"]})
 }
 
-// OneValue reports whether a text is one value and white space.
-func OneValue(pieces []tmpl.Piece) bool {
-	rest := slices.DeleteFunc(slices.Clone(pieces), func(p tmpl.Piece) bool { return strings.TrimSpace(p.Text) == "" })
-	return len(rest) == 1 && rest[0].Kind != tmpl.Literal
+// ContentType returns the value that is sent for the header Content-Type: of names that differ only in case, that of the last.
+func ContentType(headers map[string]string) (value string) {
+	for _, name := range slices.Sorted(maps.Keys(headers)) {
+		if strings.EqualFold(name, "Content-Type") {
+			value = headers[name]
+		}
+	}
+	return value
 }
 
 func beginsAsJSON(pieces []tmpl.Piece) bool {

@@ -20,8 +20,7 @@ var (
 	address6           = regexp.MustCompile(`^[0-9A-Fa-f:.]*$`)
 	port               = regexp.MustCompile(`^\d*$`)
 
-	// ErrHost is returned if a value would direct the request to another host than the template intends.
-	ErrHost = errors.New("a value would change the host of the URL: a value in the host must be a name, an address or a port, " +
+	errHost = errors.New("a value would change the host of the URL: a value in the host must be a name, an address or a port, " +
 		"and a path must begin with a / of the template")
 	errDots = errors.New("a value would make a part of the URL's path empty, . or .., which leads to another path")
 )
@@ -60,7 +59,7 @@ func URL(pieces []tmpl.Piece) (string, error) {
 		text := host[at : at+1]
 		if text == placeholder {
 			if text, values = values[0].Text, values[1:]; !fitsHost(host[:at], text, host[at+1:]) {
-				return "", ErrHost
+				return "", errHost
 			}
 		}
 		out = append(out, text)

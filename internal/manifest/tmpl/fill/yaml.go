@@ -38,15 +38,6 @@ func Manifest(pieces []tmpl.Piece) (string, error) {
 	return fillYAML(pieces, escapeNestedTemplates)
 }
 
-// WithoutEmptyValues returns the text of the outline without placeholders for empty values, or "" if the outline cannot be built.
-func WithoutEmptyValues(pieces []tmpl.Piece) string {
-	o, err := NewOutline(slices.DeleteFunc(slices.Clone(pieces), func(p tmpl.Piece) bool { return p.Text == "" }))
-	if err != nil {
-		return ""
-	}
-	return o.Text
-}
-
 // fillYAML parses the outline, replaces its placeholders with their values, and encodes it again. finish, if not nil, is called for each
 // document before encoding.
 func fillYAML(pieces []tmpl.Piece, finish func(root *yaml.Node, scalars filledScalars) error) (string, error) {

@@ -17,7 +17,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/feature"
 )
 
 // Applier applies the workflow commands of one Raft log request within a state transaction. After an error, the caller must abort the
@@ -248,18 +247,5 @@ func (a *Applier) deleteRunSecrets(r *provisionrv1.WorkflowRun) {
 		if secret, owner := a.RunSecret(name); owner == r.GetMetadata().GetName() {
 			a.Delete(secret)
 		}
-	}
-}
-
-// StoreMeanings sets WrittenFor, the release whose workflow semantics apply, on all workflows and active runs. It must be called while
-// that release can still be inferred from the feature level and the events.
-func (a *Applier) StoreMeanings() {
-	for r := range a.ActiveRuns() {
-		r = state.ShallowCopy(r)
-		r.WrittenFor = string(feature.RunWrittenFor(&a.Snapshot, r))
-		a.Put(r)
-	}
-	for w := range a.Workflows() {
-		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.WrittenFor = string(feature.WrittenFor(&a.Snapshot, w)) })
 	}
 }

@@ -15,6 +15,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // SeeTriggers advances a workflow's trigger cursor, which is the last event and time that were checked for triggers. The cursor never
@@ -36,7 +37,7 @@ func (a *Applier) SeeTriggers(c *raftlogv1.SeeTriggers) *errs.Error {
 		for _, reason := range c.GetMissed() {
 			reason = text.Head(reason, rules.MaxDetail)
 			a.recordWorkflowEvent(state.TriggerMissed, fmt.Sprintf("workflow %s was not started by %s", c.GetWorkflow(), reason), true)
-			if a.FeatureLevel() >= state.LevelTriggerFailures {
+			if !a.Replays(replay.TriggerFailuresForgotten) {
 				s.Failure = triggerstate.AfterMiss(s.Failure, reason, a.Now)
 			}
 		}
@@ -54,7 +55,7 @@ func (a *Applier) scheduleIsSuspended(w *provisionrv1.Workflow, c *raftlogv1.Sta
 // updateWorkflowFailure records or clears the failure in a workflow's status after its run r has ended.
 func (a *Applier) updateWorkflowFailure(r *provisionrv1.WorkflowRun) {
 	w, name := a.Workflow(r.GetWorkflow()), r.GetMetadata().GetName()
-	if w == nil || a.FeatureLevel() < state.LevelTriggerFailures {
+	if w == nil || a.Replays(replay.TriggerFailuresForgotten) {
 		return
 	}
 	failure := w.GetStatus().GetFailure()
@@ -75,7 +76,7 @@ func (a *Applier) updateWorkflowFailure(r *provisionrv1.WorkflowRun) {
 func (a *Applier) recordFailureEnded(w *provisionrv1.Workflow, reason, run, how string) {
 	name := w.GetMetadata().GetName()
 	e := &provisionrv1.Event{Reason: reason, Message: text.Head("workflow "+name+" "+how, rules.MaxMessage), Run: run}
-	if a.FeatureLevel() >= state.LevelSubjects {
+	if !a.Replays(replay.EventsHaveNoSubjects) {
 		e.Subject = "workflow/" + name
 	}
 	a.Record(e)
@@ -84,7 +85,7 @@ func (a *Applier) recordFailureEnded(w *provisionrv1.Workflow, reason, run, how 
 // moveImportantRunsLast reorders the candidates for deletion so that each workflow's last successful run, and the run that its recorded
 // failure refers to, come last. Otherwise a workflow that runs every minute would push a weekly workflow out of the history.
 func (a *Applier) moveImportantRunsLast(ended []*provisionrv1.WorkflowRun) []*provisionrv1.WorkflowRun {
-	if a.FeatureLevel() < state.LevelTriggerFailures {
+	if a.Replays(replay.TriggerFailuresForgotten) {
 		return ended
 	}
 	successes := triggerstate.LastSuccesses(slices.Values(ended))

@@ -9,7 +9,6 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/docs/schema"
 	"github.com/provisionr/provisionr/internal/manifest/lint"
-	"github.com/provisionr/provisionr/internal/manifest/meaning"
 )
 
 // NewValidate returns the command `validate`.
@@ -26,7 +25,7 @@ func NewValidate(o *session.Options) *cobra.Command {
 			}
 			for _, declared := range objects {
 				fmt.Fprintf(o.Streams.Out, "%s is valid\n", object.ManifestName(declared))
-				for _, warning := range append(lint.Pool(declared.GetPool().GetSpec()), meaning.Warnings(declared.GetWorkflow().GetSpec())...) {
+				for _, warning := range append(lint.Pool(declared.GetPool().GetSpec()), lint.Workflow(declared.GetWorkflow().GetSpec())...) {
 					fmt.Fprintf(o.Streams.Err, "warning: %s: %s\n", object.ManifestName(declared), warning)
 				}
 			}

@@ -1,4 +1,4 @@
-package feature
+package meaning
 
 import (
 	"errors"
@@ -10,15 +10,11 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// valuesLevel is the feature level that the values detected in this file require. They are new values of fields that already existed in
-// release 0.2.0, which rejects them, so the since_level option of a field cannot describe them.
-const valuesLevel = 6
-
 // maxOperations bounds the rendering of one workflow's manifests.
 const maxOperations = 100_000
 
-// workflowUsesNewValues reports whether a parameter, schedule or template of a workflow has a value that 0.2.0 rejects.
-func workflowUsesNewValues(spec *provisionrv1.WorkflowSpec) bool {
+// Newer reports whether a parameter, schedule or template of a workflow has a value that 0.2.0 rejects.
+func Newer(spec *provisionrv1.WorkflowSpec) bool {
 	newType := func(p *provisionrv1.WorkflowParameter) bool {
 		return p.GetType() == "boolean" || p.GetType() == "secret"
 	}
@@ -26,16 +22,12 @@ func workflowUsesNewValues(spec *provisionrv1.WorkflowSpec) bool {
 	if slices.ContainsFunc(spec.GetParameters(), newType) || slices.ContainsFunc(spec.GetTriggers(), newSchedule) {
 		return true
 	}
-	return defersTemplateActions(spec) || anyTemplate(spec, tmpl.Newer)
-}
-
-func anyTemplate(spec *provisionrv1.WorkflowSpec, has func(string) bool) bool {
-	return slices.ContainsFunc(spec.GetSteps(), func(s *provisionrv1.WorkflowStep) bool { return slices.ContainsFunc(templatesOf(s), has) })
+	newTemplate := func(s *provisionrv1.WorkflowStep) bool { return slices.ContainsFunc(templatesOf(s), tmpl.Newer) }
+	return defersTemplateActions(spec) || slices.ContainsFunc(spec.GetSteps(), newTemplate)
 }
 
 // defersTemplateActions reports whether the manifest of an apply step is valid only because some template actions, such as {{
-// .Vars.port }}, are left unexpanded for the pool's own templates. It repeats the validation of 0.2.0, which executed all actions. That
-// validation accepted .Machine.Name, so such a step needs no level, although a 0.2.0 leader renders it as an empty string.
+// .Vars.port }}, are left unexpanded for the pool's own templates. It repeats the validation of 0.2.0, which executed all actions.
 func defersTemplateActions(spec *provisionrv1.WorkflowSpec) bool {
 	sample := tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}
 	for _, p := range spec.GetParameters() {
