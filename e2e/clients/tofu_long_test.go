@@ -83,7 +83,7 @@ func (f *tofu) checkImport() {
 func (f *tofu) checkDriftRepair() {
 	f.CLI("scale", "--yes", "web", "3")
 	f.WaitReady("web", 3)
-	f.CLI("workflow", "delete", "reload")
+	f.CLI("workflow", "delete", "reload", "--yes")
 	f.expectExit(2, planChanges, "size = 3 -> 2", "1 to add, 1 to change", "machine web-3 is deleted")
 	f.expectExit(0, applyChanges)
 	f.WaitReady("web", 2)

@@ -15,5 +15,5 @@ test("a failing workflow needs a person, who suspends it and acknowledges the fa
   await follow(page, "Acknowledge nightly");
   await press(page, "Acknowledge");
   await expect(page.locator("main")).not.toContainText("It has failed");
-  cli(["workflow", "delete", "nightly"]);
+  cli(["workflow", "delete", "nightly", "--yes"]);
 });
