@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
-	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/usage"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/host"
 )
 
@@ -53,8 +52,7 @@ func (s surface) addCommand(path string, c *cobra.Command, otherNames []string) 
 		}
 		s.add(path, "--"+f.Name, typeAndDefault)
 		if f.Shorthand != "" {
-			// Record the shorthand under the flag's original name, so that renaming the flag does not look like a breaking change.
-			s.add(path, "-"+f.Shorthand, "--"+append(f.Annotations[usage.Formerly], f.Name)[0])
+			s.add(path, "-"+f.Shorthand, "--"+f.Name)
 		}
 		if complete, ok := c.GetFlagCompletionFunc(f.Name); ok {
 			values, _ := complete(c, nil, "")

@@ -41,28 +41,37 @@ const (
 // agentParts are the directories of a machine that belong to the agent.
 var agentParts = []string{"etc/provisionr", "var/lib/provisionr-agent"}
 
-// The current server starts on the data directory of each release, and still prints everything that the release printed.
+// notPrinted matches the recorded output that may differ, as "VERSION PATH". blockUnrouted is withdrawn. Version 0.1.0 did not store which
+// generation a machine has proven, so a pool is not up to date until its agents connect.
+var notPrinted = regexp.MustCompile(`\.blockUnrouted$|^0\.1\.0 \[web]\.status\.(ready|state)$`)
+
+// The current server starts on the data directory of each release, and still prints everything that the release printed. Finishing the
+// upgrade migrates the state, and loses nothing.
+//
+// Safeguard: A cluster that any release stored opens with all its objects.
 func TestServerFolder(t *testing.T) {
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			recording := archive(t, filepath.Join(release, "cluster.txtar"))
-			dir := t.TempDir()
-			unpack(t, recording, serverFolder, dir)
-			m := start(t, dir, t.TempDir())
-			m.checkReplayedState(recording)
+			stored := replay(t, unpack(t, recording, serverFolder))
+			m := start(t, unpack(t, recording, serverFolder), t.TempDir())
 			for _, f := range recording.Files {
 				if command, ok := strings.CutPrefix(f.Name, "provisionr "); ok {
 					was, is := surface{}, surface{}
 					was.addOutput(t, f.Name, string(f.Data))
 					is.addOutput(t, f.Name, m.runWithStdin("", strings.Fields(command)...))
-					for _, what := range was.breakingChanges(is) {
-						t.Error(what)
+					for _, c := range was.breakingChanges(is) {
+						if !notPrinted.MatchString(filepath.Base(release) + " " + c.part) {
+							t.Error(c)
+						}
 					}
 				}
 			}
-			// The manifest that created the first pool must still match it. `plan` exits with an error if it finds changes.
+			// Until the upgrade is finished, the first pool's manifest must still match it. `plan` exits with an error if it finds changes.
 			documents := strings.Split(history(t, "first.yaml"), "---\n")
 			m.runWithStdin(documents[slices.IndexFunc(documents, func(d string) bool { return strings.Contains(d, "kind: Pool") })], "plan", "-f", "-")
+			m.runWithStdin("", "cluster", "upgrade", "--finish", "--yes")
+			m.expectObjects(stored, changedByUpgrade)
 			m.checkZoneTransfer()
 			// The recorded certificate authority can still issue certificates.
 			m.runWithStdin("", "user", "issue-cert", "ann", "--out", t.TempDir())
@@ -101,8 +110,7 @@ func TestAgentFolder(t *testing.T) {
 	for _, release := range releases(t) {
 		t.Run(filepath.Base(release), func(t *testing.T) {
 			recording := archive(t, filepath.Join(release, "cluster.txtar"))
-			dir := t.TempDir()
-			unpack(t, recording, agentFolder, dir)
+			dir := unpack(t, recording, agentFolder)
 			id, err := identity.Open(identity.Config{Host: agenthost.Host{Root: dir}, Dir: agent.IdentityDir, Logger: slog.New(slog.DiscardHandler)})
 			if err != nil || !id.Joined() {
 				t.Errorf("want the recorded identity to load as a joined machine: %v", err)
@@ -220,9 +228,10 @@ func pack(t *testing.T, a *txtar.Archive, name, dir string) {
 	a.Files = append(a.Files, txtar.File{Name: name, Data: text.Bytes()})
 }
 
-// unpack writes a folder of an archive.
-func unpack(t *testing.T, a *txtar.Archive, name, dir string) {
+// unpack writes a folder of an archive to a temporary directory, which it returns.
+func unpack(t *testing.T, a *txtar.Archive, name string) (dir string) {
 	t.Helper()
+	dir = t.TempDir()
 	z, err := gzip.NewReader(base64.NewDecoder(base64.StdEncoding, bytes.NewReader(file(t, a, name))))
 	if err != nil {
 		t.Fatal(err)
@@ -230,7 +239,7 @@ func unpack(t *testing.T, a *txtar.Archive, name, dir string) {
 	for r := tar.NewReader(z); ; {
 		h, err := r.Next()
 		if err == io.EOF {
-			return
+			return dir
 		}
 		if err != nil {
 			t.Fatal(err)

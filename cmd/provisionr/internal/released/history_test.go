@@ -72,7 +72,7 @@ func recordFolders(t *testing.T) {
 	m.awaitQuiet()
 	// Saving a snapshot adds an entry to the log, so it comes before the output is recorded.
 	state := m.saveState()
-	index := fmt.Sprint(m.rows(state)[0].GetHeader().GetVersion().GetIndex())
+	index := fmt.Sprint(readRows(t, filepath.Join(state, snapshotFile))[0].GetHeader().GetVersion().GetIndex())
 	recording := &txtar.Archive{Comment: []byte(comment)}
 	for _, line := range recordedCommands() {
 		out := []byte(m.runWithStdin("", strings.Fields(line)...))
@@ -156,7 +156,7 @@ func (m *member) workflows() {
 	m.runWithStdin("", "user", "issue-cert", "ann", "--out", m.TempDir(), "--add-context", "ann")
 	m.runWithStdin("", "workflow", "approve", start(), "--yes", "--context", "ann")
 	m.awaitOutput("workflow runs", "visit.* succeeded")
-	m.runWithStdin("", "workflow", "reject", start(), "--message", "not today", "--context", "ann")
+	m.runWithStdin("", "workflow", "reject", start(), "--reason", "not today", "--context", "ann")
 	m.awaitOutput("workflow runs", "visit.* rejected")
 	start()
 }
@@ -166,7 +166,7 @@ func (m *member) revocation() {
 	m.Helper()
 	dir := m.TempDir()
 	m.runWithStdin("", "user", "issue-cert", "bob", "--out", dir)
-	m.runWithStdin("", "user", "revoke-cert", filepath.Join(dir, "bob.pem"))
+	m.runWithStdin("", "user", "revoke-cert", filepath.Join(dir, "bob.pem"), "--yes")
 	m.runWithStdin("", "token", "create", "db", "--user", "bob", "--pool", "db")
 }
 
@@ -202,7 +202,7 @@ func (m *member) leaving() {
 	m.runWithStdin("", "cluster", "rotate-authority", "join", "--yes")
 	m.runWithStdin("", "cluster", "join-token")
 	token := m.awaitOutput("cluster join-token list -o json", `"id": "([^"]+)"`)[1]
-	m.runWithStdin("", "cluster", "join-token", "delete", token)
+	m.runWithStdin("", "cluster", "join-token", "delete", token, "--yes")
 	m.runWithStdin("", "machine", "adopt", "metal-1", "--address", "10.78.0.9")
 }
 

@@ -49,6 +49,7 @@ func start(t *testing.T, dir, machines string) *member {
 	c := server.Config{
 		Name: "s1", DataDir: dir, CacheDir: t.TempDir(), AgentDir: agents, Advertise: "127.0.0.1", Listen: []netip.Addr{loopback},
 		Ports: m.ports, Version: "test", Logger: slog.New(slog.NewTextHandler(t.Output(), nil)), Bootstrap: true,
+		HoldFeatureLevel: true,
 		// No machine of the network "rack" ever connects, but the server rejects a pool unless it has an address for the pool's
 		// network.
 		NetworkHosts: map[string]string{"rack": "10.78.0.1"},
@@ -89,17 +90,22 @@ func (m *member) configureCLI(identity string) {
 	}
 }
 
-// runWithStdin runs the CLI with args, and with in as its standard input. It returns the output, and fails the test if the command
-// fails.
+// runWithStdin runs the CLI against the member.
 func (m *member) runWithStdin(in string, args ...string) string {
 	m.Helper()
+	return runCLI(m.T, in, args...)
+}
+
+// runCLI runs the CLI with args, and with in as its standard input. It returns the output, and fails the test if the command fails.
+func runCLI(t *testing.T, in string, args ...string) string {
+	t.Helper()
 	var out, stderr bytes.Buffer
-	ctx, cancel := context.WithTimeout(m.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	root := commandLine(strings.NewReader(in), &out, &stderr)
 	root.SetArgs(args)
 	if err := root.ExecuteContext(ctx); err != nil {
-		m.Fatalf("provisionr %s: %v\n%s%s", strings.Join(args, " "), err, out.String(), stderr.String())
+		t.Fatalf("provisionr %s: %v\n%s%s", strings.Join(args, " "), err, out.String(), stderr.String())
 	}
 	return out.String()
 }

@@ -15,17 +15,14 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 )
 
-const (
-	repository = "../../../.."
-	remedy     = "This breaks users who upgrade. Restore it, and keep it alongside its replacement."
-)
+const repository = "../../../.."
 
 var record = flag.String("record", "", "record this tree as the release with this name")
 
-// releases returns the directories of the recorded releases.
+// releases returns the directories of the recorded releases, oldest first.
 func releases(t *testing.T) []string {
 	t.Helper()
-	files, err := filepath.Glob("testdata/*/surface.txt")
+	files, err := filepath.Glob("testdata/*/cluster.txtar")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no release is recorded: %v", err)
 	}
@@ -77,11 +74,12 @@ var agentDefaults = regexp.MustCompile(`^spec\.(files\[.*\]\.(mode|owner|group)|
 // defaults adds the default values of the fields that a manifest omits.
 func (s surface) defaults(t *testing.T, f txtar.File) {
 	t.Helper()
-	objects, err := spec.Parse(f.Name, f.Data)
+	manifest := withdrawn.ReplaceAll(f.Data, nil)
+	objects, err := spec.Parse(f.Name, manifest)
 	if err != nil {
-		t.Errorf("a manifest that a release accepted is now rejected:\n%v", err)
+		t.Error(err)
 	}
-	bare, _ := spec.Parse(f.Name, f.Data)
+	bare, _ := spec.Parse(f.Name, manifest)
 	for i, o := range objects {
 		thing := "defaults of " + strings.ToLower(spec.KindOf(o)) + "/" + spec.Name(o) + " in " + f.Name
 		s.add(thing, "", "")
@@ -94,19 +92,46 @@ func (s surface) defaults(t *testing.T, f txtar.File) {
 	}
 }
 
-// TestSurface fails if any part of a release's public API has been removed or changed.
+// lastSurface returns the directory and the public API of the last release.
+func lastSurface(t *testing.T) (release string, s surface) {
+	t.Helper()
+	all := releases(t)
+	release = all[len(all)-1]
+	text, err := os.ReadFile(filepath.Join(release, "surface.txt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return release, parseSurface(string(text))
+}
+
+// TestSurface fails if a part of the last release's public API has been removed or changed, and the changelog does not name it.
 func TestSurface(t *testing.T) {
 	if *record != "" {
 		recordFolders(t)
 		recordSurface(t)
 	}
-	for _, release := range releases(t) {
-		text, err := os.ReadFile(filepath.Join(release, "surface.txt"))
-		if err != nil {
-			t.Fatal(err)
+	release, was := lastSurface(t)
+	named := announced(t)
+	for _, c := range was.breakingChanges(currentSurface(t, archive(t, filepath.Join(release, "manifests.txtar")))) {
+		if !slices.ContainsFunc(c.names(), func(name string) bool { return slices.Contains(named, name) }) {
+			t.Errorf("%s. Restore it, or, if users gain, name `%s` and the step to take in the newest entry of CHANGELOG.md.", c, c.names()[0])
 		}
-		for _, what := range parseSurface(string(text)).breakingChanges(currentSurface(t, archive(t, filepath.Join(release, "manifests.txtar")))) {
-			t.Errorf("%s had it: %s\n%s", filepath.Base(release), what, remedy)
+	}
+}
+
+// withdrawn matches the lines of a manifest that chose between an old behaviour and today's.
+var withdrawn = regexp.MustCompile(`(?m)^ *(writtenFor|blockUnrouted):.*\n`)
+
+// A manifest that a release accepted is still accepted. Only a withdrawn field may be refused, and then with the advice to remove it.
+func TestManifests(t *testing.T) {
+	for _, release := range releases(t) {
+		for _, f := range archive(t, filepath.Join(release, "manifests.txtar")).Files {
+			name := filepath.Join(release, f.Name)
+			if _, err := spec.Parse(name, withdrawn.ReplaceAll(f.Data, nil)); err != nil {
+				t.Error(err)
+			} else if _, err := spec.Parse(name, f.Data); err != nil && !strings.Contains(strings.ToLower(err.Error()), "remove") {
+				t.Errorf("the refusal gives no remedy: %v", err)
+			}
 		}
 	}
 }
@@ -131,12 +156,7 @@ func recordSurface(t *testing.T) {
 
 // Removing an item of any kind counts as a breaking change, and so does changing a type. Adding an item does not.
 func TestBreakingChanges(t *testing.T) {
-	release := releases(t)[0]
-	text, err := os.ReadFile(filepath.Join(release, "surface.txt"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	was := parseSurface(string(text))
+	_, was := lastSurface(t)
 	for _, c := range []struct{ thing, part string }{
 		{"message provisionr.v1.PoolSpec", "size"}, {"message raftlog.v1.Command", ""}, {"enum provisionr.v1.Phase", "PHASE_READY"},
 		{"service provisionr.v1.PoolService", "ListPools"}, {"REST", "GET /v1/pools"},
@@ -152,7 +172,7 @@ func TestBreakingChanges(t *testing.T) {
 		} else {
 			delete(now[c.thing], c.part)
 		}
-		if got := was.breakingChanges(now); len(got) != 1 || !strings.HasPrefix(got[0], c.thing) {
+		if got := was.breakingChanges(now); len(got) != 1 || got[0].item != c.thing {
 			t.Errorf("after removing %s %s: got %q, want one breaking change", c.thing, c.part, got)
 		}
 		if got := now.breakingChanges(was); len(got) != 0 {
@@ -160,8 +180,7 @@ func TestBreakingChanges(t *testing.T) {
 		}
 	}
 	is := surface{"message M": {"f": "1 string"}}
-	if got := (surface{"message M": {"f": "1 bytes"}}).breakingChanges(is); !slices.Equal(got,
-		[]string{`message M: f was "1 bytes", and is "1 string"`}) {
+	if got := (surface{"message M": {"f": "1 bytes"}}).breakingChanges(is); !slices.Equal(got, []change{{"message M", "f", "1 bytes", "1 string", false}}) {
 		t.Errorf("after changing a type: got %q, want that change reported", got)
 	}
 }

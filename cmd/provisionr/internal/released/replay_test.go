@@ -2,20 +2,81 @@ package released
 
 import (
 	"bytes"
-	"cmp"
+	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
+	"testing"
 
-	gocmp "github.com/google/go-cmp/cmp"
-	"golang.org/x/tools/txtar"
+	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/provisionr/provisionr/internal/version"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/cluster/consensus"
 )
 
 const snapshotFile = "snapshot"
+
+// A release's Raft log gives exactly the state that the release had. Otherwise, servers that replay it would differ from those that start
+// from a snapshot.
+func TestLogGivesTheRecordedState(t *testing.T) {
+	for _, release := range releases(t)[1:] { // The snapshot of 0.1.0 is newer than its log.
+		t.Run(filepath.Base(release), func(t *testing.T) {
+			recording := archive(t, filepath.Join(release, "cluster.txtar"))
+			want := readRows(t, filepath.Join(unpack(t, recording, stateFolder), snapshotFile))
+			if diff := cmp.Diff(want, replay(t, unpack(t, recording, serverFolder)), protocmp.Transform()); diff != "" {
+				t.Errorf("the log gives another state (-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+// rows are the records of a snapshot. The first is the header, and the second is the cluster.
+type rows []*raftlogv1.SnapshotRecord
+
+// replay returns the state that the log in a stopped server's data directory gives.
+func replay(t *testing.T, dir string) rows {
+	t.Helper()
+	disk, err := consensus.OpenDisk(filepath.Join(dir, "raft"), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer disk.Close()
+	var saved bytes.Buffer
+	if err := disk.State().Read().Save(&saved); err != nil {
+		t.Fatal(err)
+	}
+	return parseRows(t, saved.Bytes())
+}
+
+func readRows(t *testing.T, snapshot string) rows {
+	t.Helper()
+	data, err := os.ReadFile(snapshot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return parseRows(t, data)
+}
+
+func parseRows(t *testing.T, snapshot []byte) (all rows) {
+	t.Helper()
+	for in := bytes.NewReader(snapshot); in.Len() > 0; {
+		row := &raftlogv1.SnapshotRecord{}
+		if err := protodelim.UnmarshalFrom(in, row); err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, row)
+	}
+	return all
+}
 
 // saveState returns a folder with a snapshot of the member's state.
 func (m *member) saveState() (dir string) {
@@ -28,44 +89,59 @@ func (m *member) saveState() (dir string) {
 	return dir
 }
 
-// checkReplayedState checks that the server m, which was started on an earlier release's data and has replayed its Raft log, has
-// exactly the state that the release recorded. Otherwise, servers of two releases would diverge in one cluster.
-func (m *member) checkReplayedState(recording *txtar.Archive) {
+// These match the stored values that may change, as "KIND: PATH".
+var (
+	// A server records its addresses when it starts, and every network now blocks what is not routed.
+	changedByUpgrade = regexp.MustCompile(`^(member: .*|cluster: (featureLevel|zoneIndex)|network: .*\.blockUnrouted)$`)
+	// A restore begins a new incarnation with new serial numbers and a new join key, pauses runs, and lets no old event trigger a workflow.
+	changedByRestore = regexp.MustCompile(`^(cluster: (incarnation|serialBase|lastRe(covery|store)\..*)|sealedKey: joinSalt|` +
+		`workflowRun: (metadata\.version\..*|revision|since|state)|workflow: status\.seenEvent)$`)
+)
+
+// expectObjects checks that the cluster is at the current feature level, and has every stored object with all its values,
+// apart from those that may change.
+func (m *member) expectObjects(stored rows, mayChange ...*regexp.Regexp) {
 	m.Helper()
-	if !slices.ContainsFunc(recording.Files, func(f txtar.File) bool { return f.Name == stateFolder }) {
-		return // The oldest recording has no snapshot.
+	now := readRows(m.T, filepath.Join(m.saveState(), snapshotFile))
+	if level := now[1].GetCluster().GetFeatureLevel(); level != version.Current.Level {
+		m.Errorf("the feature level is %d, want %d", level, version.Current.Level)
 	}
-	dir := m.TempDir()
-	unpack(m.T, recording, stateFolder, dir)
-	want, got := m.rows(dir), m.rows(m.saveState())
-	last := want[0].GetHeader().GetVersion().GetIndex()
-	// Ignore the effects of starting the server. It records its own addresses, which changes the DNS zones' index, and adds events and
-	// requests after the last recorded log index. The snapshot's header and end marker differ too.
-	got[1].GetCluster().ZoneIndex = want[1].GetCluster().GetZoneIndex()
-	changedByStart := func(r *raftlogv1.SnapshotRecord) bool {
-		frame := r.GetHeader() != nil || r.GetEnd() != 0
-		added := cmp.Or(r.GetAppliedRequest().GetVersion(), r.GetObject().GetEvent().GetVersion()).GetIndex() > last
-		return frame || added || r.GetObject().GetMember() != nil
-	}
-	want, got = slices.DeleteFunc(want, changedByStart), slices.DeleteFunc(got, changedByStart)
-	if diff := gocmp.Diff(want, got, protocmp.Transform()); diff != "" {
-		m.Errorf("the log gives another state (-want +got):\n%s", diff)
+	for _, c := range stored.objects(m.T).breakingChanges(now.objects(m.T)) {
+		kind, _, _ := strings.Cut(c.item, " ")
+		if c.part == "" || !slices.ContainsFunc(mayChange, func(r *regexp.Regexp) bool { return r.MatchString(kind + ": " + c.part) }) {
+			m.Error(c)
+		}
 	}
 }
 
-// rows returns the records of the snapshot in dir. Record 0 is the header, and record 1 is the cluster object.
-func (m *member) rows(dir string) (rows []*raftlogv1.SnapshotRecord) {
-	m.Helper()
-	data, err := os.ReadFile(filepath.Join(dir, snapshotFile))
-	if err != nil {
-		m.Fatal(err)
-	}
-	for in := bytes.NewReader(data); in.Len() > 0; {
-		row := &raftlogv1.SnapshotRecord{}
-		if err := protodelim.UnmarshalFrom(in, row); err != nil {
-			m.Fatal(err)
+// objects lists the values of each row, under its kind and its name. Rows without a name are numbered within their kind.
+func (all rows) objects(t *testing.T) surface {
+	t.Helper()
+	s, count := surface{}, map[string]int{}
+	for _, row := range all[1 : len(all)-1] {
+		r := row.ProtoReflect()
+		if row.GetObject() != nil {
+			r = row.GetObject().ProtoReflect()
 		}
-		rows = append(rows, row)
+		field := r.WhichOneof(r.Descriptor().Oneofs().Get(0))
+		value := r.Get(field).Message().Interface()
+		key := field.JSONName() + " " + rowName(value)
+		count[key]++
+		text, err := protojson.Marshal(value)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.addOutput(t, fmt.Sprintf("%s #%d", key, count[key]), string(text))
 	}
-	return rows
+	return s
+}
+
+func rowName(row proto.Message) string {
+	switch row := row.(type) {
+	case interface{ GetMetadata() *provisionrv1.Metadata }:
+		return row.GetMetadata().GetName()
+	case interface{ GetId() string }:
+		return row.GetId()
+	}
+	return ""
 }

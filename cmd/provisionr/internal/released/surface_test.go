@@ -20,25 +20,36 @@ func (s surface) add(item, part, description string) {
 	}
 }
 
+// A change is an item, or a part of one, that is missing or has another description.
+type change struct {
+	item, part, was, is string
+	gone                bool
+}
+
+func (c change) String() string {
+	switch {
+	case c.part == "":
+		return c.item + " is gone"
+	case c.gone:
+		return fmt.Sprintf("%s: %s is gone (it was %q)", c.item, c.part, c.was)
+	}
+	return fmt.Sprintf("%s: %s was %q, and is %q", c.item, c.part, c.was, c.is)
+}
+
 // breakingChanges lists everything in s that is missing or different in today. It ignores additions.
-func (s surface) breakingChanges(today surface) []string {
-	var out []string
+func (s surface) breakingChanges(today surface) (changes []change) {
 	for _, item := range slices.Sorted(maps.Keys(s)) {
 		if today[item] == nil {
-			out = append(out, item+" is gone")
+			changes = append(changes, change{item: item, gone: true})
 			continue
 		}
 		for _, part := range slices.Sorted(maps.Keys(s[item])) {
-			was := s[item][part]
-			switch is, there := today[item][part]; {
-			case !there:
-				out = append(out, fmt.Sprintf("%s: %s is gone (it was %q)", item, part, was))
-			case is != was:
-				out = append(out, fmt.Sprintf("%s: %s was %q, and is %q", item, part, was, is))
+			if is, there := today[item][part]; !there || is != s[item][part] {
+				changes = append(changes, change{item, part, s[item][part], is, !there})
 			}
 		}
 	}
-	return out
+	return changes
 }
 
 // String returns one line for each item, followed by an indented line for each of its parts.

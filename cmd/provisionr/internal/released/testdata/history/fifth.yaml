@@ -52,4 +52,4 @@ spec:
 apiVersion: provisionr/v1
 kind: Network
 metadata: {name: apart}
-spec: {cidr: 10.76.0.0/24, managed: true, provider: stage, blockUnrouted: true}
+spec: {cidr: 10.76.0.0/24, managed: true, provider: stage}

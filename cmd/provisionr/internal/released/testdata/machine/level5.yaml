@@ -1,0 +1,3 @@
+    - name: full-app
+      restartOn: [/opt/app]
+      content: "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"

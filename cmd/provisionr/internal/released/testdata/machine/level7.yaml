@@ -1,0 +1,1 @@
+  backups: {paths: [/srv/data], repository: /srv/repository, secret: token}
