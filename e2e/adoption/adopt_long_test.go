@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -352,6 +353,7 @@ func TestAdoptedByRelease(t *testing.T) {
 	machine.Boot(t, "#cloud-config\nlocale: false\n")
 	d := harness.NewCluster(t)
 	d.ServerBinary = harness.Binary("released/0.3.0/provisionr")
+	d.CLIBinary = d.ServerBinary
 	d.Args = append([]string{"dev", "--no-local", "--network-host", "rack=" + machine.Subnet.Gateway(), "--dns-port", fmt.Sprint(d.DNSPort(1))},
 		d.IsolationFlags()...)
 	t.Cleanup(d.Remove)
@@ -367,19 +369,13 @@ func TestAdoptedByRelease(t *testing.T) {
 	machine.Shell(t, d.CLI("machine", "adopt", "db-1"))
 	d.WaitReady("db", 1)
 
-	// Upgrade only the server. The old agent can neither leave nor report what enforcement would close.
+	// The new server upgrades the agent by itself.
 	d.Kill()
-	d.ServerBinary = ""
+	d.ServerBinary, d.CLIBinary = "", ""
 	d.Start()
-	d.WaitForOutput("db-1", "exec", "db-1", "--", "hostname")
-	if _, err := d.TryCLI("machine", "leave", "db-1", "--yes"); err == nil || !strings.Contains(err.Error(), "too old") {
-		t.Fatalf("leave with the old agent: got %v, want an error that it is too old", err)
-	}
-	d.CLI("apply", "-f", d.WriteManifest(pool+"  mode: audit\n"), "--yes")
-	if out, _ := d.TryCLI("plan", "-f", d.WriteManifest(pool)); !strings.Contains(out, "which ones is unknown, because the agent is too old") {
-		t.Errorf("the plan to enforce does not say that the agent is too old:\n%s", out)
-	}
-	d.CLI("agents", "upgrade", "pool/db")
+	agent := strings.Fields(harness.RunOnHost(t, "sha256sum", harness.Binary("provisionr-agent-"+runtime.GOARCH)))[0]
+	d.WaitForOutput(agent, harness.ShellArgs("db-1", "sha256sum /proc/$(systemctl show -P MainPID provisionr-agent)/exe")...)
+	d.WaitReady("db", 1)
 	if out := d.CLI("machine", "leave", "db-1", "--yes"); !strings.Contains(out, "shop was taken from the former /etc/hosts") {
 		t.Errorf("leave does not say that the restored hostname is a guess: %s", out)
 	}

@@ -14,15 +14,10 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// TestUpgradeAndRollback upgrades a cluster from each earlier release (built by `make released`) to the current one, a server at a
+// TestUpgradeAndRollback upgrades a cluster from the previous release (built by `make released`) to the current one, a server at a
 // time, and rolls it back. Concurrent reads and writes must stay linearizable, and no machine may be replaced.
 func TestUpgradeAndRollback(t *testing.T) {
-	for _, r := range version.Earlier {
-		t.Run(r.Version, func(t *testing.T) { upgradeAndRollBack(t, releasetest.Dir(t, "../../bin", r)+"/provisionr") })
-	}
-}
-
-func upgradeAndRollBack(t *testing.T, previousRelease string) {
+	previousRelease := releasetest.Dir(t, "../../bin", version.Earlier[len(version.Earlier)-1]) + "/provisionr"
 	t.Run("with agents", func(t *testing.T) {
 		// Simulated machines live in the process of their owner. It is never restarted and accepts no agents itself, so agents
 		// of the previous release have their sessions with the three servers that change.
@@ -54,13 +49,14 @@ func upgradeAndRollBack(t *testing.T, previousRelease string) {
 	})
 
 	t.Run("feature level", func(t *testing.T) {
-		// The feature level says which features all servers support, and older releases cannot run once it rises. With
-		// --hold-feature-level, a rollback must work even after all servers were upgraded. Without the flag, the level must rise.
+		// The feature level says which features all servers support, and older releases cannot run once it rises. A
+		// rollback must work even after all servers were upgraded, until the operator finishes the upgrade.
 		c := newCluster(t, previousRelease, newNodes(t, 3))
 		c.underLoad(func() {
-			c.rollingRestart(c.nodes, currentRelease, "--hold-feature-level")
+			c.rollingRestart(c.nodes, currentRelease)
 			c.rollingRestart(c.nodes, previousRelease)
 			c.rollingRestart(c.nodes, currentRelease)
+			c.cli(c.nodes[0], "cluster upgrade --finish --yes")
 			eventually(t, "the feature level rises", func(ctx context.Context) error {
 				r, err := provisionrv1.NewClusterServiceClient(c.nodes[0].conn).GetCluster(ctx, &provisionrv1.GetClusterRequest{})
 				if level := r.GetCluster().GetFeatureLevel(); err == nil && level < version.Current.Level {
@@ -72,11 +68,11 @@ func upgradeAndRollBack(t *testing.T, previousRelease string) {
 	})
 }
 
-func (c *cluster) rollingRestart(nodes []*node, program string, flags ...string) {
+func (c *cluster) rollingRestart(nodes []*node, program string) {
 	c.program = program
 	for _, n := range nodes {
 		n.stop(syscall.SIGTERM)
-		c.start(n, flags...)
+		c.start(n)
 		c.leader()
 	}
 }

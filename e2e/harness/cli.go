@@ -4,6 +4,7 @@ package harness
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,7 +40,7 @@ func (c *Cluster) TryCLI(args ...string) (string, error) {
 	}
 	ctx, cancel := context.WithTimeout(c.T.Context(), limit)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, Binary("provisionr"), args...)
+	cmd := exec.CommandContext(ctx, cmp.Or(c.CLIBinary, Binary("provisionr")), args...)
 	cmd.Env = c.Env()
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
@@ -54,7 +55,7 @@ func (c *Cluster) CLIExitCode(args ...string) (int, string) {
 	c.T.Helper()
 	ctx, cancel := context.WithTimeout(c.T.Context(), 20*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, Binary("provisionr"), args...)
+	cmd := exec.CommandContext(ctx, cmp.Or(c.CLIBinary, Binary("provisionr")), args...)
 	cmd.Env = c.Env()
 	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError

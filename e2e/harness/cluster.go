@@ -33,6 +33,7 @@ type Cluster struct {
 	Debian       DebianRelease   // if set, replaces Debian 12 in manifests
 	ServerBinary string          // the program that Start runs; default: bin/provisionr
 	Args         []string        // the arguments of ServerBinary
+	CLIBinary    string          // the program that CLI runs; default: bin/provisionr
 	Cmd          *exec.Cmd       // the server process, once started
 	Exited       chan error      // receives the result of Cmd.Wait
 
@@ -159,7 +160,7 @@ func (c *Cluster) Remove() {
 			c.T.Error("the server did not stop within 30 s of SIGTERM")
 		}
 	}
-	if out, err := exec.Command(Binary("provisionr"), "dev", "down", "--delete-protected", "--data", c.DataDir()).CombinedOutput(); err != nil {
+	if out, err := exec.Command(Binary("provisionr"), "dev", "down", "--yes", "--delete-protected", "--data", c.DataDir()).CombinedOutput(); err != nil {
 		c.T.Errorf("dev down: %v\n%s", err, out)
 	}
 }
@@ -168,7 +169,7 @@ func (c *Cluster) Remove() {
 // a timeout. A shell in a session of its own waits until the kernel closes this process's end of a pipe.
 func (c *Cluster) RemoveIfInterrupted() {
 	c.T.Helper()
-	const script = `cat; "$0" dev down --delete-protected --data "$1" && rm -rf --one-file-system "$2"`
+	const script = `cat; "$0" dev down --yes --delete-protected --data "$1" && rm -rf --one-file-system "$2"`
 	guard := exec.Command("sh", "-uc", script, Binary("provisionr"), c.DataDir(), c.Dir)
 	guard.Env = c.Env()
 	guard.SysProcAttr = &syscall.SysProcAttr{Setsid: true}

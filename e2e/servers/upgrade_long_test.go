@@ -26,43 +26,63 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-const upgradeSize = 3
+const upgradeSize = 2
 
-// TestUpgrade upgrades three servers and their agents from each earlier release to the current one. No step may disturb a machine. A
-// workflow run must survive each step, and a change must roll out after each.
+// TestUpgrade upgrades three servers of the previous release one at a time, takes them back, upgrades them again and finishes. It then
+// upgrades the agents, and gives the pool its package lock. A workflow run must survive, and a change must roll out in between.
+//
+// Safeguard: An upgrade from the previous release restarts no service and replaces no machine, and can be taken back until it is finished.
+//
+//test:run release
 func TestUpgrade(t *testing.T) {
-	for _, r := range version.Earlier[1:] { // The first release has neither coordinated restarts nor workflows.
-		t.Run(r.Version, func(t *testing.T) { upgradeFrom(t, r) })
-	}
+	previous := version.Earlier[len(version.Earlier)-1]
+	u := startRelease(t, previous)
+	u.duringWorkflowRun(func() {
+		u.expectUndisturbed("a new server leads old ones", func() { u.replaceServers(version.Current, 2); u.makeLeader(2) })
+		u.expectUndisturbed("an old server leads new ones", func() { u.replaceServers(version.Current, 1); u.makeLeader(3) })
+		u.expectUndisturbed("all servers are new", func() { u.replaceServers(version.Current, 3) })
+		u.expectLevel(previous.Level)
+		u.rollOut("from new servers to old agents")
+		u.expectUndisturbed("all servers go back", func() { u.replaceServers(previous, 1, 2, 3) })
+		u.expectUndisturbed("the upgrade is repeated and finished", func() {
+			u.replaceServers(version.Current, 1, 2, 3)
+			u.CLI("cluster", "upgrade", "--finish", "--yes")
+			u.expectLevel(version.Current.Level)
+		})
+		u.awaitAgentsOf(previous)
+		u.expectUndisturbed("the agents are upgraded", func() { u.CLI("agents", "upgrade", "all"); u.awaitAgentsOf(version.Current) })
+	})
+
+	packages := u.InstalledPackages("full-1")
+	u.expectUndisturbed("the unchanged manifest locks the pool", func() { u.CLI("apply", "--yes", "--timeout", "10m", "-f", u.WriteManifest(u.manifest)) })
+	u.ExpectOutput("nginx-light", "lock", "show", "full", "-o", "json")
+	u.ExpectPackages(packages, "full")
 }
 
-func upgradeFrom(t *testing.T, r version.Release) {
-	u := startPrevious(t, r)
-	u.install(harness.Binary(""))
-	for _, step := range []struct {
-		name string
-		do   func()
-	}{
-		{"a new server leads old ones", func() { u.upgradeServer(2); u.makeLeader(2) }},
-		{"an old server leads new ones", func() { u.upgradeServer(1); u.makeLeader(3) }},
-		{"the feature level rises", func() { u.upgradeServer(3); u.awaitNewLevel() }},
-	} {
-		t.Log(step.name)
-		u.expectAgentsFrom(u.previousDir)
-		u.duringWorkflowRun(func() { u.expectUndisturbed(step.do) })
-		u.rollOut(step.name)
-	}
-	u.expectAgentsFrom(u.previousDir)
-	u.holdWithOldAgent()
-	u.duringWorkflowRun(func() { u.expectUndisturbed(u.upgradeAgents) })
-	u.rollOut("agents are upgraded")
+// TestUpgradeFromEarlierRelease stops all three servers of version 0.4.0, and starts the new ones.
+//
+// Safeguard: Services keep running while a cluster of an earlier release is upgraded, and its agents are upgraded without being asked for.
+//
+//test:run release
+func TestUpgradeFromEarlierRelease(t *testing.T) {
+	u := startRelease(t, version.Release{Version: "0.4.0"})
+	u.duringWorkflowRun(func() {
+		u.Kill()
+		u.install(version.Current)
+		u.Start()
+		u.expectLevel(version.Earlier[len(version.Earlier)-1].Level)
+		u.awaitAgentsOf(version.Current)
+		u.expectSameMachines()
+	})
+	u.expectUndisturbed("the upgrade is finished", func() {
+		u.CLI("cluster", "upgrade", "--finish", "--yes")
+		u.expectLevel(version.Current.Level)
+	})
 }
 
 // upgrade is a cluster that is being upgraded from an earlier release to the current one.
 type upgrade struct {
 	harness.Servers
-	// previousDir is the folder with the programs of the previous release.
-	previousDir string
 	// programsDir is the folder from which servers start and offer agents.
 	programsDir string
 	manifest    string
@@ -70,12 +90,11 @@ type upgrade struct {
 	wantFootprint map[string]string
 }
 
-// startPrevious starts a cluster of an earlier release, with a ready pool.
-func startPrevious(t *testing.T, r version.Release) *upgrade {
-	previous := releasetest.Dir(t, harness.Binary(""), r)
+// startRelease starts a cluster of an earlier release, with a ready pool.
+func startRelease(t *testing.T, r version.Release) *upgrade {
 	d := harness.NewCluster(t)
-	u := &upgrade{Servers: harness.Servers{Cluster: d}, previousDir: previous, programsDir: t.TempDir()}
-	u.install(previous)
+	u := &upgrade{Servers: harness.Servers{Cluster: d}, programsDir: t.TempDir()}
+	u.install(r)
 	d.ServerBinary = filepath.Join(u.programsDir, "provisionr")
 	d.Args = slices.Concat(doctest.Args(t, "how-to/servers/members.md: dev --servers"), d.IsolationFlags(),
 		[]string{"--dns-port", strconv.Itoa(d.DNSPort(1)), "--agent-dir", u.programsDir})
@@ -86,11 +105,10 @@ func startPrevious(t *testing.T, r version.Release) *upgrade {
 	}
 	u.WaitForVoters()
 	sums := harness.ServeDownloads(t, u.Subnet.Gateway())
-	u.manifest = fmt.Sprintf(previousPool, u.Subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], upgradeSize,
+	u.manifest = fmt.Sprintf(upgradedPool, u.Subnet.Gateway(), sums["archive.gpg"], sums["hello"], sums["app.tar.gz"], upgradeSize,
 		harness.DebianMirror(t))
-	if r.Level >= 6 {
-		u.manifest = withLevel6.Replace(u.manifest)
-	}
+	d.CLIBinary = d.ServerBinary
+	d.DisableBaking() // It would only delay the start.
 	d.SetSecret("token", harness.SecretValue)
 	d.CLI("apply", "--yes", "--timeout", "10m", "-f", d.WriteManifest(u.manifest))
 	d.WaitProven("full")
@@ -98,25 +116,37 @@ func startPrevious(t *testing.T, r version.Release) *upgrade {
 	return u
 }
 
+// programsOf returns the folder with the programs of a release.
+func (u *upgrade) programsOf(r version.Release) string {
+	if r == version.Current {
+		return harness.Binary("")
+	}
+	return releasetest.Dir(u.T, harness.Binary(""), r)
+}
+
 // install replaces the programs as a package manager would: processes that run keep their old file.
-func (u *upgrade) install(from string) {
+func (u *upgrade) install(r version.Release) {
 	for _, name := range []string{"provisionr", "provisionr-agent-" + runtime.GOARCH, "provisionr-wireguard-" + runtime.GOARCH} {
-		harness.RunOnHost(u.T, "install", filepath.Join(from, name), u.programsDir)
+		harness.RunOnHost(u.T, "install", filepath.Join(u.programsOf(r), name), u.programsDir)
 	}
 }
 
-func (u *upgrade) upgradeServer(n int) {
-	u.KillServer(n)
-	u.Eventually(fmt.Sprintf("server %d runs this release", n), time.Minute, func() error {
-		list, err := provisionrv1.NewClusterServiceClient(u.Conns[n-1]).ListMembers(u.T.Context(), &provisionrv1.ListMembersRequest{})
-		for _, m := range list.GetMembers() {
-			if m.GetMember().GetMetadata().GetName() == fmt.Sprint("s", n) && m.GetMember().GetFeatureLevel() == version.Current.Level {
-				return nil
+// replaceServers restarts the servers with the given numbers on a release, one at a time.
+func (u *upgrade) replaceServers(r version.Release, servers ...int) {
+	u.install(r)
+	for _, n := range servers {
+		u.KillServer(n)
+		u.Eventually(fmt.Sprintf("server %d runs version %s", n, r.Version), time.Minute, func() error {
+			list, err := provisionrv1.NewClusterServiceClient(u.Conns[n-1]).ListMembers(u.T.Context(), &provisionrv1.ListMembersRequest{})
+			for _, m := range list.GetMembers() {
+				if m.GetMember().GetMetadata().GetName() == fmt.Sprint("s", n) && strings.HasPrefix(m.GetMember().GetVersion(), r.Version) {
+					return nil
+				}
 			}
-		}
-		return errors.Join(err, fmt.Errorf("the servers are %v", list))
-	})
-	u.WaitForVoters()
+			return errors.Join(err, fmt.Errorf("the servers are %v", list))
+		})
+		u.WaitForVoters()
+	}
 }
 
 // makeLeader makes the nth server the leader.
@@ -129,36 +159,25 @@ func (u *upgrade) makeLeader(n int) {
 	}
 }
 
-func (u *upgrade) awaitNewLevel() {
-	u.Eventually("the feature level rises", time.Minute, func() error {
-		info, err := u.ClusterInfo(1, leaderRead)
-		if level := info.GetCluster().GetFeatureLevel(); err == nil && level < version.Current.Level {
-			return fmt.Errorf("it is %d", level)
-		}
-		return err
-	})
+func (u *upgrade) expectLevel(want uint32) {
+	info, err := u.ClusterInfo(u.Leader(), leaderRead)
+	if got := info.GetCluster().GetFeatureLevel(); got != want {
+		u.T.Fatalf("the feature level is %d, want %d: %v", got, want, err)
+	}
 }
 
-func (u *upgrade) upgradeAgents() {
-	u.CLI("agents", "upgrade", "all")
-	u.expectAgentsFrom(harness.Binary(""))
-}
-
-// expectAgentsFrom checks that all machines run the agent binary that is in folder.
-func (u *upgrade) expectAgentsFrom(folder string) {
-	want, _, _ := strings.Cut(harness.RunOnHost(u.T, "sha256sum", filepath.Join(folder, "provisionr-agent-"+runtime.GOARCH)), " ")
+// awaitAgentsOf waits until all machines run the agent of a release.
+func (u *upgrade) awaitAgentsOf(r version.Release) {
+	want, _, _ := strings.Cut(harness.RunOnHost(u.T, "sha256sum", filepath.Join(u.programsOf(r), "provisionr-agent-"+runtime.GOARCH)), " ")
 	for slot := range u.MachinesBySlot("full") {
-		if got := u.AgentChecksum(slot); got != want {
-			u.T.Fatalf("the agent of %s is %s, want %s", slot, got, want)
-		}
+		u.WaitForOutput(want, harness.ShellArgs(slot, "sha256sum /proc/$(systemctl show -P MainPID provisionr-agent)/exe")...)
 	}
 }
 
 // footprint prints a line for each thing that a restart, a reload, a reboot or a repeated step would change: a name and its value.
-// It leaves out user-space WireGuard, which agents of 0.2.0 restart whenever their server offers another build.
 const footprint = `
 for unit in $(systemctl list-units --plain --no-legend --state=running '*.service' | cut -d' ' -f1); do
-	case $unit in provisionr-agent.service|provisionr-names.service|provisionr-wireguard@*|systemd-*|apt-*|user@*) continue;; esac
+	case $unit in provisionr-agent.service|provisionr-names.service|systemd-*|apt-*|user@*) continue;; esac
 	echo $unit $(systemctl show -p MainPID -p InvocationID $unit)
 done
 stat -c '%n %i %Y' /var/log/once* /usr/local/bin/hello /opt/app/* /etc/full/template /etc/full/secret
@@ -185,7 +204,8 @@ var disturbances = []string{
 
 // expectUndisturbed runs a step, and fails if a machine is replaced, stops being ready, drops out of its pool's DNS name, or restarts a
 // service.
-func (u *upgrade) expectUndisturbed(step func()) {
+func (u *upgrade) expectUndisturbed(name string, step func()) {
+	u.T.Log(name)
 	before, err := u.ClusterInfo(1, leaderRead)
 	if err != nil {
 		u.T.Fatal(err)
@@ -196,14 +216,7 @@ func (u *upgrade) expectUndisturbed(step func()) {
 	go func() { watched <- u.watchPoolDNS(ctx) }()
 
 	step()
-	u.Eventually("all agents are connected", 2*time.Minute, func() error {
-		_, err := u.TryCLI("exec", "pool/full", "--", "true")
-		return err
-	})
-	u.WaitProven("full")
-	if diff := cmp.Diff(u.wantFootprint, u.observe()); diff != "" {
-		u.T.Fatalf("the machines have changed (-want +got):\n%s", diff)
-	}
+	u.expectSameMachines()
 	stop()
 	if err := <-watched; err != nil {
 		u.T.Error(err)
@@ -217,6 +230,18 @@ func (u *upgrade) expectUndisturbed(step func()) {
 		if slices.Contains(disturbances, e.GetReason()) {
 			u.T.Errorf("a machine was disturbed: %v", e)
 		}
+	}
+}
+
+// expectSameMachines checks that the pool is proven, and has the same machines with the same footprint as before.
+func (u *upgrade) expectSameMachines() {
+	u.Eventually("all agents are connected", 2*time.Minute, func() error {
+		_, err := u.TryCLI("exec", "pool/full", "--", "true")
+		return err
+	})
+	u.WaitProven("full")
+	if diff := cmp.Diff(u.wantFootprint, u.observe()); diff != "" {
+		u.T.Fatalf("the machines have changed (-want +got):\n%s", diff)
 	}
 }
 
@@ -244,7 +269,8 @@ func (u *upgrade) watchPoolDNS(ctx context.Context) error {
 
 // rollOut changes the file of one service, which must restart on every machine. Nothing else may change.
 func (u *upgrade) rollOut(content string) {
-	u.CLI("apply", "--yes", "--timeout", "5m", "-f", u.WriteManifest(strings.Replace(u.manifest, "as desired", content, 1)))
+	u.manifest = strings.Replace(u.manifest, "as desired", content, 1)
+	u.CLI("apply", "--yes", "--timeout", "5m", "-f", u.WriteManifest(u.manifest))
 	got, want := u.observe(), maps.Clone(u.wantFootprint)
 	for slot := range u.MachinesBySlot("full") {
 		service := slot + " full.service"

@@ -2,12 +2,10 @@
 
 package servers
 
-import "strings"
-
-// previousPool is the format of the pool in TestUpgrade. It has every assumption that version 0.2.0 supports, a packaged service, and a
-// service that runs from an archive. Its arguments are the gateway, the SHA-256 sums of the apt key, a program and an archive, the size,
-// and Debian's mirror.
-const previousPool = `
+// upgradedPool is the format of the pool in the upgrade tests. It has most kinds of resources, a packaged service, and a service that runs
+// from an archive. Each reload of a service and each run of the command touches a file that [footprint] lists, so the tests notice
+// unwanted ones. The arguments are the gateway, the SHA-256 sums of the apt key, a program and an archive, the size, and Debian's mirror.
+const upgradedPool = `
 apiVersion: provisionr/v1
 kind: Vpn
 metadata: {name: mesh}
@@ -34,7 +32,15 @@ spec:
     - {name: ops, admin: true}
     - {name: ada, groups: [crew], sudo: [/usr/bin/id], sshKeys: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIJ0pZYmTbCSgtq6VGvFgYX5Ovv1dH4NfmtmxvHCaW6nX ada@example"]}
     - {name: www-data, groups: [crew]}
+  certificates: [{path: /etc/reloaded/tls}]
+  commands: [{name: once, run: "echo >>/var/log/once-run", creates: /var/log/once-run, runOn: [/etc/reloaded/conf]}]
+  timers: [{name: yearly, schedule: "0 3 1 7 *", run: "true"}]
   files:
+    - {path: /etc/reloaded/conf/main, content: "main\n"}
+    - {path: /etc/reloaded/conf/link, link: main}
+    - {path: /etc/reloaded/conf/none, absent: true}
+    - {path: /etc/reloaded/state, content: "new\n", ifMissing: true}
+    - {path: /etc/bash.bashrc, line: STAGE=lab}
     - {path: /etc/full, directory: true, mode: "0750"}
     - {path: /etc/full/content, content: "as desired\n"}
     - {path: /etc/full/template, template: "{{ .Machine.FQDN }} of {{ len .Pool.Members }}\n"}
@@ -53,6 +59,10 @@ spec:
   vpn: {name: mesh}
   checks: [{name: web, tcp: 80}]
   services:
+    - name: reloaded
+      reloadOn: [/etc/reloaded/conf, /etc/reloaded/tls]
+      validate: test -s /etc/reloaded/conf/main
+      content: "[Service]\nExecStart=/bin/sleep infinity\nExecReload=/bin/touch /var/log/once-reloaded\n"
     - {name: nginx}
     - {name: unpacked, restartOn: [/opt/app], content: "[Service]\nWorkingDirectory=/opt/app\nExecStart=/bin/sleep infinity\n"}
     - {name: full, restartOn: [/etc/full/content], content: "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"}
@@ -71,22 +81,3 @@ spec:
     egress:
       - {name: web, ports: ["80", "443", "8080", "8099"], to: [any]}
 `
-
-// withLevel6 adds the fields of feature level 6 (version 0.3.0) to previousPool. Each reload of the service and each run of the command
-// touches a file that [footprint] lists, so the test notices unwanted ones. The directory that triggers them also has a link and an
-// absent path.
-var withLevel6 = strings.NewReplacer("  files:\n", `  certificates: [{path: /etc/reloaded/tls}]
-  commands: [{name: once, run: "echo >>/var/log/once-run", creates: /var/log/once-run, runOn: [/etc/reloaded/conf]}]
-  timers: [{name: yearly, schedule: "0 3 1 7 *", run: "true"}]
-  files:
-    - {path: /etc/reloaded/conf/main, content: "main\n"}
-    - {path: /etc/reloaded/conf/link, link: main}
-    - {path: /etc/reloaded/conf/none, absent: true}
-    - {path: /etc/reloaded/state, content: "new\n", ifMissing: true}
-    - {path: /etc/bash.bashrc, line: STAGE=lab}
-`, "  services:\n", `  services:
-    - name: reloaded
-      reloadOn: [/etc/reloaded/conf, /etc/reloaded/tls]
-      validate: test -s /etc/reloaded/conf/main
-      content: "[Service]\nExecStart=/bin/sleep infinity\nExecReload=/bin/touch /var/log/once-reloaded\n"
-`)

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"strings"
 	"time"
-
-	"github.com/provisionr/provisionr/e2e/harness"
 )
 
 // acrossUpgrade is a workflow that waits for approval between two steps. The second step uses the output of the first.
@@ -22,7 +20,7 @@ spec:
     - {name: second, machines: {names: [full-2], steps: [{script: "#!/bin/sh\necho \"got $OUTPUT_first\""}]}}
 `
 
-// duringWorkflowRun runs a step of the upgrade while a workflow run waits for approval. It then finishes the run, and checks that its
+// duringWorkflowRun runs steps of the upgrade while a workflow run waits for approval. It then finishes the run, and checks that its
 // output survived.
 func (u *upgrade) duringWorkflowRun(step func()) {
 	u.CLI("apply", "--yes", "-f", u.WriteManifest(acrossUpgrade))
@@ -37,15 +35,5 @@ func (u *upgrade) duringWorkflowRun(step func()) {
 	u.CLI("workflow", "approve", name, "--yes")
 	if log := u.CLI("workflow", "logs", name, "--follow"); !strings.Contains(log, "full-1: made 42") || !strings.Contains(log, "full-2: got made 42") {
 		u.T.Errorf("the run's output is lost:\n%s", log)
-	}
-}
-
-// holdWithOldAgent runs a workflow that must put a machine with an old agent on hold, which suspends its repairs. An agent of version
-// 0.2.0 does not support holds, so the server upgrades it first.
-func (u *upgrade) holdWithOldAgent() {
-	u.CLI("apply", "--yes", "-f", u.WriteManifest(strings.NewReplacer("app-1", "full-3", "/opt/use",
-		"/etc/full/link").Replace(harness.ColdCopyWorkflow)))
-	if out := u.CLI("workflow", "run", "cold-copy", "--follow"); strings.Contains(out, "warning") {
-		u.T.Errorf("want the run to hold the machine without a warning:\n%s", out)
 	}
 }
