@@ -2,7 +2,9 @@ package plan
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -114,6 +116,9 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 		if err := checkBackupNames(snapshot, o); err != nil {
 			return nil, err
 		}
+		if err := checkOmittedRecords(snapshot, o.GetZone()); err != nil {
+			return nil, err
+		}
 		if p := o.GetProvider(); p != nil {
 			if err := checkProviderChange(snapshot, before.GetProvider(), p); err != nil {
 				return nil, err
@@ -121,6 +126,50 @@ func admit(ctx context.Context, snapshot *state.Snapshot, objects []*provisionrv
 		}
 	}
 	return objects, nil
+}
+
+// checkOmittedRecords refuses a manifest that would delete DNS records which a script may have added. zone has been completed with the
+// records that are known to be added, and may be nil.
+func checkOmittedRecords(snapshot *state.Snapshot, zone *provisionrv1.Zone) error {
+	const maxNamed = 5
+	name := zone.GetMetadata().GetName()
+	// The author of an edit, which has a version, has seen every record.
+	if zone.GetMetadata().GetVersion() != nil || !snapshot.OwnersUnknown(snapshot.Zone(name)) {
+		return nil
+	}
+	listed := map[string]bool{}
+	for _, r := range zone.GetSpec().GetRecords() {
+		listed[r.GetName()] = true
+	}
+	var omitted []string
+	for r := range snapshot.Records(name).All() {
+		if !listed[r.GetName()] {
+			omitted = append(omitted, r.GetName())
+		}
+	}
+	if len(omitted) == 0 {
+		return nil
+	}
+	if len(omitted) > maxNamed {
+		omitted = append(omitted[:maxNamed], fmt.Sprintf("and %d more", len(omitted)-maxNamed))
+	}
+	return errs.New(errs.Conflict, "cannot apply Zone %q: it would delete records that a script may have added before release 0.5.0: %s",
+		name, strings.Join(omitted, ", ")).
+		WithHint("to keep a record, list it in the manifest or add it again through the API; to delete it, run `provisionr delete record NAME`")
+}
+
+// refuseSharedAddresses refuses an apply that leaves one of its pools with an address that another pool has reserved too. The state machine
+// refuses only new addresses, and earlier releases did not refuse those. An undo and a change of safety.protect are not held up.
+func (r *Plan) refuseSharedAddresses() error {
+	if r.Refused != nil || r.Undo != nil || onlyTogglesProtection(r.Before, r.Apply) {
+		return nil
+	}
+	for _, o := range r.Objects {
+		if err := r.After.CheckReservedAddresses(nil, o.GetPool()); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // onlyTogglesProtection reports whether the request consists of one existing pool, and changes nothing in its spec but safety.protect.
@@ -147,7 +196,7 @@ func withoutOutputFields(objects []*provisionrv1.Object) []*provisionrv1.Object 
 			p.SlotProviders, p.StartsByDefault, p.DefaultRepository = nil, false, nil
 		}
 		if z := o.GetZone(); z != nil {
-			z.AddedRecords = nil
+			z.AddedRecords, z.OwnersUnknown = nil, false
 		}
 		if p := o.GetProvider(); p != nil {
 			p.Status, p.Outage = nil, nil

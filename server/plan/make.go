@@ -103,6 +103,9 @@ func (r *Plan) planApply(ctx context.Context) (err error) {
 		return err
 	}
 	r.simulate(r.applyCommand(r.Apply))
+	if err := r.refuseSharedAddresses(); err != nil {
+		return err
+	}
 	return r.describeObjects(ctx)
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // WithAddedRecords returns the DNS zone that applying wanted would store. "Added" records are those that were created with the
@@ -43,4 +44,23 @@ func (s *Snapshot) WithAddedRecords(wanted *provisionrv1.Zone) *provisionrv1.Zon
 func IsAddedRecord(zone *provisionrv1.Zone, name string) bool {
 	_, found := slices.BinarySearch(zone.GetAddedRecords(), name)
 	return found
+}
+
+// OwnersUnknown reports whether a zone may have records that were added through the API under [replay.AddedRecordsUnmarked], which look like
+// those of its manifest. The zone may be nil.
+func (s *Snapshot) OwnersUnknown(zone *provisionrv1.Zone) bool {
+	switch {
+	case zone == nil, !s.Replays(replay.ZonesHaveNoAge):
+		return zone.GetOwnersUnknown()
+	case s.Replays(replay.AddedRecordsUnmarked):
+		return true
+	}
+	// The zone is that old if the feature level has risen since its creation. If the history begins later, it may be.
+	events, created := s.meta.events, zone.GetMetadata().GetCreated().AsTime()
+	if len(events) == MaxEvents && events[0].GetTime().AsTime().After(created) {
+		return true
+	}
+	return slices.ContainsFunc(events, func(e *provisionrv1.Event) bool {
+		return e.GetReason() == "FeatureLevelRaised" && e.GetTime().AsTime().After(created)
+	})
 }

@@ -158,7 +158,12 @@ func (s *objectSet) checkVpnConflicts(docs []*document) {
 	}
 }
 
+const blockUnroutedHint = "delete the line: a host blocks all traffic between networks that are not routed to each other"
+
 func checkNetwork(d *document, n *provisionrv1.NetworkSpec) {
+	if n.GetBlockUnrouted() {
+		d.addProblem("spec.blockUnrouted", blockUnroutedHint, "cannot be set")
+	}
 	switch {
 	// The other cases are the settings with which cidr cannot be omitted.
 	case n.GetCidr() != "":

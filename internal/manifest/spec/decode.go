@@ -120,6 +120,8 @@ func (d *decoder) decodeMessage(node *yaml.Node, m protoreflect.Message, path st
 			d.unknownField(key, m.Descriptor(), path)
 		case field.Name() == "written_for":
 			d.addProblemAt(positionOf(key), join(path, key.Value), writtenForHint, "cannot be set")
+		case field.Name() == "block_unrouted":
+			d.addProblemAt(positionOf(key), join(path, key.Value), blockUnroutedHint, "cannot be set")
 		case OutputOnly(field):
 			const hint = "remove it: the server sets this field, and get -o manifest omits it"
 			d.addProblemAt(positionOf(key), join(path, key.Value), hint, "cannot be set")

@@ -86,8 +86,10 @@ func OutputOnly(f protoreflect.FieldDescriptor) bool {
 		return f.Name() == "keep_size"
 	case "Network":
 		return f.Name() == "written" || f.Name() == "host_routes"
+	case "NetworkSpec":
+		return f.Name() == "block_unrouted"
 	case "Zone":
-		return f.Name() == "added_records"
+		return f.Name() == "added_records" || f.Name() == "owners_unknown"
 	case "Vpn":
 		return f.Name() == "held"
 	case "VpnPeer":

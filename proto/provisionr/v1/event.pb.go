@@ -51,8 +51,8 @@ type Event struct {
 	Count uint32 `protobuf:"varint,13,opt,name=count,proto3" json:"count,omitempty"`
 	// When it last occurred, if more than once.
 	LastTime *timestamppb.Timestamp `protobuf:"bytes,14,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
-	// The resource or workflow that the event concerns, as KIND/NAME. Set in events that agents report, and in events that clear a
-	// workflow's failure.
+	// The resource or object that the event concerns, as KIND/NAME. Set in events that agents report, in events that clear a workflow's
+	// failure, and in Deleted.
 	Subject string `protobuf:"bytes,15,opt,name=subject,proto3" json:"subject,omitempty"`
 	// In NoticeSent and NoticeFailed: the target of the notification.
 	NoticeTarget string `protobuf:"bytes,16,opt,name=notice_target,json=noticeTarget,proto3" json:"notice_target,omitempty"`

@@ -1632,8 +1632,8 @@ type NetworkSpec struct {
 	// The Networks that are routed to this network in both directions and without address translation, for example by peering or a
 	// transit gateway. It is enough that one of two networks names the other. A pool can then move between them, or be in both.
 	RoutedTo []string `protobuf:"bytes,14,rep,name=routed_to,json=routedTo,proto3" json:"routed_to,omitempty"`
-	// Blocks all traffic between this network and the others on its host that are not routed to it. Only networks that were created by
-	// 0.2.0 or earlier need it. The block stays if you remove the field; routedTo connects the networks.
+	// Has no effect, because hosts block all traffic between networks that are not routed. Release 0.5.0 stored it, and finishing the
+	// upgrade clears it. Output only.
 	BlockUnrouted bool `protobuf:"varint,340,opt,name=block_unrouted,json=blockUnrouted,proto3" json:"block_unrouted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1786,7 +1786,10 @@ type Zone struct {
 	// The zone's domain, records and settings.
 	Spec *ZoneSpec `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"`
 	// The sorted names of the records that PutRecord added. Applying a manifest that omits them keeps them. Output only.
-	AddedRecords  []string `protobuf:"bytes,5,rep,name=added_records,json=addedRecords,proto3" json:"added_records,omitempty"`
+	AddedRecords []string `protobuf:"bytes,5,rep,name=added_records,json=addedRecords,proto3" json:"added_records,omitempty"`
+	// True if the zone may have records that PutRecord added before release 0.5.0, which added_records does not list. A manifest may then
+	// omit no other record. The first manifest that changes the zone clears it. Output only.
+	OwnersUnknown bool `protobuf:"varint,6,opt,name=owners_unknown,json=ownersUnknown,proto3" json:"owners_unknown,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1854,6 +1857,13 @@ func (x *Zone) GetAddedRecords() []string {
 		return x.AddedRecords
 	}
 	return nil
+}
+
+func (x *Zone) GetOwnersUnknown() bool {
+	if x != nil {
+		return x.OwnersUnknown
+	}
+	return false
 }
 
 // ZoneSpec is a domain and its static records.
@@ -2637,7 +2647,7 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\x0eblock_unrouted\x18\xd4\x02 \x01(\bR\rblockUnrouted\x1aA\n" +
 	"\x13PackageMirrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf5\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa2\x02\n" +
 	"\x04Zone\x125\n" +
 	"\vapi_version\x18\x01 \x01(\tB\x14\xbaH\x11r\x0f\n" +
 	"\rprovisionr/v1R\n" +
@@ -2646,7 +2656,8 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\x04ZoneR\x04kind\x12;\n" +
 	"\bmetadata\x18\x03 \x01(\v2\x17.provisionr.v1.MetadataB\x06\xbaH\x03\xc8\x01\x01R\bmetadata\x123\n" +
 	"\x04spec\x18\x04 \x01(\v2\x17.provisionr.v1.ZoneSpecB\x06\xbaH\x03\xc8\x01\x01R\x04spec\x12#\n" +
-	"\radded_records\x18\x05 \x03(\tR\faddedRecords\"\xc3\x02\n" +
+	"\radded_records\x18\x05 \x03(\tR\faddedRecords\x12+\n" +
+	"\x0eowners_unknown\x18\x06 \x01(\bB\x04\xb0\xed\x18\tR\rownersUnknown\"\xc3\x02\n" +
 	"\bZoneSpec\x12f\n" +
 	"\x06domain\x18\x01 \x01(\tBN\xbaHK\xc8\x01\x01rF\x18\xc8\x012A^([a-z0-9]([-a-z0-9]*[a-z0-9])?\\.)+[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x06domain\x12\x1b\n" +
 	"\x03ttl\x18\x02 \x01(\rB\t\xbaH\x06*\x04\x18\x80\xa3\x05R\x03ttl\x12@\n" +

@@ -277,7 +277,8 @@ type Pool struct {
 	Rollout *Rollout `protobuf:"bytes,6,opt,name=rollout,proto3" json:"rollout,omitempty"`
 	// The state of the pool's lifetime and automatic scaling. Output only.
 	Fleet *FleetStatus `protobuf:"bytes,10,opt,name=fleet,proto3" json:"fleet,omitempty"`
-	// True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
+	// True if safety.whenStopped defaults to start. It is false only in pools from 0.4.0 or earlier, until the upgrade from 0.5.0 is
+	// finished. Output only.
 	StartsByDefault bool `protobuf:"varint,30,opt,name=starts_by_default,json=startsByDefault,proto3" json:"starts_by_default,omitempty"`
 	// The cluster's default repository as it was when the pool's backups were enabled or last moved. It applies while spec.backups names
 	// neither a repository nor a secret. Output only.
@@ -2557,7 +2558,7 @@ type Safety struct {
 	RepairDisabled bool `protobuf:"varint,2,opt,name=repair_disabled,json=repairDisabled,proto3" json:"repair_disabled,omitempty"`
 	// What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started
 	// for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept
-	// disks. Default: start, or replace in a pool that was created by 0.4.0 or earlier and has never had this setting.
+	// disks. Default: start.
 	WhenStopped string `protobuf:"bytes,30,opt,name=when_stopped,json=whenStopped,proto3" json:"when_stopped,omitempty"`
 	// How long an agent must be disconnected before its machine is replaced, if the provider no longer lists it. A running machine is
 	// restarted after ten times as long. Default: 120s.

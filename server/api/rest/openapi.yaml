@@ -7749,7 +7749,7 @@ components:
           description: The machine's name at the time of the event.
           type: string
         subject:
-          description: The resource or workflow that the event concerns, as KIND/NAME. Set in events that agents report, and in events that clear a workflow's failure.
+          description: The resource or object that the event concerns, as KIND/NAME. Set in events that agents report, in events that clear a workflow's failure, and in Deleted.
           type: string
         time:
           format: date-time
@@ -7847,7 +7847,7 @@ components:
             - string
             - "null"
         subject:
-          description: The resource or workflow that the event concerns, as KIND/NAME. Set in events that agents report, and in events that clear a workflow's failure.
+          description: The resource or object that the event concerns, as KIND/NAME. Set in events that agents report, in events that clear a workflow's failure, and in Deleted.
           type:
             - string
             - "null"
@@ -12269,7 +12269,7 @@ components:
       description: NetworkSpec describes a network's addresses and the services available in it.
       properties:
         blockUnrouted:
-          description: Blocks all traffic between this network and the others on its host that are not routed to it. Only networks that were created by 0.2.0 or earlier need it. The block stays if you remove the field; routedTo connects the networks.
+          description: Has no effect, because hosts block all traffic between networks that are not routed. Release 0.5.0 stored it, and finishing the upgrade clears it. Output only.
           type: boolean
         cidr:
           description: 'The address range, for example 10.88.0.0/24. Networks must not overlap. Default, unless managed is set: the range that the provider reports.'
@@ -12347,7 +12347,7 @@ components:
       description: NetworkSpec describes a network's addresses and the services available in it.
       properties:
         blockUnrouted:
-          description: Blocks all traffic between this network and the others on its host that are not routed to it. Only networks that were created by 0.2.0 or earlier need it. The block stays if you remove the field; routedTo connects the networks.
+          description: Has no effect, because hosts block all traffic between networks that are not routed. Release 0.5.0 stored it, and finishing the upgrade clears it. Output only.
           type:
             - boolean
             - "null"
@@ -13849,7 +13849,7 @@ components:
           $ref: '#/components/schemas/PoolSpec'
           description: The desired state of the pool.
         startsByDefault:
-          description: True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
+          description: True if safety.whenStopped defaults to start. It is false only in pools from 0.4.0 or earlier, until the upgrade from 0.5.0 is finished. Output only.
           type: boolean
         status:
           $ref: '#/components/schemas/PoolStatus'
@@ -13983,7 +13983,7 @@ components:
           $ref: '#/components/schemas/PoolSpecInput'
           description: The desired state of the pool.
         startsByDefault:
-          description: True if safety.whenStopped defaults to start. In pools from 0.4.0 or earlier, it defaults to replace. Output only.
+          description: True if safety.whenStopped defaults to start. It is false only in pools from 0.4.0 or earlier, until the upgrade from 0.5.0 is finished. Output only.
           type:
             - boolean
             - "null"
@@ -17193,7 +17193,7 @@ components:
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type: string
         whenStopped:
-          description: 'What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept disks. Default: start, or replace in a pool that was created by 0.4.0 or earlier and has never had this setting.'
+          description: 'What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept disks. Default: start.'
           type: string
       required:
         - protect
@@ -17265,7 +17265,7 @@ components:
                 - replace
               type: string
             - type: "null"
-          description: 'What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept disks. Default: start, or replace in a pool that was created by 0.4.0 or earlier and has never had this setting.'
+          description: 'What happens to a machine that has been switched off. With start, it is started again, and replaced only if it cannot be started for ten times silentAfter plus bootDeadline. With replace, it is replaced after silentAfter, and loses everything except its kept disks. Default: start.'
       type: object
     ScalePoolBody:
       additionalProperties: false
@@ -21917,6 +21917,9 @@ components:
         metadata:
           $ref: '#/components/schemas/Metadata'
           description: The zone's name and labels.
+        ownersUnknown:
+          description: True if the zone may have records that PutRecord added before release 0.5.0, which added_records does not list. A manifest may then omit no other record. The first manifest that changes the zone clears it. Output only.
+          type: boolean
         spec:
           $ref: '#/components/schemas/ZoneSpec'
           description: The zone's domain, records and settings.
@@ -21924,6 +21927,7 @@ components:
         - apiVersion
         - kind
         - addedRecords
+        - ownersUnknown
       type: object
     ZoneInput:
       additionalProperties: false
@@ -21955,6 +21959,11 @@ components:
         metadata:
           $ref: '#/components/schemas/MetadataInput'
           description: The zone's name and labels.
+        ownersUnknown:
+          description: True if the zone may have records that PutRecord added before release 0.5.0, which added_records does not list. A manifest may then omit no other record. The first manifest that changes the zone clears it. Output only.
+          type:
+            - boolean
+            - "null"
         spec:
           $ref: '#/components/schemas/ZoneSpecInput'
           description: The zone's domain, records and settings.

@@ -33,6 +33,9 @@ func (a *applier) migrate() {
 	for network := range a.Networks() {
 		a.dropBlockUnrouted(network)
 	}
+	for zone := range a.WholeZones() {
+		a.markUnknownOwners(zone)
+	}
 	for m := range a.Machines() {
 		a.storeProofResults(m.GetMetadata().GetName())
 	}
@@ -76,6 +79,15 @@ func (a *applier) dropBlockUnrouted(network *provisionrv1.Network) {
 		network.Written.BlockUnrouted = false
 	}
 	a.Put(network)
+}
+
+// markUnknownOwners records that a zone has records of unknown origin, which afterwards cannot be told from the events.
+func (a *applier) markUnknownOwners(zone *provisionrv1.Zone) {
+	if a.OwnersUnknown(zone) && len(zone.GetSpec().GetRecords()) > len(zone.GetAddedRecords()) {
+		zone = state.ShallowCopy(zone)
+		zone.OwnersUnknown = true
+		a.Put(zone)
+	}
 }
 
 // storeProofResults records whether a check of the whole pool passes on a machine. Agents of release 0.2.0 said so only by beginning the

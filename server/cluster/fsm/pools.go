@@ -45,7 +45,7 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 		return err
 	}
 	a.changeEvent(change, "Pool", name, name)
-	return a.checkLast(func() *errs.Error { return rules.ReservedAddresses(&a.Snapshot, present, pool) })
+	return a.checkLast(func() *errs.Error { return a.CheckReservedAddresses(present, pool) })
 }
 
 // replacePool validates and stores a pool with its slots and DNS names, and starts its rollout. present is the stored pool, or nil. If

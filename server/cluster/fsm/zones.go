@@ -42,6 +42,8 @@ func (a *applier) applyZone(wanted *provisionrv1.Zone, uid string) *errs.Error {
 	}
 	zone := &provisionrv1.Zone{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()}
 	zone.AddedRecords = wanted.GetAddedRecords()
+	// An edit has a version, and a manifest has none. An admitted manifest has listed every record of unknown origin, and so owns them.
+	zone.OwnersUnknown = present.GetOwnersUnknown() && wanted.GetMetadata().GetVersion() != nil
 	if err := a.claimRecords(present, zone); err != nil {
 		return err
 	}

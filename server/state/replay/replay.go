@@ -143,4 +143,6 @@ const (
 	MissingConsentsPermitAll Rule = 9
 	// DeletionsHaveNoSubject is the rule that the event of a deletion names the object only in its message.
 	DeletionsHaveNoSubject Rule = 9
+	// ZonesHaveNoAge is the rule that a zone does not record whether it dates from the time of [AddedRecordsUnmarked].
+	ZonesHaveNoAge Rule = 9
 )

@@ -157,7 +157,6 @@ spec:
   provider: local
   gateway: 10.88.0.1
   managed: true
-  blockUnrouted: true
   ntpServers: [10.88.0.1]
   dnsServers: ["10.88.0.1:53"]
   httpProxy: http://10.88.0.1:3142

@@ -1,4 +1,4 @@
-package rules
+package state
 
 import (
 	"net/netip"
@@ -7,14 +7,12 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
-// ReservedAddresses refuses a spec that adds a public address which another pool has reserved. Addresses that the pool already lists
-// are not checked: earlier releases let pools share an address, and such pools must remain editable. present is the stored pool, or nil
-// for a new pool.
-func ReservedAddresses(s *state.Snapshot, present, pool *provisionrv1.Pool) *errs.Error {
+// CheckReservedAddresses refuses a spec that adds a public address which another pool has reserved. present is the stored pool, or nil.
+// The addresses that it lists are not checked, so that pools which share one since [replay.AddressesMayBeShared] can still be scaled.
+func (s *Snapshot) CheckReservedAddresses(present, pool *provisionrv1.Pool) *errs.Error {
 	if s.Replays(replay.AddressesMayBeShared) {
 		return nil
 	}
