@@ -23,7 +23,7 @@ func (r *request) machineProposal(ctx context.Context, method, label, verb strin
 		return nil, nil, err
 	}
 	slot := m.GetSpec().GetSlot()
-	readyOthers := int(findings.Ready(pool.GetStatus()))
+	readyOthers := int(pool.GetStatus().GetAvailable())
 	if m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
 		readyOthers = max(0, readyOthers-1)
 	}

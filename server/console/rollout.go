@@ -155,7 +155,7 @@ func poolRollout(ctx context.Context, r *request, pool *provisionrv1.Pool, p *pa
 		}
 	}
 	isLatest := pool.GetMetadata().GetGeneration() == status.GetGeneration()
-	v.Enough = isLatest && findings.Settled(pool.GetStatus()) && findings.UpToDate(pool.GetStatus()) < pool.GetSpec().GetSize()
+	v.Enough = isLatest && findings.Settled(pool.GetStatus()) && pool.GetStatus().GetUpToDate() < pool.GetSpec().GetSize()
 	active := func(m *provisionrv1.RolloutMachine) bool { return m.GetState() == "failing" || m.GetState() == "turn" }
 	var rows []rolloutRow
 	for _, m := range lists.FirstIf(status.GetMachines(), active) {

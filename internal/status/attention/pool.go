@@ -27,7 +27,7 @@ func Stopped(s *provisionrv1.RolloutStatus) bool {
 func Calm(pool *provisionrv1.Pool) bool {
 	s := pool.GetStatus()
 	noProblems := s.GetMessage() == "" && len(s.GetFailures()) == 0
-	return findings.Settled(s) && noProblems && findings.UpToDate(s) == s.GetMachines()
+	return findings.Settled(s) && noProblems && s.GetUpToDate() == s.GetMachines()
 }
 
 // InPool returns a pool's concerns, the problems that need an operator. Problems of the whole pool come first, then the problems of its

@@ -2,7 +2,7 @@ package findings
 
 import provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 
-// Condition returns a pool's condition of one type. It returns nil if the server is too old to report conditions.
+// Condition returns a pool's condition of one type, or nil.
 func Condition(all []*provisionrv1.Condition, kind provisionrv1.ConditionType) *provisionrv1.Condition {
 	for _, c := range all {
 		if c.GetType() == kind {
@@ -12,10 +12,7 @@ func Condition(all []*provisionrv1.Condition, kind provisionrv1.ConditionType) *
 	return nil
 }
 
-// Settled reports whether a pool has finished all changes. Older servers report no conditions, so the pool's state is used instead.
+// Settled reports whether a pool has finished all changes.
 func Settled(s *provisionrv1.PoolStatus) bool {
-	if c := Condition(s.GetConditions(), provisionrv1.ConditionType_CONDITION_TYPE_SETTLED); c != nil {
-		return c.GetStatus()
-	}
-	return s.GetState() == "ready"
+	return Condition(s.GetConditions(), provisionrv1.ConditionType_CONDITION_TYPE_SETTLED).GetStatus()
 }

@@ -114,8 +114,8 @@ func TestGapsNameEachSilentMachineOnce(t *testing.T) {
 	}
 }
 
-func TestFiguresOfOlderServers(t *testing.T) {
-	p := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Size: 200}, Status: &provisionrv1.PoolStatus{Behind: 199}}
+func TestFigures(t *testing.T) {
+	p := &provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{Size: 200}, Status: &provisionrv1.PoolStatus{Available: 199}}
 	if got, want := Figures(p), "199 of 200 ready, 0 up to date"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -69,8 +69,8 @@ func Name(m *provisionrv1.Machine) string {
 	return cmp.Or(m.GetSpec().GetSlot(), m.GetMetadata().GetName())
 }
 
-// FailureOf returns the failure that keeps a machine from being ready or from applying a change, or nil. Older clusters (below feature
-// level 6) store no structured failure, so a minimal one is built from the machine's phase and reason.
+// FailureOf returns the failure that keeps a machine from being ready or from applying a change, or nil. If none is stored, as in the
+// records that releases up to 0.2.0 wrote, a minimal one is built from the machine's phase and reason.
 func FailureOf(m *provisionrv1.Machine) *provisionrv1.Failure {
 	s := m.GetStatus()
 	switch {
@@ -102,33 +102,9 @@ func Leaves(m *provisionrv1.Machine) bool {
 // StillServes is the text for MachineStatus.still_serves: despite a problem, the machine stays in the DNS names that its pool shares.
 const StillServes = "it stays in the shared names"
 
-// Ready counts a pool's machines that are ready, whichever generation they run.
-func Ready(s *provisionrv1.PoolStatus) uint32 {
-	// Older servers do not set Available, so fall back to the sum of their two counts.
-	return cmp.Or(s.GetAvailable(), s.GetReady()+s.GetBehind())
-}
-
-// UpToDate counts a pool's ready machines on which the current generation is proven.
-func UpToDate(s *provisionrv1.PoolStatus) uint32 { return cmp.Or(s.GetUpToDate(), s.GetReady()) }
-
-// Figures formats the counts of [Ready] and [UpToDate], as in "3 of 3 ready, 1 up to date".
+// Figures formats the counts of a pool's machines, as in "3 of 3 ready, 1 up to date".
 func Figures(p *provisionrv1.Pool) string {
-	return fmt.Sprintf("%d of %d ready, %d up to date", Ready(p.GetStatus()), p.GetSpec().GetSize(), UpToDate(p.GetStatus()))
-}
-
-// ReadyIn counts the ready machines of a rollout's pool.
-func ReadyIn(r *provisionrv1.RolloutStatus) uint32 {
-	// A server that sends Outcome also sends Available. For an older server, count the machines by their rollout states.
-	if r.GetOutcome() != nil {
-		return r.GetAvailable()
-	}
-	var n uint32
-	for _, m := range r.GetMachines() {
-		if state := m.GetState(); state == "proven" || state == "held" || state == "waiting" {
-			n++
-		}
-	}
-	return n
+	return fmt.Sprintf("%d of %d ready, %d up to date", p.GetStatus().GetAvailable(), p.GetSpec().GetSize(), p.GetStatus().GetUpToDate())
 }
 
 // Ended reports whether a generation will never be proven, because it was rolled back or superseded.

@@ -10,10 +10,6 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Level is the cluster feature level from which servers store origins. From the same level, an empty version in a request means that
-// the object must not exist yet.
-const Level = 6
-
 // maxFile is the API's limit on the length of Origin.file.
 const maxFile = 1024
 

@@ -94,8 +94,7 @@ func (w Writer) effects(c *provisionrv1.Change) []Line {
 	if len(interruptions) == 0 {
 		interruptions = w.labelled(Warn, "  interrupts: ", c.GetInterrupts())
 	}
-	// There is no overview from an older server or for an unchanged pool. Only the provider's lines then show the price or what has
-	// drifted.
+	// There is no overview for an unchanged pool. Only the provider's lines then show the price or what has drifted.
 	var provider []Line
 	if w.Details || overview == nil {
 		provider = w.labelled(Plain, "  provider: ", c.GetProvider())

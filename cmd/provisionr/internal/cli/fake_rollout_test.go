@@ -60,6 +60,11 @@ func (f *fakeServer) rollout(pool string) *provisionrv1.RolloutStatus {
 		r.Machines[1].Deadline = timestamppb.New(time.Now().Add(time.Hour))
 		r.Machines[1].Failure = &provisionrv1.Failure{Subject: "service/zookeeper.service", Cause: "it is still starting"}
 	}
+	for _, m := range r.Machines {
+		if m.State == "proven" || m.State == "held" || m.State == "waiting" {
+			r.Available++
+		}
+	}
 	return r
 }
 

@@ -290,12 +290,14 @@ func (f *fakeServer) poolWithStatus(p *provisionrv1.Pool) *provisionrv1.Pool {
 		if m.Spec.Pool == p.Metadata.Name {
 			p.Status.Machines++
 			if m.Status.Phase == provisionrv1.Phase_PHASE_READY {
-				p.Status.Ready++
+				p.Status.Available++
 			}
 		}
 	}
-	if p.Status.Ready == p.Spec.Size {
+	p.Status.UpToDate, p.Status.Ready = p.Status.Available, p.Status.Available
+	if p.Status.Available == p.Spec.Size {
 		p.Status.State = "ready"
+		p.Status.Conditions = []*provisionrv1.Condition{{Type: provisionrv1.ConditionType_CONDITION_TYPE_SETTLED, Status: true}}
 	}
 	if p.Metadata.Name == "ill" {
 		p.Status = &provisionrv1.PoolStatus{State: "degraded", Available: 1, Behind: 1, Failures: []*provisionrv1.SlotFailure{nginxFailure("ill-1")}}

@@ -54,7 +54,7 @@ func poolView() render.View {
 			if p.GetMetadata().GetDeleted() != nil {
 				state = render.Cell{Text: "deleting", Style: render.Yellow}
 			}
-			return []any{p.GetMetadata().GetName(), render.Decimal(findings.Ready(p.GetStatus())), render.Decimal(findings.UpToDate(p.GetStatus())), render.Decimal(s.GetSize()),
+			return []any{p.GetMetadata().GetName(), render.Decimal(p.GetStatus().GetAvailable()), render.Decimal(p.GetStatus().GetUpToDate()), render.Decimal(s.GetSize()),
 				state, render.Age(p.GetMetadata().GetCreated()), p.GetStatus().GetMessage(),
 				render.OrDash(providersOf(p)), render.OrDash(s.GetZone()), render.OrDash(s.GetNetwork()),
 				render.Decimal(p.GetMetadata().GetGeneration())}

@@ -46,7 +46,7 @@ func poolHeadline(p *provisionrv1.Pool) string {
 		return pool + " is usable, but has not finished changing" + because(settled)
 	}
 	size := text.Count(int(p.GetSpec().GetSize()), "machine")
-	return fmt.Sprintf("%s is up to date, with %d of %s ready.", pool, findings.Ready(p.GetStatus()), size)
+	return fmt.Sprintf("%s is up to date, with %d of %s ready.", pool, p.GetStatus().GetAvailable(), size)
 }
 
 // machineHeadline returns a sentence with a machine's phase. It adds a caveat if "ready" alone would mislead.

@@ -125,8 +125,8 @@ func describePool(ctx context.Context, c *session.Client, w io.Writer, name stri
 	d.Field("pool", name)
 	d.Field("state", p.GetStatus().GetState())
 	d.Field("message", p.GetStatus().GetMessage())
-	d.Field("ready", fmt.Sprintf("%d of %d", findings.Ready(p.GetStatus()), s.GetSize()))
-	d.Field("up to date", fmt.Sprintf("%d of %d", findings.UpToDate(p.GetStatus()), s.GetSize()))
+	d.Field("ready", fmt.Sprintf("%d of %d", p.GetStatus().GetAvailable(), s.GetSize()))
+	d.Field("up to date", fmt.Sprintf("%d of %d", p.GetStatus().GetUpToDate(), s.GetSize()))
 	d.Field("generation", render.Decimal(p.GetMetadata().GetGeneration()))
 	if rollout != nil {
 		d.Field("change", fmt.Sprintf("%s: %s", rollout.GetState(), rollout.GetReason()))

@@ -20,7 +20,7 @@ func lastLine(p *provisionrv1.Pool, goals []*goal) string {
 	if i < 0 || p.GetMetadata().GetDeleted() != nil {
 		return fmt.Sprintf("pool %s is being deleted: %s", name, status.GetMessage())
 	}
-	size, upToDate := p.GetSpec().GetSize(), findings.UpToDate(status)
+	size, upToDate := p.GetSpec().GetSize(), status.GetUpToDate()
 	count, message := upToDateText(upToDate, size), status.GetMessage()
 	if p.GetRollout().GetHalted() != "" {
 		message = "" // The error that follows explains the halt.

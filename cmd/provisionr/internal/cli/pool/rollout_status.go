@@ -74,7 +74,7 @@ func rolloutView() render.View {
 		Name:   func(m proto.Message) string { return m.(*provisionrv1.RolloutStatus).GetPool() },
 		Header: []string{"POOL", "GENERATION", "READY", "UP-TO-DATE", "STATE", "FOR", "WHY"},
 		Row: render.RowOf(func(r *provisionrv1.RolloutStatus) []any {
-			ready, upToDate := fmt.Sprintf("%d/%d", findings.ReadyIn(r), r.GetSize()), fmt.Sprintf("%d/%d", r.GetDone(), r.GetSize())
+			ready, upToDate := fmt.Sprintf("%d/%d", r.GetAvailable(), r.GetSize()), fmt.Sprintf("%d/%d", r.GetDone(), r.GetSize())
 			why := r.GetReason() + findings.Countdown(r.GetFailure().GetFailure())
 			return []any{r.GetPool(), render.Decimal(r.GetGeneration()), ready, upToDate, rolloutCell(r.GetState()), render.Age(r.GetStateSince()), why}
 		})}
@@ -112,7 +112,7 @@ func writeRollout(w io.Writer, r *provisionrv1.RolloutStatus, full bool) {
 	if r.GetSince() != nil {
 		d.Field("started", started)
 	}
-	d.Field("ready", fmt.Sprintf("%d of %d", findings.ReadyIn(r), r.GetSize()))
+	d.Field("ready", fmt.Sprintf("%d of %d", r.GetAvailable(), r.GetSize()))
 	if len(r.GetMachines()) > 0 {
 		fmt.Fprintln(w)
 		writeRolloutMachines(w, r.GetMachines(), render.ShouldFold(len(r.GetMachines()), full))

@@ -105,7 +105,7 @@ func wantedSize(p *provisionrv1.Pool) int {
 // machinesLeft returns how many machines still have to be created, updated or deleted.
 func machinesLeft(p *provisionrv1.Pool) int {
 	size := wantedSize(p)
-	return max(size-int(findings.UpToDate(p.GetStatus())), int(p.GetStatus().GetMachines())-size, 0)
+	return max(size-int(p.GetStatus().GetUpToDate()), int(p.GetStatus().GetMachines())-size, 0)
 }
 
 // waveOf returns the current wave and the number of waves. Both are 0 for a change without waves, such as a new pool or a resize.
@@ -153,8 +153,8 @@ func stageOf(r *provisionrv1.RolloutStatus, wave, waves int) string {
 func summary(now poolSnapshot) string {
 	var ready, upToDate, size, failing int
 	for _, p := range now.pools {
-		ready += int(findings.Ready(p.GetStatus()))
-		upToDate += int(findings.UpToDate(p.GetStatus()))
+		ready += int(p.GetStatus().GetAvailable())
+		upToDate += int(p.GetStatus().GetUpToDate())
 		size += wantedSize(p)
 	}
 	subject := text.Count(len(now.pools), "pool")

@@ -82,7 +82,7 @@ func (s survey) report(now time.Time) report {
 		r.Concerns = append(r.Concerns, mergeConcerns(name, attention.InPool(pool, rollouts[name], machines[name], now))...)
 		r.Changing = append(r.Changing, changeInProgress(pool, rollouts[name])...)
 		r.Pools = append(r.Pools, poolLine{
-			Name: name, State: status.GetState(), Size: pool.GetSpec().GetSize(), Ready: findings.Ready(status), UpToDate: findings.UpToDate(status),
+			Name: name, State: status.GetState(), Size: pool.GetSpec().GetSize(), Ready: status.GetAvailable(), UpToDate: status.GetUpToDate(),
 			Message: cmp.Or(status.GetMessage(), strings.Join(status.GetOutlook(), "; ")),
 			Backups: findings.Backups(status.GetBackups(), now), BackupNotes: status.GetBackups().GetNotes(),
 		})

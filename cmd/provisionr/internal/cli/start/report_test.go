@@ -15,7 +15,10 @@ import (
 // ago.
 func (s *survey) addPool(name, state string, size int, f *provisionrv1.Failure) {
 	s.pools = append(s.pools, &provisionrv1.Pool{
-		Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.PoolSpec{Size: uint32(size)}, Status: &provisionrv1.PoolStatus{State: state},
+		Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.PoolSpec{Size: uint32(size)},
+		Status: &provisionrv1.PoolStatus{
+			State: state, Conditions: []*provisionrv1.Condition{{Type: provisionrv1.ConditionType_CONDITION_TYPE_SETTLED, Status: state == "ready"}},
+		},
 	})
 	for i := 1; f != nil && i <= size; i++ {
 		s.machines = append(s.machines, &provisionrv1.Machine{
