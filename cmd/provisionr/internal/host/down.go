@@ -45,6 +45,13 @@ func newDown(s render.Streams) *cobra.Command {
 			if err != nil {
 				return errs.New(errs.Internal, "cannot find the data directory: %w", err)
 			}
+			// Without this file, there is no cluster to lose.
+			if exists(filepath.Join(data, pidFile)) {
+				question := "remove the cluster of " + data + ", with all its machines, kept disks, backups and secrets?"
+				if err := session.Confirm(cmd.Context(), s, yes, question); err != nil {
+					return err
+				}
+			}
 			return down(cmd.Context(), data, deleteProtected, s)
 		},
 	}

@@ -78,3 +78,13 @@ func TestDownSparesAClusterWhoseDataCannotBeRead(t *testing.T) {
 	}
 	s.expect("cannot tell whether the cluster .* has protected pools", "! provisionr dev down --yes --data dev")
 }
+
+// Safeguard: A development cluster is not removed without a confirmation, even if no pool is protected.
+func TestDownAsksFirst(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.startProtected()
+	s.expect("pass --yes", "! provisionr dev down --data dev --delete-protected")
+	s.expect("web", "provisionr get pools")
+	s.confirm("removed the cluster", "provisionr dev down --data dev --delete-protected")
+}

@@ -34,7 +34,7 @@ func TestDownRemovesOnlyACluster(t *testing.T) {
 	}
 	run := func(data string) error {
 		cmd := newDown(render.Streams{Out: io.Discard, Err: io.Discard})
-		cmd.SetArgs([]string{"--data", data})
+		cmd.SetArgs([]string{"--yes", "--data", data})
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		return cmd.ExecuteContext(t.Context())
 	}
