@@ -371,12 +371,12 @@ func expectRefused(t *testing.T, what string, err error, kind errs.Kind) {
 func expectRefusedREST(t *testing.T, status int, body string, want int, kind errs.Kind) {
 	t.Helper()
 	var answer struct {
-		Code                int
-		Kind, Message, Hint string
+		Status             int
+		Kind, Detail, Hint string
 	}
 	err := json.Unmarshal([]byte(body), &answer)
-	hasStatus := status == want && answer.Code == want
-	isExplained := answer.Kind == string(kind) && answer.Message != "" && answer.Hint != ""
+	hasStatus := status == want && answer.Status == want
+	isExplained := answer.Kind == string(kind) && answer.Detail != "" && answer.Hint != ""
 	if err != nil || !hasStatus || !isExplained {
 		t.Errorf("REST answers %d, want %d, kind %s, with a message and a hint: %s (%v)", status, want, kind, body, err)
 	}

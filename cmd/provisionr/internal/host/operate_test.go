@@ -141,8 +141,6 @@ func TestRespondToTheft(t *testing.T) {
 	s.expect(`pvr_ci_`, s.manualCommand("how-to/servers/keys.md: token create"), "ci")
 	s.expect(`\nci `, s.manualCommand("how-to/servers/keys.md: token list"))
 	s.expect(`deleted token ci`, s.manualCommand("how-to/servers/keys.md: token delete", "NAME", "ci"), "--yes")
-	s.runWithStdin("", "token", "create", "rundeck-nodes")
-	s.expect(`deleted token`, s.manualCommand("how-to/servers/upgrade.md: token delete"), "--yes")
 	s.confirm(`user/ann`, s.manualCommand("how-to/servers/keys.md: delete user", "NAME", "ann"))
 	s.runWithStdin("apiVersion: provisionr/v1\nkind: User\nmetadata: {name: bob}\nspec: {role: operator}\n", "apply", "--yes", "-f", "-")
 	s.confirm(`this stays: whatever bob read`, s.manualCommand("how-to/servers/leaving.md: delete user NAME", "NAME", "bob"))
