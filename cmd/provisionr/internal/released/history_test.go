@@ -166,7 +166,7 @@ func (m *member) revocation() {
 	m.Helper()
 	dir := m.TempDir()
 	m.runWithStdin("", "user", "issue-cert", "bob", "--out", dir)
-	m.runWithStdin("", "user", "revoke-cert", filepath.Join(dir, "bob.pem"), "--yes")
+	m.runWithStdin("", "user", "revoke-cert", "--yes", filepath.Join(dir, "bob.pem"), "--yes")
 	m.runWithStdin("", "token", "create", "db", "--user", "bob", "--pool", "db")
 }
 

@@ -13,9 +13,6 @@ import (
 	"github.com/provisionr/provisionr/internal/text/moment"
 )
 
-// Formerly is the key of the flag annotation that contains a flag's earlier name.
-const Formerly = "formerly"
-
 // Moment adds a flag whose value is a point in time, such as --since. help is the start of its help text, such as "only calls after". t
 // stays zero if the flag is not given.
 func Moment(cmd *cobra.Command, t *time.Time, name, help string) {
