@@ -38,7 +38,7 @@ type Client struct {
 // beforeUpgrade lists the commands that prepare or make an upgrade. Only they accept a cluster that is too old for this program.
 var beforeUpgrade = []string{
 	"provisionr cluster info", "provisionr cluster members", "provisionr cluster snapshot save", "provisionr cluster upgrade",
-	"provisionr cluster upgrade-check",
+	"provisionr cluster upgrade-check", "provisionr cluster remove",
 }
 
 // Run adapts a function that needs a connection into a cobra RunE, and converts its RPC errors for display.
