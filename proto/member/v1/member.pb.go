@@ -72,10 +72,8 @@ func (x *ProposeRequest) GetRequests() []*v1.Request {
 }
 
 type ProposeResponse struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Results []*Result              `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
-	// The newest committed log entry. Only servers of feature level 5 set and use it.
-	Committed     *LogPosition `protobuf:"bytes,2,opt,name=committed,proto3" json:"committed,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Results       []*Result              `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -117,66 +115,6 @@ func (x *ProposeResponse) GetResults() []*Result {
 	return nil
 }
 
-func (x *ProposeResponse) GetCommitted() *LogPosition {
-	if x != nil {
-		return x.Committed
-	}
-	return nil
-}
-
-// LogPosition identifies an entry of the Raft log.
-type LogPosition struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *LogPosition) Reset() {
-	*x = LogPosition{}
-	mi := &file_member_v1_member_proto_msgTypes[2]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *LogPosition) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*LogPosition) ProtoMessage() {}
-
-func (x *LogPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[2]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use LogPosition.ProtoReflect.Descriptor instead.
-func (*LogPosition) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{2}
-}
-
-func (x *LogPosition) GetIndex() uint64 {
-	if x != nil {
-		return x.Index
-	}
-	return 0
-}
-
-func (x *LogPosition) GetTerm() uint64 {
-	if x != nil {
-		return x.Term
-	}
-	return 0
-}
-
 // Result of one request.
 type Result struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -191,7 +129,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_member_v1_member_proto_msgTypes[3]
+	mi := &file_member_v1_member_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -203,7 +141,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[3]
+	mi := &file_member_v1_member_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -216,7 +154,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{3}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Result) GetVersion() *v11.Version {
@@ -257,7 +195,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[4]
+	mi := &file_member_v1_member_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -269,7 +207,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[4]
+	mi := &file_member_v1_member_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -282,7 +220,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{4}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReadIndexRequest) GetVerify() bool {
@@ -293,17 +231,15 @@ func (x *ReadIndexRequest) GetVerify() bool {
 }
 
 type ReadIndexResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// The newest committed log entry. Only servers of feature level 5 set and use it.
-	Committed     *LogPosition `protobuf:"bytes,2,opt,name=committed,proto3" json:"committed,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[5]
+	mi := &file_member_v1_member_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -315,7 +251,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[5]
+	mi := &file_member_v1_member_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -328,7 +264,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{5}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -336,13 +272,6 @@ func (x *ReadIndexResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
-}
-
-func (x *ReadIndexResponse) GetCommitted() *LogPosition {
-	if x != nil {
-		return x.Committed
-	}
-	return nil
 }
 
 type SessionsRequest struct {
@@ -355,7 +284,7 @@ type SessionsRequest struct {
 
 func (x *SessionsRequest) Reset() {
 	*x = SessionsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[6]
+	mi := &file_member_v1_member_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -367,7 +296,7 @@ func (x *SessionsRequest) String() string {
 func (*SessionsRequest) ProtoMessage() {}
 
 func (x *SessionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[6]
+	mi := &file_member_v1_member_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -380,7 +309,7 @@ func (x *SessionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsRequest.ProtoReflect.Descriptor instead.
 func (*SessionsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{6}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SessionsRequest) GetRevision() uint64 {
@@ -403,7 +332,7 @@ type SessionsResponse struct {
 
 func (x *SessionsResponse) Reset() {
 	*x = SessionsResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[7]
+	mi := &file_member_v1_member_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -415,7 +344,7 @@ func (x *SessionsResponse) String() string {
 func (*SessionsResponse) ProtoMessage() {}
 
 func (x *SessionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[7]
+	mi := &file_member_v1_member_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -428,7 +357,7 @@ func (x *SessionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionsResponse.ProtoReflect.Descriptor instead.
 func (*SessionsResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{7}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SessionsResponse) GetRevision() uint64 {
@@ -470,7 +399,7 @@ type ExecRequest struct {
 
 func (x *ExecRequest) Reset() {
 	*x = ExecRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[8]
+	mi := &file_member_v1_member_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +411,7 @@ func (x *ExecRequest) String() string {
 func (*ExecRequest) ProtoMessage() {}
 
 func (x *ExecRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[8]
+	mi := &file_member_v1_member_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +424,7 @@ func (x *ExecRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecRequest.ProtoReflect.Descriptor instead.
 func (*ExecRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{8}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ExecRequest) GetMachineId() string {
@@ -529,7 +458,7 @@ type VerifyRequest struct {
 
 func (x *VerifyRequest) Reset() {
 	*x = VerifyRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[9]
+	mi := &file_member_v1_member_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +470,7 @@ func (x *VerifyRequest) String() string {
 func (*VerifyRequest) ProtoMessage() {}
 
 func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[9]
+	mi := &file_member_v1_member_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +483,7 @@ func (x *VerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyRequest.ProtoReflect.Descriptor instead.
 func (*VerifyRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{9}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *VerifyRequest) GetMachineId() string {
@@ -579,7 +508,7 @@ type VerifyResponse struct {
 
 func (x *VerifyResponse) Reset() {
 	*x = VerifyResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[10]
+	mi := &file_member_v1_member_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -591,7 +520,7 @@ func (x *VerifyResponse) String() string {
 func (*VerifyResponse) ProtoMessage() {}
 
 func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[10]
+	mi := &file_member_v1_member_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -604,7 +533,7 @@ func (x *VerifyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyResponse.ProtoReflect.Descriptor instead.
 func (*VerifyResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{10}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{9}
 }
 
 type AskRequest struct {
@@ -618,7 +547,7 @@ type AskRequest struct {
 
 func (x *AskRequest) Reset() {
 	*x = AskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[11]
+	mi := &file_member_v1_member_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +559,7 @@ func (x *AskRequest) String() string {
 func (*AskRequest) ProtoMessage() {}
 
 func (x *AskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[11]
+	mi := &file_member_v1_member_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +572,7 @@ func (x *AskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AskRequest.ProtoReflect.Descriptor instead.
 func (*AskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{11}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AskRequest) GetMachineId() string {
@@ -676,7 +605,7 @@ type ReadOutputRequest struct {
 
 func (x *ReadOutputRequest) Reset() {
 	*x = ReadOutputRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[12]
+	mi := &file_member_v1_member_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -688,7 +617,7 @@ func (x *ReadOutputRequest) String() string {
 func (*ReadOutputRequest) ProtoMessage() {}
 
 func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[12]
+	mi := &file_member_v1_member_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -701,7 +630,7 @@ func (x *ReadOutputRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputRequest.ProtoReflect.Descriptor instead.
 func (*ReadOutputRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{12}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadOutputRequest) GetLogs() []*v12.ReadOutput {
@@ -721,7 +650,7 @@ type ReadOutputResponse struct {
 
 func (x *ReadOutputResponse) Reset() {
 	*x = ReadOutputResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[13]
+	mi := &file_member_v1_member_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +662,7 @@ func (x *ReadOutputResponse) String() string {
 func (*ReadOutputResponse) ProtoMessage() {}
 
 func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[13]
+	mi := &file_member_v1_member_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +675,7 @@ func (x *ReadOutputResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutputResponse.ProtoReflect.Descriptor instead.
 func (*ReadOutputResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{13}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadOutputResponse) GetParts() []*v12.OutputPart {
@@ -764,7 +693,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[14]
+	mi := &file_member_v1_member_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +705,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[14]
+	mi := &file_member_v1_member_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +718,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{14}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{13}
 }
 
 type AddServerRequest struct {
@@ -802,7 +731,7 @@ type AddServerRequest struct {
 
 func (x *AddServerRequest) Reset() {
 	*x = AddServerRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[15]
+	mi := &file_member_v1_member_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -814,7 +743,7 @@ func (x *AddServerRequest) String() string {
 func (*AddServerRequest) ProtoMessage() {}
 
 func (x *AddServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[15]
+	mi := &file_member_v1_member_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -827,7 +756,7 @@ func (x *AddServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddServerRequest.ProtoReflect.Descriptor instead.
 func (*AddServerRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{15}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AddServerRequest) GetName() string {
@@ -853,7 +782,7 @@ type RemoveServerRequest struct {
 
 func (x *RemoveServerRequest) Reset() {
 	*x = RemoveServerRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[16]
+	mi := &file_member_v1_member_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -865,7 +794,7 @@ func (x *RemoveServerRequest) String() string {
 func (*RemoveServerRequest) ProtoMessage() {}
 
 func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[16]
+	mi := &file_member_v1_member_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -878,7 +807,7 @@ func (x *RemoveServerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveServerRequest.ProtoReflect.Descriptor instead.
 func (*RemoveServerRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{16}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RemoveServerRequest) GetName() string {
@@ -896,7 +825,7 @@ type ChangeServersResponse struct {
 
 func (x *ChangeServersResponse) Reset() {
 	*x = ChangeServersResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[17]
+	mi := &file_member_v1_member_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -908,7 +837,7 @@ func (x *ChangeServersResponse) String() string {
 func (*ChangeServersResponse) ProtoMessage() {}
 
 func (x *ChangeServersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[17]
+	mi := &file_member_v1_member_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -921,7 +850,7 @@ func (x *ChangeServersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeServersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeServersResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{17}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{16}
 }
 
 type TransferLeadershipRequest struct {
@@ -934,7 +863,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[18]
+	mi := &file_member_v1_member_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -946,7 +875,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[18]
+	mi := &file_member_v1_member_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -959,7 +888,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{18}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -977,7 +906,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[19]
+	mi := &file_member_v1_member_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +918,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[19]
+	mi := &file_member_v1_member_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +931,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{19}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{18}
 }
 
 type ListRequest struct {
@@ -1014,7 +943,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[20]
+	mi := &file_member_v1_member_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1026,7 +955,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[20]
+	mi := &file_member_v1_member_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1039,7 +968,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{20}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ListRequest) GetProvider() string {
@@ -1065,7 +994,7 @@ type Instance struct {
 
 func (x *Instance) Reset() {
 	*x = Instance{}
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1077,7 +1006,7 @@ func (x *Instance) String() string {
 func (*Instance) ProtoMessage() {}
 
 func (x *Instance) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[21]
+	mi := &file_member_v1_member_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1090,7 +1019,7 @@ func (x *Instance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Instance.ProtoReflect.Descriptor instead.
 func (*Instance) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Instance) GetProviderId() string {
@@ -1152,7 +1081,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1164,7 +1093,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[22]
+	mi := &file_member_v1_member_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1177,7 +1106,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ResolveRequest) GetProvider() string {
@@ -1205,7 +1134,7 @@ type RestartRequest struct {
 
 func (x *RestartRequest) Reset() {
 	*x = RestartRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1146,7 @@ func (x *RestartRequest) String() string {
 func (*RestartRequest) ProtoMessage() {}
 
 func (x *RestartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[23]
+	mi := &file_member_v1_member_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1159,7 @@ func (x *RestartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartRequest.ProtoReflect.Descriptor instead.
 func (*RestartRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RestartRequest) GetProvider() string {
@@ -1262,7 +1191,7 @@ type RestartResponse struct {
 
 func (x *RestartResponse) Reset() {
 	*x = RestartResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1203,7 @@ func (x *RestartResponse) String() string {
 func (*RestartResponse) ProtoMessage() {}
 
 func (x *RestartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[24]
+	mi := &file_member_v1_member_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1216,7 @@ func (x *RestartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestartResponse.ProtoReflect.Descriptor instead.
 func (*RestartResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{23}
 }
 
 type StartRequest struct {
@@ -1301,7 +1230,7 @@ type StartRequest struct {
 
 func (x *StartRequest) Reset() {
 	*x = StartRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1242,7 @@ func (x *StartRequest) String() string {
 func (*StartRequest) ProtoMessage() {}
 
 func (x *StartRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[25]
+	mi := &file_member_v1_member_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1255,7 @@ func (x *StartRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRequest.ProtoReflect.Descriptor instead.
 func (*StartRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *StartRequest) GetProvider() string {
@@ -1358,7 +1287,7 @@ type StartResponse struct {
 
 func (x *StartResponse) Reset() {
 	*x = StartResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1299,7 @@ func (x *StartResponse) String() string {
 func (*StartResponse) ProtoMessage() {}
 
 func (x *StartResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[26]
+	mi := &file_member_v1_member_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1312,7 @@ func (x *StartResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartResponse.ProtoReflect.Descriptor instead.
 func (*StartResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{25}
 }
 
 type PruneRequest struct {
@@ -1398,7 +1327,7 @@ type PruneRequest struct {
 
 func (x *PruneRequest) Reset() {
 	*x = PruneRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1339,7 @@ func (x *PruneRequest) String() string {
 func (*PruneRequest) ProtoMessage() {}
 
 func (x *PruneRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[27]
+	mi := &file_member_v1_member_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1352,7 @@ func (x *PruneRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneRequest.ProtoReflect.Descriptor instead.
 func (*PruneRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PruneRequest) GetProvider() string {
@@ -1455,7 +1384,7 @@ type PruneResponse struct {
 
 func (x *PruneResponse) Reset() {
 	*x = PruneResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1396,7 @@ func (x *PruneResponse) String() string {
 func (*PruneResponse) ProtoMessage() {}
 
 func (x *PruneResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[28]
+	mi := &file_member_v1_member_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1409,7 @@ func (x *PruneResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PruneResponse.ProtoReflect.Descriptor instead.
 func (*PruneResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{27}
 }
 
 type LaunchRequest struct {
@@ -1495,7 +1424,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1507,7 +1436,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[29]
+	mi := &file_member_v1_member_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1520,7 +1449,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LaunchRequest) GetProvider() string {
@@ -1555,7 +1484,7 @@ type TerminateRequest struct {
 
 func (x *TerminateRequest) Reset() {
 	*x = TerminateRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1567,7 +1496,7 @@ func (x *TerminateRequest) String() string {
 func (*TerminateRequest) ProtoMessage() {}
 
 func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[30]
+	mi := &file_member_v1_member_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1580,7 +1509,7 @@ func (x *TerminateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateRequest.ProtoReflect.Descriptor instead.
 func (*TerminateRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TerminateRequest) GetProvider() string {
@@ -1612,7 +1541,7 @@ type TerminateResponse struct {
 
 func (x *TerminateResponse) Reset() {
 	*x = TerminateResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1553,7 @@ func (x *TerminateResponse) String() string {
 func (*TerminateResponse) ProtoMessage() {}
 
 func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[31]
+	mi := &file_member_v1_member_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1566,7 @@ func (x *TerminateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TerminateResponse.ProtoReflect.Descriptor instead.
 func (*TerminateResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{30}
 }
 
 type ConsoleRequest struct {
@@ -1651,7 +1580,7 @@ type ConsoleRequest struct {
 
 func (x *ConsoleRequest) Reset() {
 	*x = ConsoleRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1663,7 +1592,7 @@ func (x *ConsoleRequest) String() string {
 func (*ConsoleRequest) ProtoMessage() {}
 
 func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[32]
+	mi := &file_member_v1_member_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1676,7 +1605,7 @@ func (x *ConsoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleRequest.ProtoReflect.Descriptor instead.
 func (*ConsoleRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConsoleRequest) GetProvider() string {
@@ -1709,7 +1638,7 @@ type ConsoleResponse struct {
 
 func (x *ConsoleResponse) Reset() {
 	*x = ConsoleResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1650,7 @@ func (x *ConsoleResponse) String() string {
 func (*ConsoleResponse) ProtoMessage() {}
 
 func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[33]
+	mi := &file_member_v1_member_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1663,7 @@ func (x *ConsoleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsoleResponse.ProtoReflect.Descriptor instead.
 func (*ConsoleResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ConsoleResponse) GetConsole() string {
@@ -1754,7 +1683,7 @@ type EnsureNetworkRequest struct {
 
 func (x *EnsureNetworkRequest) Reset() {
 	*x = EnsureNetworkRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1695,7 @@ func (x *EnsureNetworkRequest) String() string {
 func (*EnsureNetworkRequest) ProtoMessage() {}
 
 func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[34]
+	mi := &file_member_v1_member_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1708,7 @@ func (x *EnsureNetworkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureNetworkRequest.ProtoReflect.Descriptor instead.
 func (*EnsureNetworkRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EnsureNetworkRequest) GetProvider() string {
@@ -1814,7 +1743,7 @@ type FirewallRequest struct {
 
 func (x *FirewallRequest) Reset() {
 	*x = FirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1755,7 @@ func (x *FirewallRequest) String() string {
 func (*FirewallRequest) ProtoMessage() {}
 
 func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[35]
+	mi := &file_member_v1_member_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1768,7 @@ func (x *FirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRequest.ProtoReflect.Descriptor instead.
 func (*FirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FirewallRequest) GetProvider() string {
@@ -1914,7 +1843,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1926,7 +1855,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[36]
+	mi := &file_member_v1_member_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1939,7 +1868,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FirewallRule) GetProtocol() string {
@@ -1985,7 +1914,7 @@ type EnsureFirewallResponse struct {
 
 func (x *EnsureFirewallResponse) Reset() {
 	*x = EnsureFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +1926,7 @@ func (x *EnsureFirewallResponse) String() string {
 func (*EnsureFirewallResponse) ProtoMessage() {}
 
 func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[37]
+	mi := &file_member_v1_member_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,23 +1939,21 @@ func (x *EnsureFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnsureFirewallResponse.ProtoReflect.Descriptor instead.
 func (*EnsureFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{36}
 }
 
 type PlanFirewallResponse struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// All changes as text, for servers below feature level 6.
-	Lines         []string `protobuf:"bytes,1,rep,name=lines,proto3" json:"lines,omitempty"`
-	Add           []string `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
-	Remove        []string `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
-	Notes         []string `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Add           []string               `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`
+	Remove        []string               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`
+	Notes         []string               `protobuf:"bytes,4,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PlanFirewallResponse) Reset() {
 	*x = PlanFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2038,7 +1965,7 @@ func (x *PlanFirewallResponse) String() string {
 func (*PlanFirewallResponse) ProtoMessage() {}
 
 func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[38]
+	mi := &file_member_v1_member_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2051,14 +1978,7 @@ func (x *PlanFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanFirewallResponse.ProtoReflect.Descriptor instead.
 func (*PlanFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
-}
-
-func (x *PlanFirewallResponse) GetLines() []string {
-	if x != nil {
-		return x.Lines
-	}
-	return nil
+	return file_member_v1_member_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PlanFirewallResponse) GetAdd() []string {
@@ -2091,7 +2011,7 @@ type FirewallsRequest struct {
 
 func (x *FirewallsRequest) Reset() {
 	*x = FirewallsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2023,7 @@ func (x *FirewallsRequest) String() string {
 func (*FirewallsRequest) ProtoMessage() {}
 
 func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[39]
+	mi := &file_member_v1_member_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2036,7 @@ func (x *FirewallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsRequest.ProtoReflect.Descriptor instead.
 func (*FirewallsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FirewallsRequest) GetProvider() string {
@@ -2135,7 +2055,7 @@ type FirewallsResponse struct {
 
 func (x *FirewallsResponse) Reset() {
 	*x = FirewallsResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2147,7 +2067,7 @@ func (x *FirewallsResponse) String() string {
 func (*FirewallsResponse) ProtoMessage() {}
 
 func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[40]
+	mi := &file_member_v1_member_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2160,7 +2080,7 @@ func (x *FirewallsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallsResponse.ProtoReflect.Descriptor instead.
 func (*FirewallsResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FirewallsResponse) GetPools() []string {
@@ -2180,7 +2100,7 @@ type DeleteFirewallRequest struct {
 
 func (x *DeleteFirewallRequest) Reset() {
 	*x = DeleteFirewallRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2112,7 @@ func (x *DeleteFirewallRequest) String() string {
 func (*DeleteFirewallRequest) ProtoMessage() {}
 
 func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[41]
+	mi := &file_member_v1_member_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2125,7 @@ func (x *DeleteFirewallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallRequest.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DeleteFirewallRequest) GetProvider() string {
@@ -2230,7 +2150,7 @@ type DeleteFirewallResponse struct {
 
 func (x *DeleteFirewallResponse) Reset() {
 	*x = DeleteFirewallResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2242,7 +2162,7 @@ func (x *DeleteFirewallResponse) String() string {
 func (*DeleteFirewallResponse) ProtoMessage() {}
 
 func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[42]
+	mi := &file_member_v1_member_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2255,7 +2175,7 @@ func (x *DeleteFirewallResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteFirewallResponse.ProtoReflect.Descriptor instead.
 func (*DeleteFirewallResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{41}
 }
 
 type KeptDisksRequest struct {
@@ -2269,7 +2189,7 @@ type KeptDisksRequest struct {
 
 func (x *KeptDisksRequest) Reset() {
 	*x = KeptDisksRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[43]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2281,7 +2201,7 @@ func (x *KeptDisksRequest) String() string {
 func (*KeptDisksRequest) ProtoMessage() {}
 
 func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[43]
+	mi := &file_member_v1_member_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2294,7 +2214,7 @@ func (x *KeptDisksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksRequest.ProtoReflect.Descriptor instead.
 func (*KeptDisksRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{43}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *KeptDisksRequest) GetProvider() string {
@@ -2320,7 +2240,7 @@ type KeptDisksResponse struct {
 
 func (x *KeptDisksResponse) Reset() {
 	*x = KeptDisksResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[44]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2332,7 +2252,7 @@ func (x *KeptDisksResponse) String() string {
 func (*KeptDisksResponse) ProtoMessage() {}
 
 func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[44]
+	mi := &file_member_v1_member_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2345,7 +2265,7 @@ func (x *KeptDisksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisksResponse.ProtoReflect.Descriptor instead.
 func (*KeptDisksResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{44}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *KeptDisksResponse) GetDisks() []*v11.KeptDisk {
@@ -2366,7 +2286,7 @@ type GrowKeptDiskRequest struct {
 
 func (x *GrowKeptDiskRequest) Reset() {
 	*x = GrowKeptDiskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[45]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2298,7 @@ func (x *GrowKeptDiskRequest) String() string {
 func (*GrowKeptDiskRequest) ProtoMessage() {}
 
 func (x *GrowKeptDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[45]
+	mi := &file_member_v1_member_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2311,7 @@ func (x *GrowKeptDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowKeptDiskRequest.ProtoReflect.Descriptor instead.
 func (*GrowKeptDiskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{45}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GrowKeptDiskRequest) GetProvider() string {
@@ -2423,7 +2343,7 @@ type GrowKeptDiskResponse struct {
 
 func (x *GrowKeptDiskResponse) Reset() {
 	*x = GrowKeptDiskResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[46]
+	mi := &file_member_v1_member_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2435,7 +2355,7 @@ func (x *GrowKeptDiskResponse) String() string {
 func (*GrowKeptDiskResponse) ProtoMessage() {}
 
 func (x *GrowKeptDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[46]
+	mi := &file_member_v1_member_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2448,7 +2368,7 @@ func (x *GrowKeptDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrowKeptDiskResponse.ProtoReflect.Descriptor instead.
 func (*GrowKeptDiskResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{46}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{45}
 }
 
 type DeleteKeptDiskRequest struct {
@@ -2461,7 +2381,7 @@ type DeleteKeptDiskRequest struct {
 
 func (x *DeleteKeptDiskRequest) Reset() {
 	*x = DeleteKeptDiskRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[47]
+	mi := &file_member_v1_member_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2473,7 +2393,7 @@ func (x *DeleteKeptDiskRequest) String() string {
 func (*DeleteKeptDiskRequest) ProtoMessage() {}
 
 func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[47]
+	mi := &file_member_v1_member_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2486,7 +2406,7 @@ func (x *DeleteKeptDiskRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskRequest.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{47}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteKeptDiskRequest) GetProvider() string {
@@ -2511,7 +2431,7 @@ type DeleteKeptDiskResponse struct {
 
 func (x *DeleteKeptDiskResponse) Reset() {
 	*x = DeleteKeptDiskResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[48]
+	mi := &file_member_v1_member_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2523,7 +2443,7 @@ func (x *DeleteKeptDiskResponse) String() string {
 func (*DeleteKeptDiskResponse) ProtoMessage() {}
 
 func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[48]
+	mi := &file_member_v1_member_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2536,7 +2456,7 @@ func (x *DeleteKeptDiskResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteKeptDiskResponse.ProtoReflect.Descriptor instead.
 func (*DeleteKeptDiskResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{48}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{47}
 }
 
 type CaptureRequest struct {
@@ -2552,7 +2472,7 @@ type CaptureRequest struct {
 
 func (x *CaptureRequest) Reset() {
 	*x = CaptureRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[49]
+	mi := &file_member_v1_member_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2564,7 +2484,7 @@ func (x *CaptureRequest) String() string {
 func (*CaptureRequest) ProtoMessage() {}
 
 func (x *CaptureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[49]
+	mi := &file_member_v1_member_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2577,7 +2497,7 @@ func (x *CaptureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CaptureRequest.ProtoReflect.Descriptor instead.
 func (*CaptureRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{49}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CaptureRequest) GetProvider() string {
@@ -2624,7 +2544,7 @@ type ImagesRequest struct {
 
 func (x *ImagesRequest) Reset() {
 	*x = ImagesRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[50]
+	mi := &file_member_v1_member_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2556,7 @@ func (x *ImagesRequest) String() string {
 func (*ImagesRequest) ProtoMessage() {}
 
 func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[50]
+	mi := &file_member_v1_member_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2569,7 @@ func (x *ImagesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesRequest.ProtoReflect.Descriptor instead.
 func (*ImagesRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{50}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ImagesRequest) GetProvider() string {
@@ -2668,7 +2588,7 @@ type ImagesResponse struct {
 
 func (x *ImagesResponse) Reset() {
 	*x = ImagesResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[51]
+	mi := &file_member_v1_member_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2680,7 +2600,7 @@ func (x *ImagesResponse) String() string {
 func (*ImagesResponse) ProtoMessage() {}
 
 func (x *ImagesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[51]
+	mi := &file_member_v1_member_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2693,7 +2613,7 @@ func (x *ImagesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImagesResponse.ProtoReflect.Descriptor instead.
 func (*ImagesResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{51}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ImagesResponse) GetImages() []*v11.BakedImage {
@@ -2713,7 +2633,7 @@ type DeleteImageRequest struct {
 
 func (x *DeleteImageRequest) Reset() {
 	*x = DeleteImageRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[52]
+	mi := &file_member_v1_member_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +2645,7 @@ func (x *DeleteImageRequest) String() string {
 func (*DeleteImageRequest) ProtoMessage() {}
 
 func (x *DeleteImageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[52]
+	mi := &file_member_v1_member_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +2658,7 @@ func (x *DeleteImageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteImageRequest.ProtoReflect.Descriptor instead.
 func (*DeleteImageRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{52}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DeleteImageRequest) GetProvider() string {
@@ -2763,7 +2683,7 @@ type DeleteImageResponse struct {
 
 func (x *DeleteImageResponse) Reset() {
 	*x = DeleteImageResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[53]
+	mi := &file_member_v1_member_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2695,7 @@ func (x *DeleteImageResponse) String() string {
 func (*DeleteImageResponse) ProtoMessage() {}
 
 func (x *DeleteImageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[53]
+	mi := &file_member_v1_member_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2708,7 @@ func (x *DeleteImageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteImageResponse.ProtoReflect.Descriptor instead.
 func (*DeleteImageResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{53}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{52}
 }
 
 type TargetsRequest struct {
@@ -2802,7 +2722,7 @@ type TargetsRequest struct {
 
 func (x *TargetsRequest) Reset() {
 	*x = TargetsRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[54]
+	mi := &file_member_v1_member_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +2734,7 @@ func (x *TargetsRequest) String() string {
 func (*TargetsRequest) ProtoMessage() {}
 
 func (x *TargetsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[54]
+	mi := &file_member_v1_member_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +2747,7 @@ func (x *TargetsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TargetsRequest.ProtoReflect.Descriptor instead.
 func (*TargetsRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{54}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TargetsRequest) GetProvider() string {
@@ -2863,7 +2783,7 @@ type ChangeTargetRequest struct {
 
 func (x *ChangeTargetRequest) Reset() {
 	*x = ChangeTargetRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[55]
+	mi := &file_member_v1_member_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +2795,7 @@ func (x *ChangeTargetRequest) String() string {
 func (*ChangeTargetRequest) ProtoMessage() {}
 
 func (x *ChangeTargetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[55]
+	mi := &file_member_v1_member_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +2808,7 @@ func (x *ChangeTargetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTargetRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTargetRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{55}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ChangeTargetRequest) GetProvider() string {
@@ -2927,7 +2847,7 @@ type ChangeTargetResponse struct {
 
 func (x *ChangeTargetResponse) Reset() {
 	*x = ChangeTargetResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[56]
+	mi := &file_member_v1_member_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2939,7 +2859,7 @@ func (x *ChangeTargetResponse) String() string {
 func (*ChangeTargetResponse) ProtoMessage() {}
 
 func (x *ChangeTargetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[56]
+	mi := &file_member_v1_member_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2952,7 +2872,7 @@ func (x *ChangeTargetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTargetResponse.ProtoReflect.Descriptor instead.
 func (*ChangeTargetResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{56}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{55}
 }
 
 type AccountRequest struct {
@@ -2964,7 +2884,7 @@ type AccountRequest struct {
 
 func (x *AccountRequest) Reset() {
 	*x = AccountRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[57]
+	mi := &file_member_v1_member_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2976,7 +2896,7 @@ func (x *AccountRequest) String() string {
 func (*AccountRequest) ProtoMessage() {}
 
 func (x *AccountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[57]
+	mi := &file_member_v1_member_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2989,7 +2909,7 @@ func (x *AccountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountRequest.ProtoReflect.Descriptor instead.
 func (*AccountRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{57}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AccountRequest) GetProvider() string {
@@ -3008,7 +2928,7 @@ type AccountResponse struct {
 
 func (x *AccountResponse) Reset() {
 	*x = AccountResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[58]
+	mi := &file_member_v1_member_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3020,7 +2940,7 @@ func (x *AccountResponse) String() string {
 func (*AccountResponse) ProtoMessage() {}
 
 func (x *AccountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[58]
+	mi := &file_member_v1_member_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3033,7 +2953,7 @@ func (x *AccountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountResponse.ProtoReflect.Descriptor instead.
 func (*AccountResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{58}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AccountResponse) GetAccount() string {
@@ -3054,7 +2974,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[59]
+	mi := &file_member_v1_member_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +2986,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[59]
+	mi := &file_member_v1_member_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +2999,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{59}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CheckRequest) GetProvider() string {
@@ -3112,7 +3032,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[60]
+	mi := &file_member_v1_member_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3124,7 +3044,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[60]
+	mi := &file_member_v1_member_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3137,7 +3057,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{60}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CheckResponse) GetFindings() []*v11.ProviderFinding {
@@ -3159,7 +3079,7 @@ type OpenRequest struct {
 
 func (x *OpenRequest) Reset() {
 	*x = OpenRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[61]
+	mi := &file_member_v1_member_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3171,7 +3091,7 @@ func (x *OpenRequest) String() string {
 func (*OpenRequest) ProtoMessage() {}
 
 func (x *OpenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[61]
+	mi := &file_member_v1_member_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3184,7 +3104,7 @@ func (x *OpenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenRequest.ProtoReflect.Descriptor instead.
 func (*OpenRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{61}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *OpenRequest) GetClusterId() string {
@@ -3227,7 +3147,7 @@ type OpenResponse struct {
 
 func (x *OpenResponse) Reset() {
 	*x = OpenResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[62]
+	mi := &file_member_v1_member_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3239,7 +3159,7 @@ func (x *OpenResponse) String() string {
 func (*OpenResponse) ProtoMessage() {}
 
 func (x *OpenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[62]
+	mi := &file_member_v1_member_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3252,7 +3172,7 @@ func (x *OpenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenResponse.ProtoReflect.Descriptor instead.
 func (*OpenResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{62}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *OpenResponse) GetSettleWindow() *durationpb.Duration {
@@ -3331,7 +3251,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[63]
+	mi := &file_member_v1_member_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3343,7 +3263,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[63]
+	mi := &file_member_v1_member_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3356,7 +3276,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{63}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *JoinRequest) GetTokenId() string {
@@ -3399,7 +3319,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[64]
+	mi := &file_member_v1_member_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3411,7 +3331,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[64]
+	mi := &file_member_v1_member_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3424,7 +3344,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{64}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -3463,7 +3383,7 @@ type ListAuditFilesRequest struct {
 
 func (x *ListAuditFilesRequest) Reset() {
 	*x = ListAuditFilesRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[65]
+	mi := &file_member_v1_member_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3475,7 +3395,7 @@ func (x *ListAuditFilesRequest) String() string {
 func (*ListAuditFilesRequest) ProtoMessage() {}
 
 func (x *ListAuditFilesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[65]
+	mi := &file_member_v1_member_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3488,7 +3408,7 @@ func (x *ListAuditFilesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditFilesRequest.ProtoReflect.Descriptor instead.
 func (*ListAuditFilesRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{65}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{64}
 }
 
 type ListAuditFilesResponse struct {
@@ -3501,7 +3421,7 @@ type ListAuditFilesResponse struct {
 
 func (x *ListAuditFilesResponse) Reset() {
 	*x = ListAuditFilesResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[66]
+	mi := &file_member_v1_member_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3513,7 +3433,7 @@ func (x *ListAuditFilesResponse) String() string {
 func (*ListAuditFilesResponse) ProtoMessage() {}
 
 func (x *ListAuditFilesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[66]
+	mi := &file_member_v1_member_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3526,7 +3446,7 @@ func (x *ListAuditFilesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAuditFilesResponse.ProtoReflect.Descriptor instead.
 func (*ListAuditFilesResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{66}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListAuditFilesResponse) GetFiles() []*AuditFile {
@@ -3551,7 +3471,7 @@ type AuditFile struct {
 
 func (x *AuditFile) Reset() {
 	*x = AuditFile{}
-	mi := &file_member_v1_member_proto_msgTypes[67]
+	mi := &file_member_v1_member_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3563,7 +3483,7 @@ func (x *AuditFile) String() string {
 func (*AuditFile) ProtoMessage() {}
 
 func (x *AuditFile) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[67]
+	mi := &file_member_v1_member_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3576,7 +3496,7 @@ func (x *AuditFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditFile.ProtoReflect.Descriptor instead.
 func (*AuditFile) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{67}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AuditFile) GetDay() string {
@@ -3610,7 +3530,7 @@ type ReadAuditFileRequest struct {
 
 func (x *ReadAuditFileRequest) Reset() {
 	*x = ReadAuditFileRequest{}
-	mi := &file_member_v1_member_proto_msgTypes[68]
+	mi := &file_member_v1_member_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +3542,7 @@ func (x *ReadAuditFileRequest) String() string {
 func (*ReadAuditFileRequest) ProtoMessage() {}
 
 func (x *ReadAuditFileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[68]
+	mi := &file_member_v1_member_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +3555,7 @@ func (x *ReadAuditFileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditFileRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditFileRequest) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{68}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReadAuditFileRequest) GetDay() string {
@@ -3662,7 +3582,7 @@ type ReadAuditFileResponse struct {
 
 func (x *ReadAuditFileResponse) Reset() {
 	*x = ReadAuditFileResponse{}
-	mi := &file_member_v1_member_proto_msgTypes[69]
+	mi := &file_member_v1_member_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +3594,7 @@ func (x *ReadAuditFileResponse) String() string {
 func (*ReadAuditFileResponse) ProtoMessage() {}
 
 func (x *ReadAuditFileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_member_v1_member_proto_msgTypes[69]
+	mi := &file_member_v1_member_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +3607,7 @@ func (x *ReadAuditFileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditFileResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditFileResponse) Descriptor() ([]byte, []int) {
-	return file_member_v1_member_proto_rawDescGZIP(), []int{69}
+	return file_member_v1_member_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReadAuditFileResponse) GetData() []byte {
@@ -3703,13 +3623,9 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"\x16member/v1/member.proto\x12\tmember.v1\x1a\x14agent/v1/agent.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/cluster.proto\x1a\x19provisionr/v1/infra.proto\x1a\x1bprovisionr/v1/machine.proto\x1a\x18provisionr/v1/meta.proto\x1a\x1cprovisionr/v1/services.proto\x1a\x14raftlog/v1/log.proto\"A\n" +
 	"\x0eProposeRequest\x12/\n" +
-	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"t\n" +
+	"\brequests\x18\x01 \x03(\v2\x13.raftlog.v1.RequestR\brequests\"D\n" +
 	"\x0fProposeResponse\x12+\n" +
-	"\aresults\x18\x01 \x03(\v2\x11.member.v1.ResultR\aresults\x124\n" +
-	"\tcommitted\x18\x02 \x01(\v2\x16.member.v1.LogPositionR\tcommitted\"7\n" +
-	"\vLogPosition\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"\x9d\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x11.member.v1.ResultR\aresultsJ\x04\b\x02\x10\x03\"\x9d\x01\n" +
 	"\x06Result\x120\n" +
 	"\aversion\x18\x01 \x01(\v2\x16.provisionr.v1.VersionR\aversion\x12\x1d\n" +
 	"\n" +
@@ -3718,10 +3634,9 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\n" +
 	"error_hint\x18\x04 \x01(\tR\terrorHint\"*\n" +
 	"\x10ReadIndexRequest\x12\x16\n" +
-	"\x06verify\x18\x01 \x01(\bR\x06verify\"_\n" +
+	"\x06verify\x18\x01 \x01(\bR\x06verify\"/\n" +
 	"\x11ReadIndexResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
-	"\tcommitted\x18\x02 \x01(\v2\x16.member.v1.LogPositionR\tcommitted\"-\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05indexJ\x04\b\x02\x10\x03\"-\n" +
 	"\x0fSessionsRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x80\x01\n" +
 	"\x10SessionsResponse\x12\x1a\n" +
@@ -3835,12 +3750,11 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\x04last\x18\x03 \x01(\rR\x04last\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\tR\x04from\x12\x12\n" +
 	"\x04pool\x18\x05 \x01(\tR\x04pool\"\x18\n" +
-	"\x16EnsureFirewallResponse\"l\n" +
-	"\x14PlanFirewallResponse\x12\x14\n" +
-	"\x05lines\x18\x01 \x03(\tR\x05lines\x12\x10\n" +
+	"\x16EnsureFirewallResponse\"\\\n" +
+	"\x14PlanFirewallResponse\x12\x10\n" +
 	"\x03add\x18\x02 \x03(\tR\x03add\x12\x16\n" +
 	"\x06remove\x18\x03 \x03(\tR\x06remove\x12\x14\n" +
-	"\x05notes\x18\x04 \x03(\tR\x05notes\".\n" +
+	"\x05notes\x18\x04 \x03(\tR\x05notesJ\x04\b\x01\x10\x02\".\n" +
 	"\x10FirewallsRequest\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\")\n" +
 	"\x11FirewallsResponse\x12\x14\n" +
@@ -3999,227 +3913,224 @@ func file_member_v1_member_proto_rawDescGZIP() []byte {
 	return file_member_v1_member_proto_rawDescData
 }
 
-var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 72)
+var file_member_v1_member_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_member_v1_member_proto_goTypes = []any{
 	(*ProposeRequest)(nil),             // 0: member.v1.ProposeRequest
 	(*ProposeResponse)(nil),            // 1: member.v1.ProposeResponse
-	(*LogPosition)(nil),                // 2: member.v1.LogPosition
-	(*Result)(nil),                     // 3: member.v1.Result
-	(*ReadIndexRequest)(nil),           // 4: member.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),          // 5: member.v1.ReadIndexResponse
-	(*SessionsRequest)(nil),            // 6: member.v1.SessionsRequest
-	(*SessionsResponse)(nil),           // 7: member.v1.SessionsResponse
-	(*ExecRequest)(nil),                // 8: member.v1.ExecRequest
-	(*VerifyRequest)(nil),              // 9: member.v1.VerifyRequest
-	(*VerifyResponse)(nil),             // 10: member.v1.VerifyResponse
-	(*AskRequest)(nil),                 // 11: member.v1.AskRequest
-	(*ReadOutputRequest)(nil),          // 12: member.v1.ReadOutputRequest
-	(*ReadOutputResponse)(nil),         // 13: member.v1.ReadOutputResponse
-	(*StatusRequest)(nil),              // 14: member.v1.StatusRequest
-	(*AddServerRequest)(nil),           // 15: member.v1.AddServerRequest
-	(*RemoveServerRequest)(nil),        // 16: member.v1.RemoveServerRequest
-	(*ChangeServersResponse)(nil),      // 17: member.v1.ChangeServersResponse
-	(*TransferLeadershipRequest)(nil),  // 18: member.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 19: member.v1.TransferLeadershipResponse
-	(*ListRequest)(nil),                // 20: member.v1.ListRequest
-	(*Instance)(nil),                   // 21: member.v1.Instance
-	(*ResolveRequest)(nil),             // 22: member.v1.ResolveRequest
-	(*RestartRequest)(nil),             // 23: member.v1.RestartRequest
-	(*RestartResponse)(nil),            // 24: member.v1.RestartResponse
-	(*StartRequest)(nil),               // 25: member.v1.StartRequest
-	(*StartResponse)(nil),              // 26: member.v1.StartResponse
-	(*PruneRequest)(nil),               // 27: member.v1.PruneRequest
-	(*PruneResponse)(nil),              // 28: member.v1.PruneResponse
-	(*LaunchRequest)(nil),              // 29: member.v1.LaunchRequest
-	(*TerminateRequest)(nil),           // 30: member.v1.TerminateRequest
-	(*TerminateResponse)(nil),          // 31: member.v1.TerminateResponse
-	(*ConsoleRequest)(nil),             // 32: member.v1.ConsoleRequest
-	(*ConsoleResponse)(nil),            // 33: member.v1.ConsoleResponse
-	(*EnsureNetworkRequest)(nil),       // 34: member.v1.EnsureNetworkRequest
-	(*FirewallRequest)(nil),            // 35: member.v1.FirewallRequest
-	(*FirewallRule)(nil),               // 36: member.v1.FirewallRule
-	(*EnsureFirewallResponse)(nil),     // 37: member.v1.EnsureFirewallResponse
-	(*PlanFirewallResponse)(nil),       // 38: member.v1.PlanFirewallResponse
-	(*FirewallsRequest)(nil),           // 39: member.v1.FirewallsRequest
-	(*FirewallsResponse)(nil),          // 40: member.v1.FirewallsResponse
-	(*DeleteFirewallRequest)(nil),      // 41: member.v1.DeleteFirewallRequest
-	(*DeleteFirewallResponse)(nil),     // 42: member.v1.DeleteFirewallResponse
-	(*KeptDisksRequest)(nil),           // 43: member.v1.KeptDisksRequest
-	(*KeptDisksResponse)(nil),          // 44: member.v1.KeptDisksResponse
-	(*GrowKeptDiskRequest)(nil),        // 45: member.v1.GrowKeptDiskRequest
-	(*GrowKeptDiskResponse)(nil),       // 46: member.v1.GrowKeptDiskResponse
-	(*DeleteKeptDiskRequest)(nil),      // 47: member.v1.DeleteKeptDiskRequest
-	(*DeleteKeptDiskResponse)(nil),     // 48: member.v1.DeleteKeptDiskResponse
-	(*CaptureRequest)(nil),             // 49: member.v1.CaptureRequest
-	(*ImagesRequest)(nil),              // 50: member.v1.ImagesRequest
-	(*ImagesResponse)(nil),             // 51: member.v1.ImagesResponse
-	(*DeleteImageRequest)(nil),         // 52: member.v1.DeleteImageRequest
-	(*DeleteImageResponse)(nil),        // 53: member.v1.DeleteImageResponse
-	(*TargetsRequest)(nil),             // 54: member.v1.TargetsRequest
-	(*ChangeTargetRequest)(nil),        // 55: member.v1.ChangeTargetRequest
-	(*ChangeTargetResponse)(nil),       // 56: member.v1.ChangeTargetResponse
-	(*AccountRequest)(nil),             // 57: member.v1.AccountRequest
-	(*AccountResponse)(nil),            // 58: member.v1.AccountResponse
-	(*CheckRequest)(nil),               // 59: member.v1.CheckRequest
-	(*CheckResponse)(nil),              // 60: member.v1.CheckResponse
-	(*OpenRequest)(nil),                // 61: member.v1.OpenRequest
-	(*OpenResponse)(nil),               // 62: member.v1.OpenResponse
-	(*JoinRequest)(nil),                // 63: member.v1.JoinRequest
-	(*JoinResponse)(nil),               // 64: member.v1.JoinResponse
-	(*ListAuditFilesRequest)(nil),      // 65: member.v1.ListAuditFilesRequest
-	(*ListAuditFilesResponse)(nil),     // 66: member.v1.ListAuditFilesResponse
-	(*AuditFile)(nil),                  // 67: member.v1.AuditFile
-	(*ReadAuditFileRequest)(nil),       // 68: member.v1.ReadAuditFileRequest
-	(*ReadAuditFileResponse)(nil),      // 69: member.v1.ReadAuditFileResponse
-	nil,                                // 70: member.v1.FirewallRequest.LabelsEntry
-	nil,                                // 71: member.v1.CaptureRequest.LabelsEntry
-	(*v1.Request)(nil),                 // 72: raftlog.v1.Request
-	(*v11.Version)(nil),                // 73: provisionr.v1.Version
-	(*v11.ExecRequest)(nil),            // 74: provisionr.v1.ExecRequest
-	(*durationpb.Duration)(nil),        // 75: google.protobuf.Duration
-	(*v12.Ask)(nil),                    // 76: agent.v1.Ask
-	(*v12.ReadOutput)(nil),             // 77: agent.v1.ReadOutput
-	(*v12.OutputPart)(nil),             // 78: agent.v1.OutputPart
-	(*v11.Notice)(nil),                 // 79: provisionr.v1.Notice
-	(*v11.Wish)(nil),                   // 80: provisionr.v1.Wish
-	(*v11.LaunchRequest)(nil),          // 81: provisionr.v1.LaunchRequest
-	(*v11.Network)(nil),                // 82: provisionr.v1.Network
-	(*v11.KeptDisk)(nil),               // 83: provisionr.v1.KeptDisk
-	(*v11.BakedImage)(nil),             // 84: provisionr.v1.BakedImage
-	(*v11.LoadBalancer)(nil),           // 85: provisionr.v1.LoadBalancer
-	(*v11.BalancerTarget)(nil),         // 86: provisionr.v1.BalancerTarget
-	(v11.TargetChange)(0),              // 87: provisionr.v1.TargetChange
-	(*v11.Choice)(nil),                 // 88: provisionr.v1.Choice
-	(*v11.ProviderFinding)(nil),        // 89: provisionr.v1.ProviderFinding
-	(*v11.Provider)(nil),               // 90: provisionr.v1.Provider
-	(*v11.Member)(nil),                 // 91: provisionr.v1.Member
-	(*v11.SnapshotChunk)(nil),          // 92: provisionr.v1.SnapshotChunk
-	(*v11.ExecResponse)(nil),           // 93: provisionr.v1.ExecResponse
-	(*v12.Answer)(nil),                 // 94: agent.v1.Answer
-	(*v11.MemberStatus)(nil),           // 95: provisionr.v1.MemberStatus
-	(*v11.WriteResponse)(nil),          // 96: provisionr.v1.WriteResponse
-	(*v11.NetworkSpec)(nil),            // 97: provisionr.v1.NetworkSpec
-	(*v11.Offer)(nil),                  // 98: provisionr.v1.Offer
-	(*v11.BalancerReport)(nil),         // 99: provisionr.v1.BalancerReport
+	(*Result)(nil),                     // 2: member.v1.Result
+	(*ReadIndexRequest)(nil),           // 3: member.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),          // 4: member.v1.ReadIndexResponse
+	(*SessionsRequest)(nil),            // 5: member.v1.SessionsRequest
+	(*SessionsResponse)(nil),           // 6: member.v1.SessionsResponse
+	(*ExecRequest)(nil),                // 7: member.v1.ExecRequest
+	(*VerifyRequest)(nil),              // 8: member.v1.VerifyRequest
+	(*VerifyResponse)(nil),             // 9: member.v1.VerifyResponse
+	(*AskRequest)(nil),                 // 10: member.v1.AskRequest
+	(*ReadOutputRequest)(nil),          // 11: member.v1.ReadOutputRequest
+	(*ReadOutputResponse)(nil),         // 12: member.v1.ReadOutputResponse
+	(*StatusRequest)(nil),              // 13: member.v1.StatusRequest
+	(*AddServerRequest)(nil),           // 14: member.v1.AddServerRequest
+	(*RemoveServerRequest)(nil),        // 15: member.v1.RemoveServerRequest
+	(*ChangeServersResponse)(nil),      // 16: member.v1.ChangeServersResponse
+	(*TransferLeadershipRequest)(nil),  // 17: member.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 18: member.v1.TransferLeadershipResponse
+	(*ListRequest)(nil),                // 19: member.v1.ListRequest
+	(*Instance)(nil),                   // 20: member.v1.Instance
+	(*ResolveRequest)(nil),             // 21: member.v1.ResolveRequest
+	(*RestartRequest)(nil),             // 22: member.v1.RestartRequest
+	(*RestartResponse)(nil),            // 23: member.v1.RestartResponse
+	(*StartRequest)(nil),               // 24: member.v1.StartRequest
+	(*StartResponse)(nil),              // 25: member.v1.StartResponse
+	(*PruneRequest)(nil),               // 26: member.v1.PruneRequest
+	(*PruneResponse)(nil),              // 27: member.v1.PruneResponse
+	(*LaunchRequest)(nil),              // 28: member.v1.LaunchRequest
+	(*TerminateRequest)(nil),           // 29: member.v1.TerminateRequest
+	(*TerminateResponse)(nil),          // 30: member.v1.TerminateResponse
+	(*ConsoleRequest)(nil),             // 31: member.v1.ConsoleRequest
+	(*ConsoleResponse)(nil),            // 32: member.v1.ConsoleResponse
+	(*EnsureNetworkRequest)(nil),       // 33: member.v1.EnsureNetworkRequest
+	(*FirewallRequest)(nil),            // 34: member.v1.FirewallRequest
+	(*FirewallRule)(nil),               // 35: member.v1.FirewallRule
+	(*EnsureFirewallResponse)(nil),     // 36: member.v1.EnsureFirewallResponse
+	(*PlanFirewallResponse)(nil),       // 37: member.v1.PlanFirewallResponse
+	(*FirewallsRequest)(nil),           // 38: member.v1.FirewallsRequest
+	(*FirewallsResponse)(nil),          // 39: member.v1.FirewallsResponse
+	(*DeleteFirewallRequest)(nil),      // 40: member.v1.DeleteFirewallRequest
+	(*DeleteFirewallResponse)(nil),     // 41: member.v1.DeleteFirewallResponse
+	(*KeptDisksRequest)(nil),           // 42: member.v1.KeptDisksRequest
+	(*KeptDisksResponse)(nil),          // 43: member.v1.KeptDisksResponse
+	(*GrowKeptDiskRequest)(nil),        // 44: member.v1.GrowKeptDiskRequest
+	(*GrowKeptDiskResponse)(nil),       // 45: member.v1.GrowKeptDiskResponse
+	(*DeleteKeptDiskRequest)(nil),      // 46: member.v1.DeleteKeptDiskRequest
+	(*DeleteKeptDiskResponse)(nil),     // 47: member.v1.DeleteKeptDiskResponse
+	(*CaptureRequest)(nil),             // 48: member.v1.CaptureRequest
+	(*ImagesRequest)(nil),              // 49: member.v1.ImagesRequest
+	(*ImagesResponse)(nil),             // 50: member.v1.ImagesResponse
+	(*DeleteImageRequest)(nil),         // 51: member.v1.DeleteImageRequest
+	(*DeleteImageResponse)(nil),        // 52: member.v1.DeleteImageResponse
+	(*TargetsRequest)(nil),             // 53: member.v1.TargetsRequest
+	(*ChangeTargetRequest)(nil),        // 54: member.v1.ChangeTargetRequest
+	(*ChangeTargetResponse)(nil),       // 55: member.v1.ChangeTargetResponse
+	(*AccountRequest)(nil),             // 56: member.v1.AccountRequest
+	(*AccountResponse)(nil),            // 57: member.v1.AccountResponse
+	(*CheckRequest)(nil),               // 58: member.v1.CheckRequest
+	(*CheckResponse)(nil),              // 59: member.v1.CheckResponse
+	(*OpenRequest)(nil),                // 60: member.v1.OpenRequest
+	(*OpenResponse)(nil),               // 61: member.v1.OpenResponse
+	(*JoinRequest)(nil),                // 62: member.v1.JoinRequest
+	(*JoinResponse)(nil),               // 63: member.v1.JoinResponse
+	(*ListAuditFilesRequest)(nil),      // 64: member.v1.ListAuditFilesRequest
+	(*ListAuditFilesResponse)(nil),     // 65: member.v1.ListAuditFilesResponse
+	(*AuditFile)(nil),                  // 66: member.v1.AuditFile
+	(*ReadAuditFileRequest)(nil),       // 67: member.v1.ReadAuditFileRequest
+	(*ReadAuditFileResponse)(nil),      // 68: member.v1.ReadAuditFileResponse
+	nil,                                // 69: member.v1.FirewallRequest.LabelsEntry
+	nil,                                // 70: member.v1.CaptureRequest.LabelsEntry
+	(*v1.Request)(nil),                 // 71: raftlog.v1.Request
+	(*v11.Version)(nil),                // 72: provisionr.v1.Version
+	(*v11.ExecRequest)(nil),            // 73: provisionr.v1.ExecRequest
+	(*durationpb.Duration)(nil),        // 74: google.protobuf.Duration
+	(*v12.Ask)(nil),                    // 75: agent.v1.Ask
+	(*v12.ReadOutput)(nil),             // 76: agent.v1.ReadOutput
+	(*v12.OutputPart)(nil),             // 77: agent.v1.OutputPart
+	(*v11.Notice)(nil),                 // 78: provisionr.v1.Notice
+	(*v11.Wish)(nil),                   // 79: provisionr.v1.Wish
+	(*v11.LaunchRequest)(nil),          // 80: provisionr.v1.LaunchRequest
+	(*v11.Network)(nil),                // 81: provisionr.v1.Network
+	(*v11.KeptDisk)(nil),               // 82: provisionr.v1.KeptDisk
+	(*v11.BakedImage)(nil),             // 83: provisionr.v1.BakedImage
+	(*v11.LoadBalancer)(nil),           // 84: provisionr.v1.LoadBalancer
+	(*v11.BalancerTarget)(nil),         // 85: provisionr.v1.BalancerTarget
+	(v11.TargetChange)(0),              // 86: provisionr.v1.TargetChange
+	(*v11.Choice)(nil),                 // 87: provisionr.v1.Choice
+	(*v11.ProviderFinding)(nil),        // 88: provisionr.v1.ProviderFinding
+	(*v11.Provider)(nil),               // 89: provisionr.v1.Provider
+	(*v11.Member)(nil),                 // 90: provisionr.v1.Member
+	(*v11.SnapshotChunk)(nil),          // 91: provisionr.v1.SnapshotChunk
+	(*v11.ExecResponse)(nil),           // 92: provisionr.v1.ExecResponse
+	(*v12.Answer)(nil),                 // 93: agent.v1.Answer
+	(*v11.MemberStatus)(nil),           // 94: provisionr.v1.MemberStatus
+	(*v11.WriteResponse)(nil),          // 95: provisionr.v1.WriteResponse
+	(*v11.NetworkSpec)(nil),            // 96: provisionr.v1.NetworkSpec
+	(*v11.Offer)(nil),                  // 97: provisionr.v1.Offer
+	(*v11.BalancerReport)(nil),         // 98: provisionr.v1.BalancerReport
 }
 var file_member_v1_member_proto_depIdxs = []int32{
-	72, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
-	3,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
-	2,  // 2: member.v1.ProposeResponse.committed:type_name -> member.v1.LogPosition
-	73, // 3: member.v1.Result.version:type_name -> provisionr.v1.Version
-	2,  // 4: member.v1.ReadIndexResponse.committed:type_name -> member.v1.LogPosition
-	74, // 5: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
-	75, // 6: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
-	76, // 7: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
-	75, // 8: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
-	77, // 9: member.v1.ReadOutputRequest.logs:type_name -> agent.v1.ReadOutput
-	78, // 10: member.v1.ReadOutputResponse.parts:type_name -> agent.v1.OutputPart
-	79, // 11: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
-	80, // 12: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
-	81, // 13: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
-	82, // 14: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
-	82, // 15: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
-	36, // 16: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
-	70, // 17: member.v1.FirewallRequest.labels:type_name -> member.v1.FirewallRequest.LabelsEntry
-	83, // 18: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
-	71, // 19: member.v1.CaptureRequest.labels:type_name -> member.v1.CaptureRequest.LabelsEntry
-	84, // 20: member.v1.ImagesResponse.images:type_name -> provisionr.v1.BakedImage
-	85, // 21: member.v1.TargetsRequest.group:type_name -> provisionr.v1.LoadBalancer
-	86, // 22: member.v1.TargetsRequest.machines:type_name -> provisionr.v1.BalancerTarget
-	85, // 23: member.v1.ChangeTargetRequest.group:type_name -> provisionr.v1.LoadBalancer
-	86, // 24: member.v1.ChangeTargetRequest.machine:type_name -> provisionr.v1.BalancerTarget
-	87, // 25: member.v1.ChangeTargetRequest.change:type_name -> provisionr.v1.TargetChange
-	80, // 26: member.v1.CheckRequest.wish:type_name -> provisionr.v1.Wish
-	88, // 27: member.v1.CheckRequest.choice:type_name -> provisionr.v1.Choice
-	89, // 28: member.v1.CheckResponse.findings:type_name -> provisionr.v1.ProviderFinding
-	90, // 29: member.v1.OpenRequest.provider:type_name -> provisionr.v1.Provider
-	75, // 30: member.v1.OpenResponse.settle_window:type_name -> google.protobuf.Duration
-	91, // 31: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
-	91, // 32: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
-	67, // 33: member.v1.ListAuditFilesResponse.files:type_name -> member.v1.AuditFile
-	0,  // 34: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
-	4,  // 35: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
-	6,  // 36: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
-	8,  // 37: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
-	9,  // 38: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
-	11, // 39: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
-	12, // 40: member.v1.MemberService.ReadOutput:input_type -> member.v1.ReadOutputRequest
-	65, // 41: member.v1.MemberService.ListAuditFiles:input_type -> member.v1.ListAuditFilesRequest
-	68, // 42: member.v1.MemberService.ReadAuditFile:input_type -> member.v1.ReadAuditFileRequest
-	14, // 43: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
-	15, // 44: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
-	16, // 45: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
-	18, // 46: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
-	92, // 47: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
-	20, // 48: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
-	29, // 49: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
-	30, // 50: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
-	23, // 51: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
-	25, // 52: member.v1.ProviderService.Start:input_type -> member.v1.StartRequest
-	32, // 53: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
-	34, // 54: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
-	22, // 55: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
-	27, // 56: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
-	35, // 57: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
-	35, // 58: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
-	39, // 59: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
-	41, // 60: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
-	43, // 61: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
-	45, // 62: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
-	47, // 63: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
-	57, // 64: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
-	59, // 65: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
-	49, // 66: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
-	50, // 67: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
-	52, // 68: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
-	54, // 69: member.v1.ProviderService.Targets:input_type -> member.v1.TargetsRequest
-	55, // 70: member.v1.ProviderService.ChangeTarget:input_type -> member.v1.ChangeTargetRequest
-	61, // 71: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
-	63, // 72: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
-	1,  // 73: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
-	5,  // 74: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
-	7,  // 75: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
-	93, // 76: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
-	10, // 77: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
-	94, // 78: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
-	13, // 79: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
-	66, // 80: member.v1.MemberService.ListAuditFiles:output_type -> member.v1.ListAuditFilesResponse
-	69, // 81: member.v1.MemberService.ReadAuditFile:output_type -> member.v1.ReadAuditFileResponse
-	95, // 82: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
-	17, // 83: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
-	17, // 84: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
-	19, // 85: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
-	96, // 86: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
-	21, // 87: member.v1.ProviderService.List:output_type -> member.v1.Instance
-	21, // 88: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
-	31, // 89: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
-	24, // 90: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
-	26, // 91: member.v1.ProviderService.Start:output_type -> member.v1.StartResponse
-	33, // 92: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
-	97, // 93: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
-	98, // 94: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
-	28, // 95: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
-	37, // 96: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
-	38, // 97: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
-	40, // 98: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
-	42, // 99: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
-	44, // 100: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
-	46, // 101: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
-	48, // 102: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
-	58, // 103: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
-	60, // 104: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
-	84, // 105: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
-	51, // 106: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
-	53, // 107: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
-	99, // 108: member.v1.ProviderService.Targets:output_type -> provisionr.v1.BalancerReport
-	56, // 109: member.v1.ProviderService.ChangeTarget:output_type -> member.v1.ChangeTargetResponse
-	62, // 110: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
-	64, // 111: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
-	73, // [73:112] is the sub-list for method output_type
-	34, // [34:73] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	71, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
+	2,  // 1: member.v1.ProposeResponse.results:type_name -> member.v1.Result
+	72, // 2: member.v1.Result.version:type_name -> provisionr.v1.Version
+	73, // 3: member.v1.ExecRequest.exec:type_name -> provisionr.v1.ExecRequest
+	74, // 4: member.v1.VerifyRequest.timeout:type_name -> google.protobuf.Duration
+	75, // 5: member.v1.AskRequest.ask:type_name -> agent.v1.Ask
+	74, // 6: member.v1.AskRequest.timeout:type_name -> google.protobuf.Duration
+	76, // 7: member.v1.ReadOutputRequest.logs:type_name -> agent.v1.ReadOutput
+	77, // 8: member.v1.ReadOutputResponse.parts:type_name -> agent.v1.OutputPart
+	78, // 9: member.v1.Instance.notice:type_name -> provisionr.v1.Notice
+	79, // 10: member.v1.ResolveRequest.wish:type_name -> provisionr.v1.Wish
+	80, // 11: member.v1.LaunchRequest.request:type_name -> provisionr.v1.LaunchRequest
+	81, // 12: member.v1.EnsureNetworkRequest.network:type_name -> provisionr.v1.Network
+	81, // 13: member.v1.FirewallRequest.network:type_name -> provisionr.v1.Network
+	35, // 14: member.v1.FirewallRequest.rules:type_name -> member.v1.FirewallRule
+	69, // 15: member.v1.FirewallRequest.labels:type_name -> member.v1.FirewallRequest.LabelsEntry
+	82, // 16: member.v1.KeptDisksResponse.disks:type_name -> provisionr.v1.KeptDisk
+	70, // 17: member.v1.CaptureRequest.labels:type_name -> member.v1.CaptureRequest.LabelsEntry
+	83, // 18: member.v1.ImagesResponse.images:type_name -> provisionr.v1.BakedImage
+	84, // 19: member.v1.TargetsRequest.group:type_name -> provisionr.v1.LoadBalancer
+	85, // 20: member.v1.TargetsRequest.machines:type_name -> provisionr.v1.BalancerTarget
+	84, // 21: member.v1.ChangeTargetRequest.group:type_name -> provisionr.v1.LoadBalancer
+	85, // 22: member.v1.ChangeTargetRequest.machine:type_name -> provisionr.v1.BalancerTarget
+	86, // 23: member.v1.ChangeTargetRequest.change:type_name -> provisionr.v1.TargetChange
+	79, // 24: member.v1.CheckRequest.wish:type_name -> provisionr.v1.Wish
+	87, // 25: member.v1.CheckRequest.choice:type_name -> provisionr.v1.Choice
+	88, // 26: member.v1.CheckResponse.findings:type_name -> provisionr.v1.ProviderFinding
+	89, // 27: member.v1.OpenRequest.provider:type_name -> provisionr.v1.Provider
+	74, // 28: member.v1.OpenResponse.settle_window:type_name -> google.protobuf.Duration
+	90, // 29: member.v1.JoinRequest.member:type_name -> provisionr.v1.Member
+	90, // 30: member.v1.JoinResponse.members:type_name -> provisionr.v1.Member
+	66, // 31: member.v1.ListAuditFilesResponse.files:type_name -> member.v1.AuditFile
+	0,  // 32: member.v1.MemberService.Propose:input_type -> member.v1.ProposeRequest
+	3,  // 33: member.v1.MemberService.ReadIndex:input_type -> member.v1.ReadIndexRequest
+	5,  // 34: member.v1.MemberService.Sessions:input_type -> member.v1.SessionsRequest
+	7,  // 35: member.v1.MemberService.Exec:input_type -> member.v1.ExecRequest
+	8,  // 36: member.v1.MemberService.Verify:input_type -> member.v1.VerifyRequest
+	10, // 37: member.v1.MemberService.Ask:input_type -> member.v1.AskRequest
+	11, // 38: member.v1.MemberService.ReadOutput:input_type -> member.v1.ReadOutputRequest
+	64, // 39: member.v1.MemberService.ListAuditFiles:input_type -> member.v1.ListAuditFilesRequest
+	67, // 40: member.v1.MemberService.ReadAuditFile:input_type -> member.v1.ReadAuditFileRequest
+	13, // 41: member.v1.MemberService.Status:input_type -> member.v1.StatusRequest
+	14, // 42: member.v1.MemberService.AddServer:input_type -> member.v1.AddServerRequest
+	15, // 43: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
+	17, // 44: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
+	91, // 45: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
+	19, // 46: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
+	28, // 47: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
+	29, // 48: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
+	22, // 49: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
+	24, // 50: member.v1.ProviderService.Start:input_type -> member.v1.StartRequest
+	31, // 51: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
+	33, // 52: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
+	21, // 53: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
+	26, // 54: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
+	34, // 55: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
+	34, // 56: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
+	38, // 57: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
+	40, // 58: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
+	42, // 59: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
+	44, // 60: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
+	46, // 61: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
+	56, // 62: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
+	58, // 63: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
+	48, // 64: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
+	49, // 65: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
+	51, // 66: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
+	53, // 67: member.v1.ProviderService.Targets:input_type -> member.v1.TargetsRequest
+	54, // 68: member.v1.ProviderService.ChangeTarget:input_type -> member.v1.ChangeTargetRequest
+	60, // 69: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
+	62, // 70: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
+	1,  // 71: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
+	4,  // 72: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
+	6,  // 73: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
+	92, // 74: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
+	9,  // 75: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
+	93, // 76: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
+	12, // 77: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
+	65, // 78: member.v1.MemberService.ListAuditFiles:output_type -> member.v1.ListAuditFilesResponse
+	68, // 79: member.v1.MemberService.ReadAuditFile:output_type -> member.v1.ReadAuditFileResponse
+	94, // 80: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
+	16, // 81: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
+	16, // 82: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
+	18, // 83: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
+	95, // 84: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
+	20, // 85: member.v1.ProviderService.List:output_type -> member.v1.Instance
+	20, // 86: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
+	30, // 87: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
+	23, // 88: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
+	25, // 89: member.v1.ProviderService.Start:output_type -> member.v1.StartResponse
+	32, // 90: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
+	96, // 91: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
+	97, // 92: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
+	27, // 93: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
+	36, // 94: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
+	37, // 95: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
+	39, // 96: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
+	41, // 97: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
+	43, // 98: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
+	45, // 99: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
+	47, // 100: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
+	57, // 101: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
+	59, // 102: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
+	83, // 103: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
+	50, // 104: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
+	52, // 105: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
+	98, // 106: member.v1.ProviderService.Targets:output_type -> provisionr.v1.BalancerReport
+	55, // 107: member.v1.ProviderService.ChangeTarget:output_type -> member.v1.ChangeTargetResponse
+	61, // 108: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
+	63, // 109: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
+	71, // [71:110] is the sub-list for method output_type
+	32, // [32:71] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_member_v1_member_proto_init() }
@@ -4233,7 +4144,7 @@ func file_member_v1_member_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_member_v1_member_proto_rawDesc), len(file_member_v1_member_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   72,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   4,
 		},

@@ -53,7 +53,7 @@ type Change struct {
 	Moves []string `protobuf:"bytes,35,rep,name=moves,proto3" json:"moves,omitempty"`
 	// For a planned deletion: a fingerprint of its effects, to pass in the delete request.
 	Fingerprint string `protobuf:"bytes,36,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
-	// A summary for reviewing the change quickly. Older servers do not send it.
+	// A summary for reviewing the change quickly.
 	Overview      *Overview `protobuf:"bytes,37,opt,name=overview,proto3" json:"overview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

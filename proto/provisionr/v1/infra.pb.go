@@ -767,7 +767,7 @@ type GceProvider struct {
 	// Send no credentials. Use it for endpoints that need none.
 	Unauthenticated bool `protobuf:"varint,4,opt,name=unauthenticated,proto3" json:"unauthenticated,omitempty"`
 	// Let the SSH keys in the project's metadata log in to new machines. Google's guest agent gives each of them an account that may
-	// become root. Existing machines do not change. Default: false, so new machines block those keys.
+	// become root. Machines that already block the keys stay so. Default: false, so the servers block them on all machines, old and new.
 	AllowProjectSshKeys bool `protobuf:"varint,400,opt,name=allow_project_ssh_keys,json=allowProjectSshKeys,proto3" json:"allow_project_ssh_keys,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache

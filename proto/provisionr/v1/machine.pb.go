@@ -1813,8 +1813,8 @@ type AgentStatus struct {
 	Reported *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=reported,proto3" json:"reported,omitempty"`
 	// The hex SHA-256 of the agent binary. Empty if unknown.
 	Program string `protobuf:"bytes,8,opt,name=program,proto3" json:"program,omitempty"`
-	// The hash of the desired state that was in effect when the latest full round of proofs started. Empty before the first round;
-	// unset for older agents that do not report it.
+	// The hash of the desired state that was in effect when the latest full round of proofs started. Empty before the first round,
+	// and unset in a report that was stored without it.
 	ProvenHash *string `protobuf:"bytes,9,opt,name=proven_hash,json=provenHash,proto3,oneof" json:"proven_hash,omitempty"`
 	// Disruptive steps that are waiting for a turn, for example "restart zookeeper.service".
 	Interrupts []string `protobuf:"bytes,10,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
@@ -1822,7 +1822,7 @@ type AgentStatus struct {
 	TakesTurns bool `protobuf:"varint,11,opt,name=takes_turns,json=takesTurns,proto3" json:"takes_turns,omitempty"`
 	// True if message describes an error.
 	Failed bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
-	// The first step that the agent cannot apply. Older agents set only message and failed.
+	// The first step that the agent cannot apply.
 	Failure *Failure `protobuf:"bytes,13,opt,name=failure,proto3" json:"failure,omitempty"`
 	// True if the agent started or restarted a service to reach this desired state.
 	StartedServices bool `protobuf:"varint,14,opt,name=started_services,json=startedServices,proto3" json:"started_services,omitempty"`

@@ -2142,7 +2142,7 @@ type Disk struct {
 	Iops uint32 `protobuf:"varint,3,opt,name=iops,proto3" json:"iops,omitempty"`
 	// Provisioned throughput in MiB/s, if the disk type supports it.
 	ThroughputMibps uint32 `protobuf:"varint,4,opt,name=throughput_mibps,json=throughputMibps,proto3" json:"throughput_mibps,omitempty"`
-	// Encrypt the disk at the provider.
+	// Encrypt the disk at the provider. AWS, Azure and Google Cloud encrypt new disks even without this setting.
 	Encrypted bool `protobuf:"varint,5,opt,name=encrypted,proto3" json:"encrypted,omitempty"`
 	// Keep the disk when its machine is deleted. The disk belongs to the slot, such as db-1, and is attached to that slot's next
 	// machine with its data intact. A kept root disk is never reattached, because machines always boot from their image. Default:

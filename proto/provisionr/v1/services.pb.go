@@ -616,8 +616,8 @@ type ApplyRequest struct {
 	RequestId string `protobuf:"bytes,2,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// If set, wait this long for the pools among the objects to be ready, and return their machines. Maximum: 3600s.
 	Wait *durationpb.Duration `protobuf:"bytes,10,opt,name=wait,proto3" json:"wait,omitempty"`
-	// Where the manifest of each pool comes from, keyed by pool name. It is stored as the pool's origin from feature level 6, and ignored
-	// below that level. An empty entry removes the origin. A pool without an entry keeps its origin.
+	// Where the manifest of each pool comes from, keyed by pool name. It is stored as the pool's origin. An empty entry removes the
+	// origin. A pool without an entry keeps its origin.
 	Origins map[string]*Origin `protobuf:"bytes,11,rep,name=origins,proto3" json:"origins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The fingerprint of an approved plan. If set, the request fails as stale unless it still has the effects of that plan.
 	Fingerprint   string `protobuf:"bytes,20,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`

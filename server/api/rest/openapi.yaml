@@ -4548,7 +4548,7 @@ components:
           type: boolean
         failure:
           $ref: '#/components/schemas/Failure'
-          description: The first step that the agent cannot apply. Older agents set only message and failed.
+          description: The first step that the agent cannot apply.
         interrupts:
           description: Disruptive steps that are waiting for a turn, for example "restart zookeeper.service".
           items:
@@ -4571,7 +4571,7 @@ components:
           description: The hex SHA-256 of the agent binary. Empty if unknown.
           type: string
         provenHash:
-          description: The hash of the desired state that was in effect when the latest full round of proofs started. Empty before the first round; unset for older agents that do not report it.
+          description: The hash of the desired state that was in effect when the latest full round of proofs started. Empty before the first round, and unset in a report that was stored without it.
           type: string
         reported:
           format: date-time
@@ -4630,7 +4630,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/FailureInput'
             - type: "null"
-          description: The first step that the agent cannot apply. Older agents set only message and failed.
+          description: The first step that the agent cannot apply.
         interrupts:
           description: Disruptive steps that are waiting for a turn, for example "restart zookeeper.service".
           items:
@@ -4664,7 +4664,7 @@ components:
             - string
             - "null"
         provenHash:
-          description: The hash of the desired state that was in effect when the latest full round of proofs started. Empty before the first round; unset for older agents that do not report it.
+          description: The hash of the desired state that was in effect when the latest full round of proofs started. Empty before the first round, and unset in a report that was stored without it.
           type:
             - string
             - "null"
@@ -4730,7 +4730,7 @@ components:
         origins:
           additionalProperties:
             $ref: '#/components/schemas/OriginInput'
-          description: Where the manifest of each pool comes from, keyed by pool name. It is stored as the pool's origin from feature level 6, and ignored below that level. An empty entry removes the origin. A pool without an entry keeps its origin.
+          description: Where the manifest of each pool comes from, keyed by pool name. It is stored as the pool's origin. An empty entry removes the origin. A pool without an entry keeps its origin.
           maxProperties: 1000
           type:
             - object
@@ -5812,7 +5812,7 @@ components:
           type: array
         overview:
           $ref: '#/components/schemas/Overview'
-          description: A summary for reviewing the change quickly. Older servers do not send it.
+          description: A summary for reviewing the change quickly.
         provider:
           description: 'What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.'
           items:
@@ -5928,7 +5928,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/OverviewInput'
             - type: "null"
-          description: A summary for reviewing the change quickly. Older servers do not send it.
+          description: A summary for reviewing the change quickly.
         provider:
           description: 'What the provider would use or change, one item per line: image, instance type, price class, subnet and firewall groups.'
           items:
@@ -7230,7 +7230,7 @@ components:
       description: Disk is a block device of a machine.
       properties:
         encrypted:
-          description: Encrypt the disk at the provider.
+          description: Encrypt the disk at the provider. AWS, Azure and Google Cloud encrypt new disks even without this setting.
           type: boolean
         iops:
           description: Provisioned I/O operations per second, if the disk type supports it.
@@ -7273,7 +7273,7 @@ components:
       description: Disk is a block device of a machine.
       properties:
         encrypted:
-          description: Encrypt the disk at the provider.
+          description: Encrypt the disk at the provider. AWS, Azure and Google Cloud encrypt new disks even without this setting.
           type:
             - boolean
             - "null"
@@ -8843,7 +8843,7 @@ components:
       description: GceProvider is a region of a Google Cloud project. Credentials are the servers' application default credentials.
       properties:
         allowProjectSshKeys:
-          description: 'Let the SSH keys in the project''s metadata log in to new machines. Google''s guest agent gives each of them an account that may become root. Existing machines do not change. Default: false, so new machines block those keys.'
+          description: 'Let the SSH keys in the project''s metadata log in to new machines. Google''s guest agent gives each of them an account that may become root. Machines that already block the keys stay so. Default: false, so the servers block them on all machines, old and new.'
           type: boolean
         compute:
           $ref: '#/components/schemas/Endpoint'
@@ -8868,7 +8868,7 @@ components:
       description: GceProvider is a region of a Google Cloud project. Credentials are the servers' application default credentials.
       properties:
         allowProjectSshKeys:
-          description: 'Let the SSH keys in the project''s metadata log in to new machines. Google''s guest agent gives each of them an account that may become root. Existing machines do not change. Default: false, so new machines block those keys.'
+          description: 'Let the SSH keys in the project''s metadata log in to new machines. Google''s guest agent gives each of them an account that may become root. Machines that already block the keys stay so. Default: false, so the servers block them on all machines, old and new.'
           type:
             - boolean
             - "null"
