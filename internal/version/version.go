@@ -21,6 +21,12 @@ type Release struct {
 	Level   uint32
 }
 
+// Is reports whether a program's version, which may name its commit, is that of the release.
+func (r Release) Is(programVersion string) bool {
+	release, _, _ := strings.Cut(programVersion, "+")
+	return release == r.Version
+}
+
 //go:embed releases.txt
 var table string
 

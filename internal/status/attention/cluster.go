@@ -55,10 +55,10 @@ func ReadCluster(ctx context.Context, api grpc.ClientConnInterface) (Cluster, er
 }
 
 // Concerns returns the cluster-wide concerns in this order: a restore from a snapshot, pending approvals, paused runs, failing
-// workflows, servers, providers and failing notification targets.
+// workflows, servers, an unfinished upgrade, providers and failing notification targets.
 func (c Cluster) Concerns(events []*provisionrv1.Event, now time.Time) []Concern {
 	return slices.Concat(recoveryConcerns(c.Record), runConcerns(c.Runs), workflowConcerns(c.Workflows), serverConcerns(c.Members),
-		providerConcerns(c.Providers, now), notificationConcerns(events, now))
+		upgradeConcerns(c.Record, c.Members), providerConcerns(c.Providers, now), notificationConcerns(events, now))
 }
 
 // Gate returns the approval that a run waits for, or nil.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/internal/machine/distro"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -52,6 +53,10 @@ func (s *storedState) differences() []difference {
 		switch {
 		case o.GetPool() != nil:
 			s.checkPool(o.GetPool(), add)
+		case o.GetWorkflow() != nil:
+			for _, d := range meaning.Differences(o.GetWorkflow()) {
+				add("workflow-meaning", "it was written for 0.2.0, and refuses to run: "+d, "review it, and apply it again after the upgrade")
+			}
 		case o.GetProvider() != nil:
 			checkProvider(o.GetProvider().GetSpec(), add)
 		case o.GetNetwork() != nil:
@@ -141,7 +146,7 @@ func (s *storedState) checkNetwork(n *provisionrv1.Network, add addDifference) {
 	if provider.GetSpec().GetAws() != nil && len(n.GetSpec().GetSubnets()) == 0 {
 		add("subnets", "no machine is launched in it unless its route tables can be listed", "allow ec2:DescribeRouteTables, or name its subnets")
 	}
-	if provider == nil || !spec.OnHost(provider) || n.GetHostRoutes() {
+	if provider == nil || !spec.OnHost(provider) || n.GetHostRoutes() || n.GetSpec().GetBlockUnrouted() {
 		return
 	}
 	// Of two networks that were created before hosts routed between them, the one whose name sorts first reaches the other.

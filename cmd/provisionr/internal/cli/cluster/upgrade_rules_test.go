@@ -8,8 +8,10 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/e2e/support/doctest"
+	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/version"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // TestUpgradeDifferences checks which changes of behaviour `cluster upgrade-check` reports for the objects of the previous release.
@@ -49,6 +51,18 @@ func TestUpgradeDifferences(t *testing.T) {
 		if got := strings.Join(codes, " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
+	}
+}
+
+func TestUpgradeFindsWorkflowsWithAnOldMeaning(t *testing.T) {
+	const manifest = `{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: w}, spec: {steps: [{name: s, if: "no", machines: {pool: a, steps: [{run: [id]}]}}]}}`
+	objects, err := spec.Parse("test", []byte(manifest))
+	if err != nil {
+		t.Fatal(err)
+	}
+	objects[0].GetWorkflow().Status = &provisionrv1.WorkflowStatus{WrittenFor: meaning.Old}
+	if got := (&storedState{level: version.Previous.Level, objects: objects}).differences(); len(got) != 1 || got[0].Code != "workflow-meaning" {
+		t.Errorf("got %v, want one difference with the code workflow-meaning", got)
 	}
 }
 

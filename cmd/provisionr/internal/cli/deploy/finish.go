@@ -61,7 +61,7 @@ func (d *deployment) finish(ctx context.Context) error {
 
 // requireUpgraded fails if a server's version is the previous release, which cannot finish an upgrade.
 func requireUpgraded(serverVersion string) error {
-	if release, _, _ := strings.Cut(serverVersion, "+"); release == version.Previous.Version {
+	if version.Previous.Is(serverVersion) {
 		return errs.New(errs.Conflict, "cannot finish: a server still runs version %s", serverVersion).
 			WithHint("first upgrade all servers, by hand or with `provisionr cluster upgrade` without --finish")
 	}
