@@ -23,7 +23,7 @@ func TestRunningPoolIsLockedAtItsVersions(t *testing.T) {
 	first := []testDeb{repo.app("1.0", "libapp"), repo.libapp("1.0")}
 	second := []testDeb{repo.app("2.0", "libapp"), repo.libapp("2.0")}
 	unlocked := fmt.Sprintf(lockedPool, "web", repo.entry(), "none")
-	byDefault := d.WriteManifest(strings.Replace(unlocked, "  packageLock: \"none\"\n", "", 1))
+	byDefault := d.WriteFile("default.yaml", strings.Replace(unlocked, "  packageLock: \"none\"\n", "", 1))
 	repo.publish(first...)
 	d.ApplyAndWait(unlocked)
 	invocation := func() string {
