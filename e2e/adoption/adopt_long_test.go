@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package adoption
+
+//test:run long
 
 import (
 	"crypto/ed25519"

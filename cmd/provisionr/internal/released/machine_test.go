@@ -2,6 +2,8 @@
 
 package released
 
+//test:run release
+
 import (
 	"bytes"
 	"encoding/base64"
