@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/runplan"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text/fold"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -146,7 +147,11 @@ func openGate(r *provisionrv1.WorkflowRun) *provisionrv1.Gate {
 
 // approvalRequest renders the open approval of a run, if any, with the commands that answer it.
 func approvalRequest(r *provisionrv1.WorkflowRun) (lines []string) {
-	for _, line := range openGate(r).GetShown() {
+	gate := openGate(r)
+	for i, line := range gate.GetShown() {
+		if i == 0 {
+			line = runplan.Question(gate)
+		}
 		lines = append(lines, "| "+render.Clean(line))
 	}
 	if name := r.GetMetadata().GetName(); len(lines) > 0 {

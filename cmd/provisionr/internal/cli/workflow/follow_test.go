@@ -23,3 +23,12 @@ func TestARunOnManyMachinesIsFolded(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// The text of a gate has placeholders, and only its plan has the outputs of earlier steps.
+func TestAWaitingRunShowsItsQuestionWithOutputs(t *testing.T) {
+	plan := []*provisionrv1.StepPlan{{Actions: []*provisionrv1.PlannedAction{{Kind: "approve", Text: "Use v2?"}}}}
+	step := &provisionrv1.StepRun{State: runstate.Waiting, Gate: &provisionrv1.Gate{Shown: []string{"Use <output of a>?"}, Plan: plan}}
+	if got := approvalRequest(&provisionrv1.WorkflowRun{Steps: []*provisionrv1.StepRun{step}}); got[0] != "| Use v2?" {
+		t.Errorf("got %q, want the question with the output", got)
+	}
+}
