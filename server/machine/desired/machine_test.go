@@ -8,7 +8,6 @@ import (
 )
 
 // An agent learns its cloud's kind only if it must exempt the metadata service from egress rules, or watch it for spot interruptions.
-// That requires feature level 6.
 func TestOnlyMachinesThatNeedItLearnOfTheMetadataService(t *testing.T) {
 	const egress = `firewall { egress { name: "web" ports: "443" to: "any" } }`
 	for _, c := range []struct {

@@ -24,7 +24,7 @@ func TestWatchedPathsAreExpanded(t *testing.T) {
 }
 
 // restartOn, reloadOn and runOn cover the same files for one directory. Files that release 0.3.0 did not watch go into the separate
-// Also lists, which older agents ignore.
+// Also lists.
 func TestAllListsCoverTheSameAndOlderAgentsSeeNothingNew(t *testing.T) {
 	on := []string{"/web"}
 	c, err := poolComponent(&provisionrv1.Pool{Spec: &provisionrv1.PoolSpec{

@@ -11,7 +11,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
@@ -25,7 +24,7 @@ func meta(name string) *provisionrv1.Metadata {
 func put(t *testing.T, store *state.Store, zoneIndex uint64, rows ...any) {
 	t.Helper()
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", Name: "c", SerialBase: 1<<32 - 1, ZoneIndex: zoneIndex, DefaultZone: "default", FeatureLevel: version.Current.Level})
+	tx.PutCluster(&provisionrv1.Cluster{Id: "c", Name: "c", SerialBase: 1<<32 - 1, ZoneIndex: zoneIndex, DefaultZone: "default", FeatureLevel: state.LevelSafeDefaults})
 	for _, row := range rows {
 		tx.Put(row)
 	}

@@ -13,14 +13,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/provisionr/provisionr/dnsserver/zone"
-	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 func commit(t interface{ Fatal(...any) }, store *state.Store, index uint64, rows ...any) {
 	tx := store.Begin()
-	tx.PutCluster(&provisionrv1.Cluster{Id: "c", DefaultZone: "a", ZoneIndex: index, FeatureLevel: version.Current.Level})
+	tx.PutCluster(&provisionrv1.Cluster{Id: "c", DefaultZone: "a", ZoneIndex: index, FeatureLevel: state.LevelSafeDefaults})
 	for _, row := range rows {
 		tx.Put(row)
 	}
