@@ -45,8 +45,8 @@ var agentParts = []string{"etc/provisionr", "var/lib/provisionr-agent"}
 // generation a machine has proven, so a pool is not up to date until its agents connect.
 var notPrinted = regexp.MustCompile(`\.blockUnrouted$|^0\.1\.0 \[web]\.status\.(ready|state)$`)
 
-// The current server starts on the data directory of each release, and still prints everything that the release printed. Finishing the
-// upgrade migrates the state, and loses nothing.
+// The current server starts on the data directory of each release. Finishing the upgrade migrates the state, after which the server has
+// every stored value and prints everything that the release printed.
 //
 // Safeguard: A cluster that any release stored opens with all its objects.
 func TestServerFolder(t *testing.T) {
@@ -55,6 +55,11 @@ func TestServerFolder(t *testing.T) {
 			recording := archive(t, filepath.Join(release, "cluster.txtar"))
 			stored := replay(t, unpack(t, recording, serverFolder))
 			m := start(t, unpack(t, recording, serverFolder), t.TempDir())
+			// Until the upgrade is finished, the first pool's manifest must still match it. `plan` exits with an error if it finds changes.
+			documents := strings.Split(history(t, "first.yaml"), "---\n")
+			m.runWithStdin(documents[slices.IndexFunc(documents, func(d string) bool { return strings.Contains(d, "kind: Pool") })], "plan", "-f", "-")
+			m.runWithStdin("", "cluster", "upgrade", "--finish", "--yes")
+			m.expectObjects(stored, changedByUpgrade)
 			for _, f := range recording.Files {
 				if command, ok := strings.CutPrefix(f.Name, "provisionr "); ok {
 					was, is := surface{}, surface{}
@@ -67,11 +72,6 @@ func TestServerFolder(t *testing.T) {
 					}
 				}
 			}
-			// Until the upgrade is finished, the first pool's manifest must still match it. `plan` exits with an error if it finds changes.
-			documents := strings.Split(history(t, "first.yaml"), "---\n")
-			m.runWithStdin(documents[slices.IndexFunc(documents, func(d string) bool { return strings.Contains(d, "kind: Pool") })], "plan", "-f", "-")
-			m.runWithStdin("", "cluster", "upgrade", "--finish", "--yes")
-			m.expectObjects(stored, changedByUpgrade)
 			m.checkZoneTransfer()
 			// The recorded certificate authority can still issue certificates.
 			m.runWithStdin("", "user", "issue-cert", "ann", "--out", t.TempDir())

@@ -122,14 +122,14 @@ func TestSurface(t *testing.T) {
 // withdrawn matches the lines of a manifest that chose between an old behaviour and today's.
 var withdrawn = regexp.MustCompile(`(?m)^ *(writtenFor|blockUnrouted):.*\n`)
 
-// A manifest that a release accepted is still accepted. Only a withdrawn field may be refused, and then with the advice to remove it.
+// A manifest that a release accepted is still accepted. Only a withdrawn field may be refused, and then with the advice to delete it.
 func TestManifests(t *testing.T) {
 	for _, release := range releases(t) {
 		for _, f := range archive(t, filepath.Join(release, "manifests.txtar")).Files {
 			name := filepath.Join(release, f.Name)
 			if _, err := spec.Parse(name, withdrawn.ReplaceAll(f.Data, nil)); err != nil {
 				t.Error(err)
-			} else if _, err := spec.Parse(name, f.Data); err != nil && !strings.Contains(strings.ToLower(err.Error()), "remove") {
+			} else if _, err := spec.Parse(name, f.Data); err != nil && !strings.Contains(err.Error(), "delete the line") {
 				t.Errorf("the refusal gives no remedy: %v", err)
 			}
 		}
