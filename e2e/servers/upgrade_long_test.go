@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -28,6 +29,8 @@ import (
 
 const upgradeSize = 2
 
+var previousRelease = version.Earlier[len(version.Earlier)-1]
+
 // TestUpgrade upgrades three servers of the previous release one at a time, takes them back, upgrades them again and finishes. It then
 // upgrades the agents, and gives the pool its package lock. A workflow run must survive, and a change must roll out in between.
 //
@@ -35,21 +38,20 @@ const upgradeSize = 2
 //
 //test:run release
 func TestUpgrade(t *testing.T) {
-	previous := version.Earlier[len(version.Earlier)-1]
-	u := startRelease(t, previous)
+	u := startRelease(t, previousRelease)
 	u.duringWorkflowRun(func() {
 		u.expectUndisturbed("a new server leads old ones", func() { u.replaceServers(version.Current, 2); u.makeLeader(2) })
 		u.expectUndisturbed("an old server leads new ones", func() { u.replaceServers(version.Current, 1); u.makeLeader(3) })
 		u.expectUndisturbed("all servers are new", func() { u.replaceServers(version.Current, 3) })
-		u.expectLevel(previous.Level)
+		u.expectLevel(previousRelease.Level)
 		u.rollOut("from new servers to old agents")
-		u.expectUndisturbed("all servers go back", func() { u.replaceServers(previous, 1, 2, 3) })
+		u.expectUndisturbed("all servers go back", func() { u.replaceServers(previousRelease, 1, 2, 3) })
 		u.expectUndisturbed("the upgrade is repeated and finished", func() {
 			u.replaceServers(version.Current, 1, 2, 3)
 			u.CLI("cluster", "upgrade", "--finish", "--yes")
 			u.expectLevel(version.Current.Level)
 		})
-		u.awaitAgentsOf(previous)
+		u.awaitAgentsOf(previousRelease)
 		u.expectUndisturbed("the agents are upgraded", func() { u.CLI("agents", "upgrade", "all"); u.awaitAgentsOf(version.Current) })
 	})
 
@@ -67,11 +69,10 @@ func TestUpgrade(t *testing.T) {
 func TestUpgradeFromEarlierRelease(t *testing.T) {
 	u := startRelease(t, version.Release{Version: "0.4.0"})
 	u.duringWorkflowRun(func() {
-		u.Kill()
-		u.install(version.Current)
-		u.Start()
-		u.expectLevel(version.Earlier[len(version.Earlier)-1].Level)
+		u.replaceAllServers()
+		u.WaitForOutput(version.Level(previousRelease.Level), "cluster", "info")
 		u.awaitAgentsOf(version.Current)
+		u.expectLevel(previousRelease.Level)
 		u.expectSameMachines()
 	})
 	u.expectUndisturbed("the upgrade is finished", func() {
@@ -146,6 +147,20 @@ func (u *upgrade) replaceServers(r version.Release, servers ...int) {
 			return errors.Join(err, fmt.Errorf("the servers are %v", list))
 		})
 		u.WaitForVoters()
+	}
+}
+
+// replaceAllServers stops the three servers at once. `provisionr dev` starts them again a second later, with the current programs.
+func (u *upgrade) replaceAllServers() {
+	u.install(version.Current)
+	for n := 1; n <= 3; n++ {
+		pid, err := u.ServerPID(n)
+		if err == nil {
+			err = syscall.Kill(pid, syscall.SIGTERM)
+		}
+		if err != nil {
+			u.T.Fatalf("cannot stop server %d: %v", n, err)
+		}
 	}
 }
 
