@@ -1,6 +1,8 @@
-//go:build machine && long
+//go:build machine
 
 package servers
+
+//test:run long
 
 import (
 	"fmt"

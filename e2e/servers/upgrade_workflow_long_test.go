@@ -1,4 +1,4 @@
-//go:build machine && long
+//go:build machine
 
 package servers
 

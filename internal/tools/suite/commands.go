@@ -41,7 +41,7 @@ var steps = []step{
 
 func inLane(tier tier, lane string) func(test) bool {
 	return func(t test) bool {
-		return slices.Equal(t.tags, []string{"machine"}) && t.tier == tier && t.lane == lane
+		return t.tags != nil && t.tier == tier && t.lane == lane
 	}
 }
 
@@ -147,7 +147,7 @@ func parts(tests []test) []string {
 		}
 		seen[part] = true
 		inPart := func(other test) bool { return other.dir == t.dir && other.part() == part }
-		command := "tests -parallel 2 " + selections(tests, "machine,long", inPart)[0]
+		command := "tests -parallel 2 " + selections(tests, "machine", inPart)[0]
 		if t.seeded {
 			command += " -seed $SEED"
 		}

@@ -119,9 +119,7 @@ func readTests(tree fs.FS, name string, defaults declaration) ([]test, error) {
 		return nil, err
 	}
 	tags := tagsOf(header)
-	if slices.Contains(tags, "long") {
-		defaults.tier = max(defaults.tier, long)
-	} else if tags != nil {
+	if tags != nil {
 		defaults.tier = max(defaults.tier, ci)
 	}
 	if defaults, err = defaults.with(fileLines...); err != nil {
@@ -187,7 +185,7 @@ func tagsOf(header []*ast.CommentGroup) (tags []string) {
 func (t test) check() error {
 	switch {
 	case t.tier == script:
-	case !t.compilesWith("machine,long"):
+	case !t.compilesWith("machine"):
 		return fmt.Errorf("nothing compiles %s: use the build tag machine alone, or declare the tier script", t.name)
 	case t.tier <= ci && stepsOf(t) == nil:
 		return fmt.Errorf("no step runs %s: change its tier, its lane or its build tags", t.name)

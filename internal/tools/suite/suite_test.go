@@ -109,9 +109,9 @@ func TestParts(t *testing.T) {
 		"b/b_test.go", tagged+"func TestC()\n//test:run long\nfunc TestD()",
 	))
 	want := []string{
-		"long b tests -parallel 2 -tags machine,long ./b",
-		"release a/A needs make released; tests -parallel 2 -tags machine,long -run '^(TestA)$' ./e2e/a",
-		"long a/B tests -parallel 2 -tags machine,long -run '^(TestB)$' ./e2e/a -seed $SEED",
+		"long b tests -parallel 2 -tags machine ./b",
+		"release a/A needs make released; tests -parallel 2 -tags machine -run '^(TestA)$' ./e2e/a",
+		"long a/B tests -parallel 2 -tags machine -run '^(TestB)$' ./e2e/a -seed $SEED",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
