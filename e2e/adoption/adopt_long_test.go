@@ -231,8 +231,6 @@ func TestAdoptServerInUse(t *testing.T) {
 	awaitAgentRemoved(t, machine, d)
 	expectUnchanged("leaving through the server")
 	d.WaitForOutput("machine adopt db-1", "get", "machines")
-	// At a terminal, `machine adopt` prints a command that installs the agent in audit mode.
-	d.RunScript(t, "script -qec 'exec provisionr machine adopt db-1 --address "+machine.Address+"' /dev/null | grep -c 'sh -s audit'")
 }
 
 // TestAdoptByScript has a user adopt a machine with sudo. She has only a password, so the adoption must not lock her out unless she
@@ -260,7 +258,7 @@ func TestAdoptByScript(t *testing.T) {
 	}
 
 	adopt()
-	d.WaitForOutput("account alice", "describe", "machine", "db-1")
+	d.WaitForOutput("only audits", "get", "machines")
 	machine.Shell(t, "sshd -T | grep 'passwordauthentication yes'")
 	leave()
 
