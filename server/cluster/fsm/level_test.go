@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/internal/version"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 func TestTableOfReleasesHasThisLevel(t *testing.T) {
@@ -21,7 +21,7 @@ func TestBaseLevelReplay(t *testing.T) {
 	const want = "900182ba09dd97f194ce1a53e17b81e8690e5627d184ee4eaedd423f4954ab43"
 	w := newFixture(t)
 	first := initCommand()
-	first.GetInitCluster().Cluster.FeatureLevel = state.BaseLevel
+	first.GetInitCluster().Cluster.FeatureLevel = replay.BaseLevel
 	w.mustApply(first)
 	w.mustApply(put(pool("web", 3, "www"), pool("db", 1)))
 	for i, id := range []string{"m-1", "m-2", "m-3"} {

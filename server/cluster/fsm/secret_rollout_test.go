@@ -6,7 +6,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // withSecret returns a command that applies a pool of three machines with the secret db in a file.
@@ -156,7 +156,7 @@ func TestDataKeyLeavesNoEarlierValueBehind(t *testing.T) {
 // At the base feature level, a new value (revision 2) reaches all machines at once. After the upgrade, revision 3 waits for a rollout.
 func TestValueFromBeforeAnUpgradeIsKept(t *testing.T) {
 	w, begin := newFixture(t), initCommand()
-	begin.GetInitCluster().Cluster.FeatureLevel = state.BaseLevel
+	begin.GetInitCluster().Cluster.FeatureLevel = replay.BaseLevel
 	w.mustApply(begin)
 	w.mustApply(putDataKeys(1, 1, 1))
 	w.setSecret()
