@@ -175,7 +175,10 @@ func Unknown(cmd *cobra.Command, word string) error {
 	if paths := pathsTo(cmd.Root(), word); what == "command" && len(paths) > 0 && len(paths) <= 3 {
 		return err.WithHint("did you mean `%s`?", strings.Join(paths, "` or `"))
 	}
-	if meant := text.Nearest(word, spellings); meant != "" {
+	// A command with the same first word, such as join-token for join, is a better guess than one with similar letters, such as down.
+	first, _, _ := strings.Cut(word, "-")
+	related := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return !strings.HasPrefix(name+"-", first+"-") })
+	if meant := cmp.Or(text.Nearest(word, related), cmp.Or(related...), text.Nearest(word, spellings)); meant != "" {
 		return err.WithHint("did you mean `%s %s`?", cmd.CommandPath(), meant)
 	}
 	if !cmd.HasParent() {
