@@ -67,7 +67,7 @@ func (s *lockService) lockWithID(ctx context.Context, req *provisionrv1.GetLockR
 func lockOfRevision(snapshot *state.Snapshot, r *provisionrv1.Revision) (*provisionrv1.PackageLock, error) {
 	if !state.Locked(r.GetSpec()) {
 		return nil, errs.New(errs.NotFound, "generation %d of pool %s has no package lock", r.GetGeneration(), r.GetPool()).
-			WithHint("set `packageLock: auto` in the pool's spec and apply it")
+			WithHint("on Debian and Ubuntu, apply the pool's manifest without `packageLock: none`; adopted machines need `packageLock: auto`")
 	}
 	lock := snapshot.Lock(r.GetPackageLock())
 	if lock == nil {

@@ -23,7 +23,8 @@ const (
 	// listTimeout is how long a machine has to list its versions. Its agent may have to be upgraded and to reconnect first.
 	listTimeout = 2 * time.Minute
 
-	acceptChanges = "to accept that, and the restarts that it may cause, apply the pool once with `packageLock: auto`"
+	acceptChanges = "`provisionr verify` shows how to bring machines that differ to the newest versions; to accept changes instead, which may " +
+		"be downgrades and restart services, apply the pool once with `packageLock: auto` and then run `provisionr lock update`"
 )
 
 // checkRunningVersions returns an error unless a pool's first lock leaves the installed packages of its machines as they are. It does
