@@ -57,6 +57,10 @@ func (s *workflowService) DeleteWorkflow(ctx context.Context, req *provisionrv1.
 	if err := checkMayChangeWorkflow(ctx, snapshot, req.Name); err != nil {
 		return nil, err
 	}
+	if m := snapshot.WaitingFor(req.Name); m != nil {
+		return nil, errs.New(errs.Conflict, "cannot delete workflow %s: machine %s waits for it, and would be deleted without it", req.Name, m.GetSpec().GetSlot()).
+			WithHint("let the workflow succeed, or first run `provisionr delete machine %s`", m.GetMetadata().GetName())
+	}
 	return s.writeAsApprovedAndRespond(ctx, req, deleteObject("workflows", req.Name))
 }
 

@@ -224,13 +224,46 @@ func OptsOutOfDrain(spec *provisionrv1.PoolSpec) bool {
 
 // PendingDrain returns the first workflow that has not succeeded for a draining machine, or "". run is nil if it has not started.
 func (s *Snapshot) PendingDrain(m *provisionrv1.Machine) (workflow string, run *provisionrv1.WorkflowRun) {
-	key := LeavingKey(m.GetMetadata().GetName(), m.GetStatus().GetSince().AsTime())
 	for _, workflow := range s.BeforeLeaving(m.GetSpec().GetPool()) {
-		if run := s.RunWithKey(workflow, key); run.GetState() != runstate.Succeeded {
+		if run, _ := s.drainRun(workflow, m); run.GetState() != runstate.Succeeded {
 			return workflow, run
 		}
 	}
 	return "", nil
+}
+
+// drainRun returns a workflow's latest run for a draining machine, or nil, and the key that the next attempt must have. The trigger starts
+// the first attempt. If that fails, a person starts the next.
+func (s *Snapshot) drainRun(workflow string, m *provisionrv1.Machine) (latest *provisionrv1.WorkflowRun, nextKey string) {
+	first := LeavingKey(m.GetMetadata().GetName(), m.GetStatus().GetSince().AsTime())
+	nextKey = first
+	for attempt := 2; latest.GetState() != runstate.Succeeded; attempt++ {
+		run := s.RunWithKey(workflow, nextKey)
+		if run == nil {
+			break
+		}
+		latest, nextKey = run, fmt.Sprint(first, "-", attempt)
+	}
+	return latest, nextKey
+}
+
+// WaitingFor returns a draining machine that only stays because a workflow has yet to succeed for it, or nil.
+func (s *Snapshot) WaitingFor(workflow string) *provisionrv1.Machine {
+	for p := range s.Pools() {
+		name := p.GetMetadata().GetName()
+		if !s.MustDrain(p) || !slices.Contains(s.BeforeLeaving(name), workflow) {
+			continue
+		}
+		for m := range s.MachinesOf(name) {
+			if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_DRAINING {
+				continue
+			}
+			if run, _ := s.drainRun(workflow, m); run.GetState() != runstate.Succeeded {
+				return m
+			}
+		}
+	}
+	return nil
 }
 
 // DrainHint explains why rollout.mustDrain blocks a machine's removal and what an operator can do, or returns "" if it is not blocked.
@@ -245,6 +278,10 @@ func (s *Snapshot) DrainHint(m *provisionrv1.Machine) string {
 	progress := "not started, see `provisionr events`"
 	if run != nil {
 		progress = fmt.Sprintf("%s, see `provisionr workflow show %s`", run.GetState(), run.GetMetadata().GetName())
+	}
+	if run.GetEnded() != nil {
+		_, key := s.drainRun(workflow, m)
+		progress += fmt.Sprintf("; to try again, add its parameters to `provisionr workflow run %s --key %s`", workflow, key)
 	}
 	return fmt.Sprintf("%s stays until workflow %s succeeds (%s); `provisionr delete machine %s` does not wait",
 		m.GetSpec().GetSlot(), workflow, progress, m.GetMetadata().GetName())

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -83,7 +84,8 @@ func (x *executor) blocksDeletionIn(s *state.Snapshot, pool string) bool {
 		root = s.Run(root.GetParent())
 	}
 	for m := range s.MachinesOf(pool) {
-		if findings.Leaves(m) && root.GetKey() == state.LeavingKey(m.GetMetadata().GetName(), m.GetStatus().GetSince().AsTime()) {
+		// The keys of later attempts begin with that of the first.
+		if findings.Leaves(m) && strings.HasPrefix(root.GetKey(), state.LeavingKey(m.GetMetadata().GetName(), m.GetStatus().GetSince().AsTime())) {
 			return true
 		}
 	}

@@ -67,8 +67,8 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	}
 }
 
-// showStuckDrain asks for a person if a machine must drain (rollout.mustDrain), has used up leaveWithin, and waits for a workflow that is
-// getting nowhere: its run is paused, has failed or never started, or the machine's agent is away.
+// showStuckDrain asks for a person if a machine must drain (rollout.mustDrain) and waits for a workflow that is getting nowhere: its run
+// has failed, or leaveWithin has passed and the run is paused or never started, or the machine's agent is away.
 // It withdraws the request when that has changed.
 func (p *planner) showStuckDrain(ps *poolState, m *provisionrv1.Machine) {
 	id, status, d := m.GetMetadata().GetName(), m.GetStatus(), storedDiagnosis(m)
@@ -79,6 +79,9 @@ func (p *planner) showStuckDrain(ps *poolState, m *provisionrv1.Machine) {
 	d.failure = nil
 	workflow, run := p.Snapshot.PendingDrain(m)
 	overdueAt := p.readyToLeave(m, status.GetSince().AsTime()).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
+	if run.GetEnded() != nil {
+		overdueAt = run.GetEnded().AsTime()
+	}
 	progresses := (run.GetState() == runstate.Running || run.GetState() == runstate.Waiting) && p.Presence[id].Connected
 	if workflow != "" && !progresses && p.Snapshot.MustDrain(ps.pool) && p.due(overdueAt) {
 		d.failure = &provisionrv1.Failure{

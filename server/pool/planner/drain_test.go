@@ -128,18 +128,21 @@ func TestStuckDrainAsksForAPerson(t *testing.T) {
 		after           time.Duration
 		connected, asks bool
 	}{
-		"a long run":            {run: "running", after: time.Hour, connected: true},
-		"a dead machine":        {run: "running", after: time.Hour, asks: true},
-		"a failed run":          {run: "failed", after: time.Hour, connected: true, asks: true},
-		"a paused run":          {run: "paused", after: time.Hour, connected: true, asks: true},
-		"within the usual time": {run: "failed", after: time.Minute},
+		"a long run":             {run: "running", after: time.Hour, connected: true},
+		"a dead machine":         {run: "running", after: time.Hour, asks: true},
+		"a failed run":           {run: "failed", after: time.Hour, connected: true, asks: true},
+		"a paused run":           {run: "paused", after: time.Hour, connected: true, asks: true},
+		"within the usual time":  {run: "paused", after: time.Minute},
+		"a run that just failed": {run: "failed", after: time.Minute, connected: true, asks: true},
 	} {
 		s := newTurnScene(0, func(*provisionrv1.PoolSpec) {}).machine(1, provisionrv1.Phase_PHASE_DRAINING, nil)
 		triggers := []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}
 		s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: triggers}})
-		s.tx.Put(&provisionrv1.WorkflowRun{
-			Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: tt.run, Key: state.LeavingKey("m-web-1", epoch),
-		})
+		run := &provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: tt.run, Key: state.LeavingKey("m-web-1", epoch)}
+		if tt.run == "failed" {
+			run.Ended = timestamppb.New(epoch)
+		}
+		s.tx.Put(run)
 		s.view.Presence["m-web-1"] = planner.Presence{Connected: tt.connected}
 		now := epoch.Add(tt.after)
 		failure := s.status(t, now).GetFailure()
