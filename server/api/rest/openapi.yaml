@@ -14975,9 +14975,6 @@ components:
     Problem:
       description: Problem details (RFC 9457).
       properties:
-        code:
-          description: The same as status.
-          type: integer
         detail:
           description: What went wrong.
           type: string
@@ -15015,9 +15012,6 @@ components:
             - The path has no such method, or this provider or version cannot do that.
             - Try again, on another server if possible, with the same idempotency key.
             - Time ran out. A write may have taken effect.
-        message:
-          description: The same as detail.
-          type: string
         status:
           description: The HTTP status.
           type: integer
@@ -15034,8 +15028,6 @@ components:
         - status
         - detail
         - kind
-        - code
-        - message
       type: object
     Proof:
       description: Proof is the latest result of one observer checking one assumption about one machine.
