@@ -36,7 +36,8 @@ export const pages: Record<string, Question> = {
   "/providers": { question: "Does each provider answer, and what runs there?", clicks: ["Providers"], answer: /local\s+ok.*1 degraded.*zk\s*2/s },
   "/secrets": { question: "What uses this secret?", clicks: ["Secrets"], answer: /db-password\s+1\s.*pool db/s },
   "/cluster": { question: "Can we lose a server?", clicks: ["Cluster"], answer: /Can lose\s+0 servers.*iB free/s },
-  "/updates": { question: "Who still needs the update?", clicks: ["Updates"], answer: /zk-\S+\s+unknown\s.*package lists are missing/ },
+  // A locked machine fetches its package lists only five minutes after its start.
+  "/updates": { question: "Who still needs the update?", clicks: ["Updates"], answer: /zk-\S+\s+(.*pending|unknown\s.*package lists are missing)/ },
   // The pool of an earlier test may still be baking its image, on an instance that the ledger lists as "expected".
   "/ledger": { question: "Do we pay for instances that we do not know?", clicks: ["Cloud ledger"], answer: /local\s+(1 expected\s+)?2 matched/ },
   "/audit": { question: "Who did that?", clicks: ["Audit"], answer: /admin\s+(created token|signed in|applied|read|ran)/ },
