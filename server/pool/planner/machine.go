@@ -154,7 +154,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 	// Only a machine that has its slot's name can become ready. A replacement must take over first.
 	if status.GetPhase() == converging && !ps.replacements[id] {
 		v, proofFailure := p.evaluateProofs(ps.activePool(p, m), m)
-		if v == proven && p.serves(m) {
+		if v == proven && p.serves(ps, m) {
 			p.markReady(ps, m, allProven)
 			return
 		}
@@ -281,10 +281,14 @@ func (p *planner) converged(m *provisionrv1.Machine) bool {
 
 // serves reports whether a machine whose proofs pass is in service. It must have converged, or have been ready before and still run its
 // previous configuration.
-func (p *planner) serves(m *provisionrv1.Machine) bool {
+func (p *planner) serves(ps *poolState, m *provisionrv1.Machine) bool {
 	agent := m.GetStatus().GetAgent()
 	if hasObsoleteAgent(m) {
 		return state.Served(m) || agent.GetConverged() // It gets no desired state, and keeps running the one that it has cached.
+	}
+	// A new machine cannot prove a generation without its lock. If it got clients before that, it would be interrupted without a turn.
+	if !state.Served(m) && p.awaitsLock(ps, m) {
+		return false
 	}
 	// If a systemd unit has failed although the current proofs pass, its new files must have been rejected.
 	refused := agent.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT && agent.GetProvenHash() == agent.GetDesiredHash()
@@ -331,7 +335,7 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 	// A machine with a newer configuration than the restored one must not leave service for failing the proofs of the older one.
 	case phase == ready && v == refuted && !p.Snapshot.Ahead(m):
 		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
-	case phase == degraded && v == proven && p.serves(m):
+	case phase == degraded && v == proven && p.serves(ps, m):
 		p.markReady(ps, m, "every assumption is proven again")
 	// The phase stays the same. markReady records the newly proven generation.
 	case phase == ready && v == proven && p.provesGeneration(ps, m):
@@ -375,7 +379,7 @@ func (p *planner) planUnreachable(ps *poolState, m *provisionrv1.Machine) {
 	case v == refuted:
 		p.moveWithDiagnosis(m, degraded, p.diagnoseDegraded(ps, m, proofFailure), time.Time{})
 	// StillServes means that the machine stayed in service while its agent was away.
-	case m.GetStatus().GetStillServes(), v == proven && p.serves(m):
+	case m.GetStatus().GetStillServes(), v == proven && p.serves(ps, m):
 		p.markReady(ps, m, "the agent is back")
 	default:
 		p.move(m, converging, "the agent is back", p.now.Add(ps.safety.convergeDeadline))
