@@ -19,7 +19,7 @@ import (
 // TestUpgradeAndRollback upgrades a cluster from the previous release (built by `make released`) to the current one, a server at a
 // time, and rolls it back. Concurrent reads and writes must stay linearizable, and no machine may be replaced.
 func TestUpgradeAndRollback(t *testing.T) {
-	previousRelease := releasetest.Dir(t, "../../bin", version.Earlier[len(version.Earlier)-1]) + "/provisionr"
+	previousRelease := releasetest.Dir(t, "../../bin", version.Previous) + "/provisionr"
 	t.Run("with agents", func(t *testing.T) {
 		// Simulated machines live in the process of their owner. It is never restarted and accepts no agents itself, so agents
 		// of the previous release have their sessions with the three servers that change.

@@ -193,7 +193,7 @@ func (r *rack) setUpServers(release version.Release, flags string) {
 //
 // Safeguard: An upgrade stops at a server that does not start, and can be resumed, or taken back until it is finished.
 func TestClusterUpgrade(t *testing.T) {
-	last := version.Earlier[len(version.Earlier)-1]
+	last := version.Previous
 	r := newRack(t, "t-upgrade", 4)
 	r.setUpServers(last, "--audit-days 33")
 	if out := r.expectSuccess(clusterUp, "take --bootstrap from s1"); strings.Contains(out, "restart") {

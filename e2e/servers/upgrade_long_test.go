@@ -29,8 +29,6 @@ import (
 
 const upgradeSize = 2
 
-var previousRelease = version.Earlier[len(version.Earlier)-1]
-
 // TestUpgrade upgrades three servers of the previous release one at a time, takes them back, upgrades them again and finishes. It then
 // upgrades the agents, and gives the pool its package lock. A workflow run must survive, and a change must roll out in between.
 //
@@ -38,20 +36,20 @@ var previousRelease = version.Earlier[len(version.Earlier)-1]
 //
 //test:run release
 func TestUpgrade(t *testing.T) {
-	u := startRelease(t, previousRelease)
+	u := startRelease(t, version.Previous)
 	u.duringWorkflowRun(func() {
 		u.expectUndisturbed("a new server leads old ones", func() { u.replaceServers(version.Current, 2); u.makeLeader(2) })
 		u.expectUndisturbed("an old server leads new ones", func() { u.replaceServers(version.Current, 1); u.makeLeader(3) })
 		u.expectUndisturbed("all servers are new", func() { u.replaceServers(version.Current, 3) })
-		u.expectLevel(previousRelease.Level)
+		u.expectLevel(version.Previous.Level)
 		u.rollOut("from new servers to old agents")
-		u.expectUndisturbed("all servers go back", func() { u.replaceServers(previousRelease, 1, 2, 3) })
+		u.expectUndisturbed("all servers go back", func() { u.replaceServers(version.Previous, 1, 2, 3) })
 		u.expectUndisturbed("the upgrade is repeated and finished", func() {
 			u.replaceServers(version.Current, 1, 2, 3)
 			u.CLI("cluster", "upgrade", "--finish", "--yes")
 			u.expectLevel(version.Current.Level)
 		})
-		u.awaitAgentsOf(previousRelease)
+		u.awaitAgentsOf(version.Previous)
 		u.expectUndisturbed("the agents are upgraded", func() { u.CLI("agents", "upgrade", "all"); u.awaitAgentsOf(version.Current) })
 	})
 
@@ -70,9 +68,9 @@ func TestUpgradeFromEarlierRelease(t *testing.T) {
 	u := startRelease(t, version.Release{Version: "0.4.0"})
 	u.duringWorkflowRun(func() {
 		u.replaceAllServers()
-		u.WaitForOutput(version.Level(previousRelease.Level), "cluster", "info")
+		u.WaitForOutput(version.Level(version.Previous.Level), "cluster", "info")
 		u.awaitAgentsOf(version.Current)
-		u.expectLevel(previousRelease.Level)
+		u.expectLevel(version.Previous.Level)
 		u.expectSameMachines()
 	})
 	u.expectUndisturbed("the upgrade is finished", func() {

@@ -129,7 +129,7 @@ type previousRack struct {
 
 // startPreviousWithQemu starts three servers with the providers east and west and a ready [movingPool], whose manifest it returns.
 func startPreviousWithQemu(t *testing.T) (r previousRack, manifest string) {
-	last := version.Earlier[len(version.Earlier)-1]
+	last := version.Previous
 	image := harness.BuildImage(t, "", "storage")
 	r = previousRack{newRack(t, "t-moving", 3), filepath.Join(releasetest.Dir(t, harness.Binary(""), last), "provisionr")}
 	harness.RunOnHost(t, "scp", "-F", r.path("ssh_config"), image.URL, "s1.example.com:/root/image.qcow2")
