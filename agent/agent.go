@@ -111,6 +111,12 @@ func New(c Config) (*Agent, error) {
 	a.proofs.done = a.publishProofs
 	a.proofs.examine = c.Parts.Examine
 	a.proofs.published = c.Parts.Published
+	if c.Parts.TryPorts != nil {
+		a.proofs.trials.try = a.tryPorts
+	}
+	if c.Parts.Surveyor != nil {
+		a.proofs.observed = a.surveyWhenDue()
+	}
 	if a.cache, err = cache.Open(filepath.Join(c.Host.Root, CacheDir), Validate); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,7 +21,8 @@ import (
 	"github.com/provisionr/provisionr/agent/facts"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/text"
+	"github.com/provisionr/provisionr/internal/machine/halfopen"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -65,6 +67,11 @@ func (a *Agent) handleRequest(ctx context.Context, ask *agentv1.Ask) (*agentv1.A
 			list.Versions, _ = versions.Get()
 		}
 		answer.Kind = &agentv1.Answer_Versions{Versions: list}
+	case *agentv1.Ask_TakeSurvey:
+		var survey *agentv1.Survey
+		if survey, err = a.takeSurvey(ctx); err == nil {
+			answer.Kind = &agentv1.Answer_Survey{Survey: survey}
+		}
 	case *agentv1.Ask_ListUpdates:
 		var list *agentv1.UpdateList
 		if list, err = a.listUpdates(ctx, kind.ListUpdates); err == nil {
@@ -221,6 +228,11 @@ func (a *Agent) probe(ctx context.Context, p *agentv1.Probe) []*agentv1.Reach {
 	if try == nil {
 		try = probeTCPPort
 	}
+	if timeout := p.GetTimeout().AsDuration(); timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
 	ports := p.Ports[:min(len(p.Ports), maxProbedPorts)]
 	reached := make([]*agentv1.Reach, len(ports))
 	var all sync.WaitGroup
@@ -238,7 +250,11 @@ func probeTCPPort(ctx context.Context, address string, port uint32, connectOnly 
 	r := &agentv1.Reach{Port: port}
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", net.JoinHostPort(address, strconv.FormatUint(uint64(port), 10)))
+	dial := new(net.Dialer).DialContext
+	if connectOnly {
+		dial = halfopen.Dial
+	}
+	conn, err := dial(ctx, "tcp", net.JoinHostPort(address, strconv.FormatUint(uint64(port), 10)))
 	if err != nil {
 		r.Error, r.Refused = clip(err.Error()), errors.Is(err, syscall.ECONNREFUSED)
 		return r
@@ -296,20 +312,38 @@ func (a *Agent) preview(ctx context.Context, p *agentv1.Preview) (*agentv1.Previ
 		return nil, err
 	}
 	result := &agentv1.PreviewResult{Checked: uint32(len(run.Outcomes)), Losses: a.predictLosses(ctx, s)}
-	reported := make(map[string]bool) // resources that wait together report the same interruption
+	var reported interruption.List // resources that wait together report the same interruption
 	for _, o := range run.Outcomes {
 		matches := o.Diff == "" && o.Err == nil
 		if matches || len(result.Differences) == maxDifferences {
 			continue
 		}
 		difference := &agentv1.ResourceChange{Resource: o.Resource, Diff: o.Diff, At: timestamppb.New(run.Ended), Audit: true}
-		if interruption := text.Clip(o.Interrupts, maxInterruptBytes); !reported[interruption] {
-			difference.Interrupts, reported[interruption] = interruption, true
+		if list := o.Interruptions.Bounded(maxInterrupts).Without(reported); len(list) > 0 {
+			reported = append(reported, list...)
+			// A server of 0.5.0 takes one sentence, which must not be that of a reload if there is more.
+			difference.Interruptions, difference.Interrupts = list, slices.Concat(list.NeedingTurn(), list).Sentences()[0]
 		}
 		if o.Err != nil {
 			difference.Error = clip(errors.Unwrap(o.Err).Error())
 		}
 		result.Differences = append(result.Differences, difference)
 	}
+	result.UnreadFiles = a.unreadFiles(s, run)
 	return result, nil
+}
+
+// unreadFiles returns the configuration files that a preview would change, and that no service is known to read.
+func (a *Agent) unreadFiles(s *desired.State, run *converge.Run) []string {
+	if a.config.Parts.Unread == nil {
+		return nil
+	}
+	var changed []string
+	for _, o := range run.Outcomes {
+		if kind, path, _ := strings.Cut(o.Resource, "/"); o.Diff != "" && (kind == "file" || kind == "download") {
+			changed = append(changed, path)
+		}
+	}
+	unread := a.config.Parts.Unread(s, a.config.Host, changed)
+	return unread[:min(len(unread), maxDifferences)]
 }

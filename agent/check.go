@@ -39,8 +39,8 @@ func Check(ctx context.Context, h *host.Host, out io.Writer) (bool, error) {
 		case o.Diff != "":
 			differ++
 			fmt.Fprintf(out, "%s:\n%s\n", o.Resource, o.Diff)
-			if o.Interrupts != "" {
-				fmt.Fprintf(out, "would interrupt: %s\n", o.Interrupts)
+			if len(o.Interruptions) > 0 {
+				fmt.Fprintf(out, "would interrupt: %s\n", o.Interruptions)
 			}
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -185,7 +186,7 @@ func TestRestartInATurnRepeatsOnlyTheChecks(t *testing.T) {
 		a.proofs = newProofScheduler(instantProver{}, &a.state, a.settling.now)
 		a.state.Store(&desired.State{Wait: c.wait})
 		a.proofs.applied.Store(a.state.Load())
-		a.lastRun.Store(&converge.Run{Outcomes: []converge.Outcome{{Interrupts: "restarts db"}}})
+		a.lastRun.Store(&converge.Run{Outcomes: []converge.Outcome{{Interruptions: interruption.Restart([]string{"db"}, "")}}})
 		a.unitChanged(vitals.Change{Shaky: c.shaky})
 		if rounds, checks := len(a.proofs.wake), len(a.proofs.recheck); rounds != c.rounds || checks != 1 {
 			t.Errorf("%s: got %d rounds of proofs and %d of checks, want %d and 1", name, rounds, checks, c.rounds)

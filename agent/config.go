@@ -12,7 +12,9 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/link"
+	"github.com/provisionr/provisionr/agent/resource/firewall/trial"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
+	"github.com/provisionr/provisionr/agent/resource/survey"
 	"github.com/provisionr/provisionr/agent/transfer"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/machine/roster"
@@ -38,6 +40,8 @@ type Parts struct {
 	Adopt func(*desired.State, *host.Host) error
 	// Losses describes the open ports and logins that users would lose if a desired state were enforced. Optional.
 	Losses func(context.Context, *desired.State, *host.Host) []string
+	// Unread returns those of the changed paths that are configuration files, and that no service is known to read. Optional.
+	Unread func(s *desired.State, h *host.Host, changed []string) []string
 	// Lockouts returns only the losses that leave a user with no way to log in. Optional.
 	Lockouts func(context.Context, *desired.State, *host.Host) []string
 	// Prover creates the prover. Its argument returns the last finished run. Required.
@@ -78,12 +82,16 @@ type Parts struct {
 	Resolve func(context.Context, *agentv1.MachineComponent, *agentv1.ResolvePackages) (*agentv1.Resolution, error)
 	// Versions caches the installed versions of the pool's packages, for the facts. Optional.
 	Versions *pkg.Versions
+	// Surveyor lists the accounts, ports and units that the servers compare between machines. Optional.
+	Surveyor *survey.Surveyor
 	// Examine runs the pool's health checks. Optional.
 	Examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// InstallObstacle returns why a new machine could not install packages. Optional.
 	InstallObstacle func(context.Context, *desired.State, *host.Host, []*agentv1.Package) (string, error)
 	// Published checks the ports that the pool publishes as endpoints, and returns the results as proofs. Optional.
 	Published func(context.Context, *desired.State) []*agentv1.Proof
+	// TryPorts has the machine's ports tried from outside. Optional.
+	TryPorts func(context.Context, trial.Request) (trial.Result, error)
 	// Commands runs operators' commands. If nil, all are refused.
 	Commands link.Runner
 	// Reclaim waits for the notice that the provider, of the given kind, is reclaiming this spot machine. It returns nil if no notice

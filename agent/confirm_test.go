@@ -23,11 +23,13 @@ type guardedFile struct {
 	content string
 }
 
-func (f guardedFile) Guard() converge.Guard {
-	return converge.Guard{Fingerprint: f.content, Inbound: []uint16{22}}
+func (f guardedFile) Traits() converge.Traits {
+	return converge.Traits{Guard: func() converge.Guard {
+		return converge.Guard{Fingerprint: f.content, Inbound: []uint16{22}, Undo: f.undo}
+	}}
 }
 
-func (f guardedFile) Undo(context.Context) (converge.Undo, error) {
+func (f guardedFile) undo(context.Context) (converge.Undo, error) {
 	saved := converge.SavedFile{Path: "/etc/motd", Absent: true}
 	if data, err := f.host.ReadFile("/etc/motd"); err == nil {
 		saved = converge.SavedFile{Path: "/etc/motd", Content: data, Mode: 0o644, UID: os.Getuid(), GID: os.Getgid()}

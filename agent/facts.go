@@ -33,6 +33,9 @@ func (a *Agent) reportFacts(force bool) {
 	if parts.Versions != nil {
 		_, f.PackagesDigest = parts.Versions.Get()
 	}
+	if parts.Surveyor != nil {
+		f.SurveyDigest = parts.Surveyor.Digest()
+	}
 	if job := a.backupJob(); job != nil {
 		f.Backup = job.Report()
 	}

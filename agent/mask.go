@@ -23,14 +23,14 @@ var programOutputFields = []protoreflect.Name{"cause", "diff", "error", "evidenc
 // maskSecrets returns m with the machine's secrets masked, without modifying the original. Every report and every answer to a server
 // passes through it.
 func maskSecrets[M proto.Message](h *host.Host, m M) M {
-	if masks := h.Masks(); len(masks) > 0 {
+	if masks := h.Masks(); len(masks.Set) > 0 || masks.Earlier != nil {
 		m = proto.CloneOf(m)
 		maskFields(masks, m.ProtoReflect())
 	}
 	return m
 }
 
-func maskFields(masks mask.Set, m protoreflect.Message) {
+func maskFields(masks mask.Masker, m protoreflect.Message) {
 	for f, v := range m.Range {
 		switch {
 		case f.IsList():
@@ -43,13 +43,13 @@ func maskFields(masks mask.Set, m protoreflect.Message) {
 	}
 }
 
-func maskValue(masks mask.Set, f protoreflect.FieldDescriptor, v protoreflect.Value) protoreflect.Value {
+func maskValue(masks mask.Masker, f protoreflect.FieldDescriptor, v protoreflect.Value) protoreflect.Value {
 	switch {
 	case f.Kind() == protoreflect.MessageKind:
 		maskFields(masks, v.Message())
 	case f.Kind() == protoreflect.StringKind && slices.Contains(programOutputFields, f.Name()):
 		// Masking a binary secret may split a multi-byte character, and proto strings must be valid UTF-8.
-		return protoreflect.ValueOfString(strings.ToValidUTF8(masks.ReplaceClipped(v.String()), "?"))
+		return protoreflect.ValueOfString(strings.ToValidUTF8(masks.In(v.String()).ReplaceClipped(v.String()), "?"))
 	}
 	return v
 }
@@ -79,9 +79,10 @@ type journalWriter struct {
 }
 
 func (w *journalWriter) Write(p []byte) (int, error) {
-	if masks := w.host.Masks(); !maps.Equal(masks, w.known) {
-		w.known = masks
-		w.Include(masks.ForJournal())
+	if present := w.host.PresentMasks(); w.known == nil || !maps.Equal(present, w.known) {
+		w.known = present
+		w.Include(present.ForJournal())
+		w.IncludeEarlier(w.host.Masks().Earlier)
 	}
 	return w.Writer.Write(p)
 }

@@ -61,3 +61,19 @@ func TestOnlyLogsAreMasked(t *testing.T) {
 		}
 	}
 }
+
+func TestEarlierSecretsStayMasked(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, host.SecretsDir+"/s-key.1", "hush-hush")
+	if err := h.RetireSecret("s-key.1"); err != nil {
+		t.Fatal(err)
+	}
+	if got := maskSecrets(&h, &agentv1.Report{Message: "a hush-hush"}).Message; got != "a [secret key]" {
+		t.Errorf("reported %q", got)
+	}
+	var got strings.Builder
+	r := maskedJournal{printer(func(w io.Writer) { io.WriteString(w, "a hush-hush") }), &h}
+	if _, err := r.Stream(t.Context(), host.Command{Path: "journalctl"}, &got, nil); err != nil || got.String() != "a [secret key]" {
+		t.Errorf("the log has %q, %v", &got, err)
+	}
+}

@@ -17,10 +17,13 @@ import (
 	"github.com/provisionr/provisionr/agent/prove/health"
 	"github.com/provisionr/provisionr/agent/resource/endpoint"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
+	"github.com/provisionr/provisionr/agent/resource/firewall/trial"
 	"github.com/provisionr/provisionr/agent/resource/pkg"
 	"github.com/provisionr/provisionr/agent/resource/pkg/resolve"
 	"github.com/provisionr/provisionr/agent/resource/repo"
+	"github.com/provisionr/provisionr/agent/resource/service"
 	"github.com/provisionr/provisionr/agent/resource/sshd"
+	"github.com/provisionr/provisionr/agent/resource/survey"
 	"github.com/provisionr/provisionr/agent/transfer"
 	"github.com/provisionr/provisionr/internal/machine/metadata"
 	"github.com/provisionr/provisionr/internal/port"
@@ -38,9 +41,11 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Resources: Resources,
 		Adopt:     adopt,
 		Losses:    enforcementLosses,
+		Unread:    service.Unread,
 		Lockouts:  findLockouts,
 		SSHAccess: true,
 		Published: endpoint.New(h).Prove,
+		TryPorts:  trial.New(h).Prove,
 		Prover: func(last func(context.Context) (*converge.Run, error)) (Prover, error) {
 			return prove.New(prove.Config{Host: h, Proofs: Proofs(), Results: last, SilentUpstreams: dnsStub.SilentUpstreams})
 		},
@@ -48,6 +53,7 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Updates:  pkg.NewUpdates(h),
 		Resolve:  (&resolve.Resolver{Host: h, WriteSources: repo.WriteAptSources}).Resolve,
 		Versions: &pkg.Versions{},
+		Surveyor: survey.New(h),
 		Watcher: func(touch func(...converge.Trigger), lost func()) (Watcher, error) {
 			return watch.New(watch.Config{Root: h.Root, Touch: touch, Lost: lost, Logger: logger})
 		},

@@ -37,9 +37,9 @@ type Prover interface {
 	Peers(context.Context, *desired.State) []*agentv1.Proof
 }
 
-// proofScheduler runs proofs, health checks and checks of published ports in three independent loops, and publishes their combined
-// results. One iteration of a loop is called a round. A round proves a desired state only if the machine had settled in it: the state
-// was applied, and the services have been running steadily.
+// proofScheduler runs proofs, health checks, checks of published ports and trials of ports from outside in four independent loops, and
+// publishes their combined results. One iteration of a loop is called a round. A round proves a desired state only if the machine had
+// settled in it: the state was applied, and the services have been running steadily.
 type proofScheduler struct {
 	prover Prover
 	state  *atomic.Pointer[desired.State]
@@ -49,13 +49,15 @@ type proofScheduler struct {
 	last func() *converge.Run
 	// applied is the desired state of the newest finished run.
 	applied atomic.Pointer[desired.State]
-	// done receives the combined proofs of the three loops. If all is set, unchanged proofs must be reported too. hash identifies the
+	// done receives the combined proofs of the four loops. If all is set, unchanged proofs must be reported too. hash identifies the
 	// desired state that they prove, and is empty unless all loops observed the machine settled in the same state.
 	done func(set []*agentv1.Proof, all bool, hash []byte)
 	// examine runs health checks. It may be nil.
 	examine func(context.Context, *desired.State, *agentv1.Examine) (*agentv1.Examination, error)
 	// published checks the ports that the pool publishes as endpoints. It may be nil.
 	published func(context.Context, *desired.State) []*agentv1.Proof
+	// observed is called at the end of each round of proofs, one call at a time and before the proofs are reported. It may be nil.
+	observed func(ctx context.Context, at settleSnapshot, requested bool)
 	// wake, recheck and wakePorts start a round of proofs, of health checks and of port checks respectively.
 	wake, recheck, wakePorts chan struct{}
 	// proving, checking and provingPorts serialize the rounds of each kind.
@@ -68,14 +70,17 @@ type proofScheduler struct {
 	inEffect *agentv1.PoolComponent
 	// proving guards probeCache.
 	probeCache probeCache
+	trials     trialLoop
 
-	// mu guards proven, checked and ports: the latest results of the three loops.
+	// mu guards proven, checked, ports and tried: the latest results of the four loops.
 	mu     sync.Mutex
 	proven roundResult
 	// checked is separate so that no proof waits for a health check, which may take minutes.
 	checked roundResult
 	// ports is separate so that polling a published port, which may never open, does not repeat the other proofs.
 	ports roundResult
+	// tried is separate because it takes the help of the servers and of other machines.
+	tried roundResult
 }
 
 // roundResult contains the proofs of one round, and the machine's state when the round began.
@@ -88,20 +93,22 @@ func newProofScheduler(p Prover, state *atomic.Pointer[desired.State], settled f
 	return &proofScheduler{
 		prover: p, state: state, settled: settled,
 		wake: make(chan struct{}, 1), recheck: make(chan struct{}, 1), wakePorts: make(chan struct{}, 1),
+		trials: trialLoop{wake: make(chan struct{}, 1)},
 	}
 }
 
-// requestRound wakes all three loops, because something on the machine may have changed.
+// requestRound wakes all four loops, because something on the machine may have changed.
 func (p *proofScheduler) requestRound() {
 	notify(p.wake)
 	p.requestChecks()
 }
 
-// requestChecks asks only for the health checks and the published ports, which show whether the machine serves.
+// requestChecks asks only for the health checks and the ports, which show whether the machine serves.
 func (p *proofScheduler) requestChecks() {
 	p.requested.Store(true)
 	notify(p.recheck)
 	notify(p.wakePorts)
+	notify(p.trials.wake)
 }
 
 // stateToProve returns the desired state and a snapshot whose hash is empty until the machine has settled in that state.
@@ -119,6 +126,7 @@ func (p *proofScheduler) prove(ctx context.Context, all bool) bool {
 	if all {
 		p.runHealthChecks(ctx)
 		p.provePorts(ctx)
+		p.tryPorts(ctx, true)
 	}
 	p.proving.Lock()
 	defer p.proving.Unlock()
@@ -149,6 +157,9 @@ func (p *proofScheduler) prove(ctx context.Context, all bool) bool {
 	if halfApplied {
 		restoreEarlierProofs(own, p.proven.proofs)
 	}
+	if p.observed != nil {
+		p.observed(ctx, at, all)
+	}
 	allProven := p.publish(&p.proven, roundResult{append(own, peers...), at}, all)
 	p.probeCache.retrying = !allProven
 	if all && !allProven {
@@ -158,7 +169,7 @@ func (p *proofScheduler) prove(ctx context.Context, all bool) bool {
 	return allProven
 }
 
-// publish stores result in part (one of proven, checked and ports), and passes the proofs of all three to done. It reports whether
+// publish stores result in part (one of proven, checked, ports and tried), and passes the proofs of all four to done. It reports whether
 // every proof in result succeeded.
 func (p *proofScheduler) publish(part *roundResult, result roundResult, all bool) bool {
 	p.mu.Lock()
@@ -169,13 +180,22 @@ func (p *proofScheduler) publish(part *roundResult, result roundResult, all bool
 		var hash []byte
 		checksInSync := p.proven.at == p.checked.at || len(p.state.Load().Pool.GetChecks()) == 0
 		portsInSync := p.proven.at == p.ports.at || !p.provesPorts(p.state.Load())
+		trialsInSync := p.proven.at == p.tried.at || p.trials.try == nil
 		undisturbed := p.proven.at.disruptions == p.settled().disruptions
-		if checksInSync && portsInSync && undisturbed {
+		if checksInSync && portsInSync && trialsInSync && undisturbed {
 			hash = []byte(p.proven.at.hash)
 		}
-		p.done(slices.Concat(p.proven.proofs, p.checked.proofs, p.ports.proofs), all, hash)
+		p.done(slices.Concat(p.proven.proofs, p.checked.proofs, p.ports.proofs, p.tried.proofs), all, hash)
 	}
-	return !slices.ContainsFunc(result.proofs, func(one *agentv1.Proof) bool { return one.State != agentv1.ProofState_PROOF_STATE_PROVEN })
+	return !slices.ContainsFunc(result.proofs, needsRetry)
+}
+
+// needsRetry reports whether a proof is to be repeated soon. One that lacks the help of other hosts may do so for ever.
+func needsRetry(p *agentv1.Proof) bool {
+	if p.State == agentv1.ProofState_PROOF_STATE_UNPROVABLE {
+		return !agentv1.NeedsOthers(p.Assumption)
+	}
+	return p.State != agentv1.ProofState_PROOF_STATE_PROVEN
 }
 
 // withPublishLock calls f while no set is being published.
@@ -192,6 +212,7 @@ func (p *proofScheduler) run(ctx context.Context) error {
 	others.Go(func() {
 		p.repeat(ctx, p.recheck, healthCheckInterval, func() bool { return !p.awaitedChecksStillFail(ctx) && p.runHealthChecks(ctx) })
 	})
+	others.Go(func() { p.repeat(ctx, p.trials.wake, proofInterval, func() bool { return p.tryPorts(ctx, false) }) })
 	p.repeat(ctx, p.wake, proofInterval, func() bool { return p.prove(ctx, false) })
 	others.Wait()
 	return nil

@@ -111,7 +111,8 @@ func (r *reporter) reportRun(report converge.Report) {
 	next.Reclaim = r.status.Reclaim
 	next.Copy = r.status.Copy
 	skew := r.skew()
-	next.Interrupts = pendingInterruptions(report.Run)
+	pending := pendingInterruptions(report.Run)
+	next.Interruptions, next.Interrupts = pending, pending.Sentences()
 	// Choose the message, most serious situation first. Run.Failed ignores changes that wait for the machine's turn (the permission to
 	// interrupt a service), whereas Run.Err includes them.
 	if next.Failure != nil {
@@ -125,7 +126,7 @@ func (r *reporter) reportRun(report converge.Report) {
 	} else if report.Run.Err() != nil && report.Run.Held {
 		next.Converged, next.Message = false, "changes wait for the end of the hold"
 	} else if report.Run.Err() != nil {
-		next.Converged, next.Message = false, turnMessage(next.Interrupts)
+		next.Converged, next.Message = false, turnMessage(pending)
 	} else if skew.Abs() > maxSkew {
 		next.Message = describeSkew(skew)
 	} else if i := slices.IndexFunc(report.Changes, repairedService); i >= 0 {

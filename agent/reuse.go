@@ -8,6 +8,8 @@ import "github.com/provisionr/provisionr/agent/prove"
 type probeCache struct {
 	// own caches the probes of this machine, and peers the probes of other machines.
 	own, peers *prove.Recent
+	// passed remembers the costly checks of files, for as long as results about peers are kept.
+	passed *prove.Passed
 	// state is the hash of the last round's desired state, and at describes the machine when that round began.
 	state string
 	at    settleSnapshot
@@ -24,10 +26,10 @@ type probeCache struct {
 func (r *probeCache) begin(state []byte, at settleSnapshot, fresh bool) {
 	changed := fresh || r.peers == nil || r.state != string(state) || !r.at.since.Equal(at.since)
 	if changed {
-		r.peers = new(prove.Recent)
+		r.peers, r.passed = new(prove.Recent), new(prove.Passed)
 	}
 	if changed || r.at != at || !r.retrying {
-		r.own = new(prove.Recent)
+		r.own = &prove.Recent{Passed: r.passed}
 	}
 	r.state, r.at = string(state), at
 }

@@ -152,7 +152,7 @@ func (f *statusFile) recordRun(r converge.Report) {
 	}
 	f.change(func(s *Status) {
 		s.Run = run
-		s.Turn = s.Turn.next(pendingInterruptions(r.Run))
+		s.Turn = s.Turn.next(pendingInterruptions(r.Run).Sentences())
 		for _, c := range r.Changes {
 			if c.Drift || c.Audit {
 				s.Drift = append(s.Drift, DriftStatus{c.At.AsTime(), c.Resource, c.Diff, c.Error, c.Audit})

@@ -6,31 +6,29 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 const (
-	// maxInterrupts bounds the interruptions in a report, and maxInterruptBytes the bytes of each.
-	maxInterrupts     = 16
-	maxInterruptBytes = 255
+	// maxInterrupts bounds the interruptions in a report or of one resource, and maxDeferralBytes the reason that excuses a proof.
+	maxInterrupts    = 16
+	maxDeferralBytes = 255
 )
 
 // pendingInterruptions returns the distinct interruptions, such as restarts, that the run deferred until the machine's turn. A turn is
 // the servers' permission to interrupt a working service.
-func pendingInterruptions(run *converge.Run) []string {
-	var list []string
+func pendingInterruptions(run *converge.Run) (list interruption.List) {
 	for _, o := range run.Outcomes {
-		if what := text.Clip(o.Interrupts, maxInterruptBytes); what != "" && !slices.Contains(list, what) && len(list) < maxInterrupts {
-			list = append(list, what)
-		}
+		list = append(list, o.Interruptions.Bounded(maxInterrupts).Without(list)...)
 	}
-	return list
+	return list[:min(len(list), maxInterrupts)]
 }
 
 // turnMessage returns the status message of a machine that is waiting for its turn.
-func turnMessage(interrupts []string) string {
-	return clip(converge.ErrTurn.Error() + ": " + strings.Join(interrupts, "; "))
+func turnMessage(list interruption.List) string {
+	return clip(converge.ErrTurn.Error() + ": " + list.String())
 }
 
 // deferrableKinds returns the kinds of resources that are verified for an assumption, such as "file" for "files". It returns nil if
@@ -63,7 +61,7 @@ func excuseDeferred(set []*agentv1.Proof, run *converge.Run) {
 			continue
 		}
 		if why := deferralReason(run, deferrableKinds(p.Assumption, run.Held || run.AwaitsLock())); why != "" {
-			p.State, p.Found, p.Remedy = agentv1.ProofState_PROOF_STATE_PROVEN, text.Clip("as before: "+why, maxInterruptBytes), ""
+			p.State, p.Found, p.Remedy = agentv1.ProofState_PROOF_STATE_PROVEN, text.Clip("as before: "+why, maxDeferralBytes), ""
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/service"
 	"github.com/provisionr/provisionr/e2e/support/agenttest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -72,7 +73,8 @@ func TestTheMachineWaitsForItsTurn(t *testing.T) {
 		return all.Converged && len(all.Interrupts) == 0 && len(all.Proofs) > 0
 	}
 	waits := func(all *agentv1.Report) bool {
-		return !all.Converged && slices.Equal(all.Interrupts, []string{restarts}) && all.Message == "waits for its turn: "+restarts
+		named := slices.Equal(all.Interrupts, []string{restarts}) && interruption.List(all.Interruptions).String() == restarts
+		return !all.Converged && named && all.Message == "waits for its turn: "+restarts
 	}
 	awaitReport(t, in, "the first state", converged)
 
@@ -143,6 +145,9 @@ func TestPreviewSaysWhatIsInterrupted(t *testing.T) {
 	var said []string
 	for _, c := range a.GetPreview().GetDifferences() {
 		said = append(said, c.Resource+" "+c.Interrupts)
+		if got := interruption.List(c.Interruptions).String(); got != c.Interrupts {
+			t.Errorf("%s: the values say %q, and the sentence %q", c.Resource, got, c.Interrupts)
+		}
 	}
 	if want := []string{"file//etc/motd ", "file//etc/db.conf " + restarts}; !slices.Equal(said, want) {
 		t.Errorf("said %q, want %q", said, want)

@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -37,14 +38,16 @@ func TestProofsHoldWhileAChangeWaits(t *testing.T) {
 func TestReportedInterruptionsAreBounded(t *testing.T) {
 	run := &converge.Run{}
 	for i := range 40 {
-		run.Outcomes = append(run.Outcomes, converge.Outcome{Interrupts: fmt.Sprint(i%20, strings.Repeat("ö", 200))}, converge.Outcome{Interrupts: "\xff"})
+		for _, cause := range []string{fmt.Sprint(i%20, strings.Repeat("ö", 200)), "\xff"} {
+			run.Outcomes = append(run.Outcomes, converge.Outcome{Interruptions: interruption.Restart([]string{"db"}, cause)})
+		}
 	}
 	list := pendingInterruptions(run)
 	if len(list) != maxInterrupts {
 		t.Errorf("got %d interruptions, want %d", len(list), maxInterrupts)
 	}
-	for _, what := range list {
-		if len(what) > maxInterruptBytes || !utf8.ValidString(what) {
+	for _, what := range list.Sentences() {
+		if len(what) > 255 || !utf8.ValidString(what) {
 			t.Errorf("interruption %q is too long or not valid UTF-8", what)
 		}
 	}

@@ -152,6 +152,10 @@ func (c *Conn) Invoke(ctx context.Context, method string, req, resp any, options
 	if err := c.checkRelease(ctx); err != nil {
 		return err
 	}
+	req, err := c.fitToLevel(ctx, req)
+	if err != nil {
+		return err
+	}
 	return c.invoke(ctx, method, req, resp, options...)
 }
 

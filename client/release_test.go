@@ -50,3 +50,25 @@ func TestSupportedClusterIsCheckedOnce(t *testing.T) {
 		t.Errorf("the cluster got %v, want %v", *calls, want)
 	}
 }
+
+// Safeguard: A server of the previous release gets no field that it would store unread.
+func TestNewFieldsAreKeptFromThePreviousRelease(t *testing.T) {
+	c, calls := connectAtLevel(t, version.Previous.Level)
+	request := func(s *provisionrv1.PoolSpec) *provisionrv1.ApplyRequest {
+		s.Variables, s.VariableTypes = map[string]string{"a": "false"}, map[string]string{"a": "boolean"}
+		return &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{{Kind: &provisionrv1.Object_Pool{Pool: &provisionrv1.Pool{Spec: s}}}}}
+	}
+	for _, s := range []*provisionrv1.PoolSpec{
+		{Backups: &provisionrv1.Backups{Repository: "{{ if .Vars.a }}a{{ end }}"}},
+		{Packages: []*provisionrv1.Package{{Name: "a", Debconf: map[string]string{"a/b": "c"}}}},
+	} {
+		if _, err := c.Manifests.Apply(t.Context(), request(s)); !strings.Contains(Hint(err), "finish the upgrade") || slices.Contains(*calls, "Apply") {
+			t.Errorf("%v: got %v after the calls %v, want a refusal", s, err, *calls)
+		}
+	}
+	original := request(&provisionrv1.PoolSpec{Backups: &provisionrv1.Backups{Repository: "{{ .Vars.a }}"}})
+	fitted := must(c.fitToLevel(t.Context(), original)).(*provisionrv1.ApplyRequest)
+	if len(fitted.Objects[0].GetPool().Spec.VariableTypes) > 0 || len(original.Objects[0].GetPool().Spec.VariableTypes) == 0 {
+		t.Errorf("types that no template needs must be dropped from a copy: %v became %v", original, fitted)
+	}
+}

@@ -89,8 +89,10 @@ nav:
       - reference/support.md
       - Machines:
           - reference/machines/assumptions.md
+          - reference/machines/proofs.md
           - reference/machines/packages.md
           - reference/machines/files.md
+          - reference/machines/accounts.md
           - reference/machines/services.md
           - reference/machines/network.md
           - reference/machines/expiry.md

@@ -67,6 +67,7 @@ spec:
     - {name: tmux, hold: true} # never upgraded
     - {name: tool, repository: tools} # only from this repository
     - {name: telnet, absent: true}
+    - {name: inetutils-telnet, absent: true}
 
   # downloads: fetched from the first URL that works, and verified by hash.
   downloads:
@@ -176,7 +177,9 @@ spec:
         [Service]
         Restart=always
     - name: app
-      restartOn: [/etc/app/app.conf, /etc/app/db.url]
+      # It restarts for the files in /etc/app, and for those that its unit names.
+      restartOn: [/etc/profile.d/app.sh]
+      rereads: [/etc/app/tls]
       waitFor: [{pool: all, port: 8080}] # the first start waits for the machine with the next lower number
       initialize: {command: [/usr/local/bin/tool2, init, /srv/app/data], creates: /srv/app/data, user: app, oncePer: machine}
       content: |

@@ -76,7 +76,6 @@ spec:
       waitFor: [{pool: cassandra, port: 9042}]
       # Once for the pool: a seed that has lost its data stays down instead of founding a second ring.
       initialize: {command: [mkdir, -p, /var/lib/cassandra/data/system], creates: /var/lib/cassandra/data, user: cassandra}
-      restartOn: [/opt/cassandra, /etc/cassandra, /usr/local/bin/cassandra-java]
       content: |
         [Service]
         User=cassandra

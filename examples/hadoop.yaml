@@ -126,7 +126,7 @@ spec:
         command: [/usr/local/bin/hadoop-java, org.apache.hadoop.hdfs.server.namenode.NameNode, -format, -nonInteractive]
         creates: /var/lib/hadoop/dfs/name
         user: hadoop
-      restartOn: [/opt/hadoop, /usr/local/bin/hadoop-java, /etc/hadoop/core-site.xml, /etc/hadoop/hdfs-site.xml]
+      rereads: [/etc/hadoop/yarn-site.xml, /etc/hadoop/mapred-site.xml] # they do not concern HDFS
       content: |
         [Service]
         User=hadoop
@@ -135,7 +135,7 @@ spec:
         ExecStartPre=touch exclude
         ExecStart=hadoop-java org.apache.hadoop.hdfs.server.namenode.NameNode $UPGRADE
     - name: hadoop-resourcemanager
-      restartOn: [/opt/hadoop, /usr/local/bin/hadoop-java, /etc/hadoop/core-site.xml, /etc/hadoop/yarn-site.xml]
+      rereads: [/etc/hadoop/hdfs-site.xml, /etc/hadoop/mapred-site.xml] # each job reads them
       content: |
         [Service]
         User=hadoop
@@ -177,7 +177,7 @@ spec:
   services:
     - name: hadoop-datanode
       waitFor: [{pool: hadoop-master, port: 8020}]
-      restartOn: [/opt/hadoop, /usr/local/bin/hadoop-java, /etc/hadoop/core-site.xml, /etc/hadoop/hdfs-site.xml]
+      rereads: [/etc/hadoop/yarn-site.xml, /etc/hadoop/mapred-site.xml] # they do not concern HDFS
       content: |
         [Service]
         User=hadoop
@@ -185,7 +185,7 @@ spec:
         ExecStart=hadoop-java org.apache.hadoop.hdfs.server.datanode.DataNode
     - name: hadoop-nodemanager
       waitFor: [{pool: hadoop-master, port: 8031}]
-      restartOn: [/opt/hadoop, /usr/local/bin/hadoop-java, /etc/hadoop/core-site.xml, /etc/hadoop/yarn-site.xml]
+      rereads: [/etc/hadoop/hdfs-site.xml, /etc/hadoop/mapred-site.xml] # each job reads them
       content: |
         [Service]
         User=hadoop

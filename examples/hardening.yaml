@@ -8,9 +8,13 @@ spec:
   size: 0
   os: {distribution: debian, release: "12"}
   osPolicy: {unattendedUpgrades: security, reboot: coordinated}
-  packages: [libpam-pwquality, {name: telnetd, absent: true}, {name: rsh-server, absent: true}]
+  packages:
+    - libpam-pwquality
+    - {name: telnetd, absent: true}
+    - {name: inetutils-telnetd, absent: true} # On Debian 12 this package has the server, and telnetd is empty.
+    - {name: rsh-server, absent: true}
   users: [{name: admin, admin: true}]
-  variables: {passwordDays: "90"}
+  variables: {passwordDays: 90}
 
   ssh:
     port: 2222

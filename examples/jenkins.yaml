@@ -60,7 +60,7 @@ spec:
         controller.save()
   services:
     - name: jenkins
-      restartOn: [/opt/jenkins.war, /etc/jenkins, /var/lib/jenkins/init.groovy]
+      restartOn: [/var/lib/jenkins/init.groovy] # nothing in the unit names it
       content: |
         [Service]
         User=jenkins

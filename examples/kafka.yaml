@@ -72,7 +72,6 @@ spec:
         creates: /var/lib/kafka/data
         user: kafka
         oncePer: machine
-      restartOn: [/opt/kafka, /etc/kafka, /usr/local/bin/kafka-java]
       content: |
         [Service]
         User=kafka

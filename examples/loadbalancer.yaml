@@ -63,7 +63,9 @@ spec:
           }
         }
   services:
-    - {name: haproxy, reloadOn: [/etc/haproxy/haproxy.cfg]}
+    - name: haproxy
+      reloadOn: [/etc/haproxy/haproxy.cfg]
+      confirm: test -n "$NEW_PIDS" # a failed reload is then undone without a restart
     - {name: keepalived, reloadOn: [/etc/keepalived/keepalived.conf]}
   firewall:
     rules:

@@ -23,7 +23,6 @@ spec:
         innodb_log_file_size = 8M
   services:
     - name: mariadb
-      restartOn: [/etc/mysql/mariadb.conf.d]
       validate: mariadbd --user=mysql --help --verbose >/dev/null
   commands:
     - {name: database, after: [mariadb], test: "mariadb wiki -e ''", run: "mariadb -e 'CREATE DATABASE wiki'"}

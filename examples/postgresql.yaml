@@ -48,7 +48,6 @@ spec:
         command: [/usr/lib/postgresql/15/bin/initdb, --data-checksums, --locale=C.UTF-8, /srv/postgres/data]
         creates: /srv/postgres/data
         user: postgres
-      restartOn: [/etc/postgres]
       content: |
         [Service]
         Type=notify
@@ -107,7 +106,6 @@ spec:
         user: postgres
         oncePer: machine
         timeout: 25m
-      restartOn: [/etc/postgres]
       content: |
         [Service]
         Type=notify

@@ -70,7 +70,6 @@ spec:
   services:
     - name: spark-master
       waitFor: [{pool: hadoop-master, port: 8020}]
-      restartOn: [/opt/spark, /etc/spark, /usr/local/bin/spark-java]
       content: |
         [Service]
         User=spark
@@ -89,7 +88,6 @@ spec:
   services:
     - name: spark-worker
       waitFor: [{pool: spark-master, port: 7077}]
-      restartOn: [/opt/spark, /etc/spark, /etc/profile.d/spark.sh, /usr/local/bin/spark-java]
       content: |
         [Service]
         User=spark

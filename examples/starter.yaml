@@ -25,8 +25,7 @@ spec:
     # A secret stays out of this file: provisionr secret set api-key
     # - {path: /etc/api-key, secret: api-key}
 
-  # The systemd units to keep running.
-  # To restart one when its files change, write {name: nginx, restartOn: [/etc/nginx/conf.d]}.
+  # The systemd units to keep running. Each restarts when its configuration changes, on one machine after the other.
   services: [nginx]
 
   # `provisionr ssh` logs in as this user.

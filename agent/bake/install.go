@@ -51,8 +51,7 @@ func install(ctx context.Context, h *host.Host, r *agentv1.Recipe, log *slog.Log
 	inst := &installer{host: h, log: log, state: s}
 	// settings are the files and downloads that must precede other resources, such as the package manager's configuration.
 	settings := slices.DeleteFunc(slices.Concat(download.New(s, h), file.New(s, h)), func(r converge.Resource) bool {
-		first, ok := r.(converge.Preceding)
-		return !ok || len(first.Before()) == 0
+		return len(r.Traits().Before) == 0
 	})
 	if err := inst.apply(ctx, slices.Concat(proxy.New(s, h), settings, repo.New(s, h))...); err != nil {
 		return nil, err

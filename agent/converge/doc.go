@@ -4,15 +4,15 @@
 // resource, applies it if it differs, and checks it again. It guarantees:
 //
 //   - The order is a stable topological sort: among the resources that could come next, the one listed first is chosen.
-//     A resource that is about to be applied may request that others be converged before it ([Following]).
+//     A resource that is about to be applied may request that others be converged before it ([Change.Follows]).
 //   - A failed resource blocks only changes to resources that depend on it, directly or indirectly, and never those that
-//     protect the machine ([Protecting]). A dependent resource that already matches is not reported as failed.
+//     protect the machine ([Traits.Regardless]). A dependent resource that already matches is not reported as failed.
 //   - Changes that would interrupt a running service are deferred until the servers permit them, which is called the machine's
-//     turn ([Interrupting]). Waiting is not a failure, and it blocks only the first start of new services ([Newcomer]).
+//     turn ([Change.Interruptions]). Waiting is not a failure, and it blocks only the first start of new services ([Service.New]).
 //   - While the runner is suspended, it only checks. Manual changes in that time never make a resource contested (see below).
-//   - A change that fails validation ([Vetted]) fails without waiting for a turn. A service that is down can still be restarted.
-//   - While new software cannot be fetched ([Fetching]), the old software stays installed ([Retiring]), and a service that is down
-//     is restarted with it ([Resumable]).
+//   - A change that fails validation ([Change.Vet]) fails without waiting for a turn. A service that is down can still be restarted.
+//   - While new software cannot be fetched ([Traits.FetchFailed]), the old software stays installed ([Traits.Retires]), and a service
+//     that is down is restarted with it ([Service.Resume]).
 //   - A run on a converged machine applies nothing and reports no change.
 //   - A failed resource is retried after 1 s, doubling up to 60 s. All resources are checked about once a minute, and
 //     immediately when the desired state changes.

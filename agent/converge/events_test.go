@@ -28,13 +28,15 @@ func newWatched(name string, after ...string) *watchedResource {
 	return &watchedResource{fakeResource: fakeResource{node: node{name, after}}}
 }
 
-func (r *watchedResource) Triggers() []converge.Trigger { return []converge.Trigger{r.trigger()} }
+func (r *watchedResource) Traits() converge.Traits {
+	return converge.Traits{After: r.after, Triggers: []converge.Trigger{r.trigger()}}
+}
 
 func (r *watchedResource) trigger() converge.Trigger {
 	return converge.Trigger{Kind: converge.OnFile, Name: r.name}
 }
 
-func (r *watchedResource) Check(ctx context.Context) (converge.Diff, error) {
+func (r *watchedResource) Check(ctx context.Context) (converge.Change, error) {
 	r.checks.Add(1)
 	return r.fakeResource.Check(ctx)
 }
@@ -173,12 +175,13 @@ func TestAuditTouchesNothing(t *testing.T) {
 // guarded is a fake resource whose change needs confirmation.
 type guarded struct{ *watchedResource }
 
-func (guarded) Guard() converge.Guard                       { return converge.Guard{Fingerprint: "f"} }
-func (guarded) Undo(context.Context) (converge.Undo, error) { return converge.Undo{}, nil }
+func (guarded) Traits() converge.Traits {
+	return converge.Traits{Guard: func() converge.Guard { return converge.Guard{Fingerprint: "f"} }}
+}
 
 type confirmer struct{ asked []string }
 
-func (c *confirmer) Apply(ctx context.Context, r converge.Guarded) error {
+func (c *confirmer) Apply(ctx context.Context, r converge.Resource) error {
 	c.asked = append(c.asked, r.Name())
 	return r.Apply(ctx)
 }

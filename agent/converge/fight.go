@@ -34,13 +34,13 @@ var alwaysRepairedKinds = []string{
 
 func alwaysRepaired(r Resource) bool { return slices.Contains(alwaysRepairedKinds, kindOf(r.Name())) }
 
-// crashed reports whether r is a service that went down by itself, as opposed to being stopped. A service that cannot determine this is
-// assumed to have crashed, so it never becomes contested.
-func crashed(ctx context.Context, r Resource, since time.Time) bool {
-	if s, ok := r.(Service); ok {
-		return s.Crashed(ctx, since)
+// crashed reports whether resource i is a service that went down by itself, as opposed to being stopped. A service that cannot determine
+// this is assumed to have crashed, so it never becomes contested.
+func (p *plan) crashed(ctx context.Context, i int, since time.Time) bool {
+	if service := p.traits[i].Service; service != nil {
+		return service.Crashed(ctx, since)
 	}
-	kind := kindOf(r.Name())
+	kind := kindOf(p.graph.names[i])
 	return kind == "service" || kind == "daemon"
 }
 
@@ -56,7 +56,7 @@ func isContested(err error) bool {
 // repairHistory tracks the repairs of one resource under one desired state, to detect that it is contested: something else on the
 // machine, such as a cron job, keeps undoing the agent's repairs. The zero value is an empty history.
 type repairHistory struct {
-	// repairs are the times of the repairs in the current streak, at most slowRepairs. part is the Diff.Part that they repaired.
+	// repairs are the times of the repairs in the current streak, at most slowRepairs. part is the Change.Part that they repaired.
 	repairs []time.Time
 	part    string
 	// failure is set while the resource is contested, which began at since.
@@ -76,13 +76,13 @@ func (f *repairHistory) last() time.Time {
 }
 
 // recordDrift records that the resource has drifted, and reports whether the repair should be skipped because it is contested.
-func (f *repairHistory) recordDrift(ctx context.Context, r Resource, diff Diff, now time.Time) bool {
+func (f *repairHistory) recordDrift(ctx context.Context, r Resource, change Change, now time.Time) bool {
 	if f.failure == nil {
 		relapsed := now.Sub(f.resumed) <= maxStreakGap
 		streakEnded := !relapsed && now.Sub(f.last()) > maxStreakGap
 		// The drift is unrelated to the earlier repairs, so start a new history.
-		if diff.Part != f.part || streakEnded {
-			*f = repairHistory{part: diff.Part}
+		if change.Part != f.part || streakEnded {
+			*f = repairHistory{part: change.Part}
 			return false
 		}
 		n := len(f.repairs)
@@ -90,7 +90,7 @@ func (f *repairHistory) recordDrift(ctx context.Context, r Resource, diff Diff, 
 		if !relapsed && !quick && n < slowRepairs {
 			return false
 		}
-		f.failure, f.since = contestedFailure(ctx, r, diff), now
+		f.failure, f.since = contestedFailure(ctx, r, change), now
 	}
 	return !alwaysRepaired(r) && now.Sub(f.since) < contestedPause
 }
@@ -122,12 +122,12 @@ func (f *repairHistory) recordMatch(r Resource, now time.Time) error {
 }
 
 // contestedFailure returns the failure of a contested resource. It names the interfering program, if known, and the difference.
-func contestedFailure(ctx context.Context, r Resource, diff Diff) *Failure {
+func contestedFailure(ctx context.Context, r Resource, change Change) *Failure {
 	var opponent string
-	if o, ok := r.(Opposed); ok {
-		opponent = o.Opponent(ctx)
+	if change.Opponent != nil {
+		opponent = change.Opponent(ctx)
 	}
-	lines := strings.Split(strings.TrimSpace(clipDiff(diff.Text)), "\n")
+	lines := strings.Split(strings.TrimSpace(clipDiff(change.Diff)), "\n")
 	f := &Failure{
 		Kind:     agentv1.FailureKind_FAILURE_KIND_CONTESTED,
 		Cause:    fmt.Sprintf("%s keeps undoing the agent's repair: %s", cmp.Or(opponent, "something on the machine"), summarizeDiff(lines)),

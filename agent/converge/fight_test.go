@@ -48,7 +48,11 @@ func withConverged(t *testing.T, name string, test func(*testing.T, *testRunner,
 
 type opposed struct{ *watchedResource }
 
-func (opposed) Opponent(context.Context) string { return "app.service" }
+func (o opposed) Check(ctx context.Context) (converge.Change, error) {
+	change, err := o.watchedResource.Check(ctx)
+	change.Opponent = func(context.Context) string { return "app.service" }
+	return change, err
+}
 
 // A file that is rewritten every second becomes contested after five repairs. The agent then stops repairing it, even when a full check
 // is requested.
@@ -90,7 +94,7 @@ func TestOccasionalDriftIsNotContested(t *testing.T) {
 // varyingPart differs in another part each time, like a kernel parameter of interfaces that come and go.
 type varyingPart struct{ *watchedResource }
 
-func (p varyingPart) Check(ctx context.Context) (converge.Diff, error) {
+func (p varyingPart) Check(ctx context.Context) (converge.Change, error) {
 	d, err := p.watchedResource.Check(ctx)
 	d.Part = fmt.Sprint(p.applyCount())
 	return d, err
@@ -166,6 +170,14 @@ type fakeService struct {
 	crashes, runs bool
 }
 
+func (u fakeService) Traits() converge.Traits {
+	traits := u.watchedResource.Traits()
+	traits.Service = u
+	return traits
+}
+
+func (fakeService) New(context.Context) (bool, error)         { return false, nil }
+func (fakeService) Resume(context.Context) error              { return nil }
 func (u fakeService) Down(context.Context) bool               { return !u.runs }
 func (u fakeService) Crashed(context.Context, time.Time) bool { return u.crashes }
 

@@ -16,16 +16,15 @@ const (
 )
 
 // convergeFollowed handles dependencies that are discovered only at run time. For example, the order of two systemd units is known only
-// once their packages are installed. If resource i implements [Following], the resources that it names are checked and applied first,
+// once their packages are installed. The resources that [Change.Follows] names are checked and applied first,
 // except any that would create a cycle. A run that only checks skips this step.
-func (w *worker) convergeFollowed(ctx context.Context, s *pass, i int) error {
-	following, ok := s.resources[i].(Following)
-	if !ok || !w.apply {
+func (w *worker) convergeFollowed(ctx context.Context, s *pass, change Change) error {
+	if change.Follows == nil || !w.apply {
 		return nil
 	}
 	var names []string
 	err := callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
-		names, err = following.Follows(ctx)
+		names, err = change.Follows(ctx)
 		return err
 	})
 	if err != nil {

@@ -7,24 +7,33 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
-// Order sorts resources topologically by After, and otherwise keeps their order. Duplicate names and cycles are errs.Invalid.
+// Order sorts resources topologically by their traits, and otherwise keeps their order. Duplicate names and cycles are errs.Invalid.
 func Order(resources []Resource) ([]Resource, error) {
-	graph, err := newGraph(resources)
-	if err != nil {
-		return nil, err
+	ordered, _, err := order(resources)
+	return ordered, err
+}
+
+// order is like Order, and also returns the traits of the sorted resources.
+func order(resources []Resource) (ordered []Resource, orderedTraits []Traits, err error) {
+	traits := make([]Traits, len(resources))
+	for i, r := range resources {
+		traits[i] = r.Traits()
 	}
-	ordered := make([]Resource, 0, len(resources))
+	graph, err := newGraph(resources, traits)
+	if err != nil {
+		return nil, nil, err
+	}
 	done := make([]bool, len(resources))
 	for len(ordered) < len(resources) {
 		next := slices.IndexFunc(graph.before, func(before []int) bool { return before != nil && allDone(before, done) })
 		if next < 0 {
-			return nil, errs.New(errs.Invalid, "cannot order resources: dependency cycle %s", strings.Join(graph.cycle(done), " -> "))
+			return nil, nil, errs.New(errs.Invalid, "cannot order resources: dependency cycle %s", strings.Join(graph.cycle(done), " -> "))
 		}
-		ordered = append(ordered, resources[next])
+		ordered, orderedTraits = append(ordered, resources[next]), append(orderedTraits, traits[next])
 		done[next] = true
 		graph.before[next] = nil
 	}
-	return ordered, nil
+	return ordered, orderedTraits, nil
 }
 
 // graph is the dependency graph of resources. All slices are indexed by resource, and the inner slices contain such indices.
@@ -36,7 +45,7 @@ type graph struct {
 	named  [][]int        // the subset of needs that the resource lists by name instead of by kind
 }
 
-func newGraph(resources []Resource) (*graph, error) {
+func newGraph(resources []Resource, traits []Traits) (*graph, error) {
 	n := len(resources)
 	g := &graph{names: make([]string, n), before: make([][]int, n), needs: make([][]int, n), named: make([][]int, n)}
 	g.index = make(map[string]int, n)
@@ -49,13 +58,9 @@ func newGraph(resources []Resource) (*graph, error) {
 		g.names[i], g.index[name] = name, i
 		byKind[kindOf(name)] = append(byKind[kindOf(name)], i)
 	}
-	for i, r := range resources {
+	for i, t := range traits {
 		g.before[i] = []int{}
-		ordered, ok := r.(Ordered)
-		if !ok {
-			continue
-		}
-		for _, after := range ordered.After() {
+		for _, after := range t.After {
 			if j, ok := g.index[after]; ok {
 				g.before[i], g.named[i] = append(g.before[i], j), append(g.named[i], j)
 				continue
@@ -68,29 +73,21 @@ func newGraph(resources []Resource) (*graph, error) {
 		}
 		slices.Sort(g.before[i])
 		g.before[i] = slices.Compact(g.before[i])
-		g.needs[i] = g.before[i]
-		if protects, ok := r.(Protecting); ok {
-			regardless := protects.Regardless()
-			g.needs[i] = slices.DeleteFunc(slices.Clone(g.before[i]), func(j int) bool {
-				return slices.Contains(regardless, g.names[j]) || slices.Contains(regardless, kindOf(g.names[j]))
-			})
-		}
+		g.needs[i] = slices.DeleteFunc(slices.Clone(g.before[i]), func(j int) bool {
+			return slices.Contains(t.Regardless, g.names[j]) || slices.Contains(t.Regardless, kindOf(g.names[j]))
+		})
 		g.named[i] = slices.DeleteFunc(g.named[i], func(j int) bool { return !slices.Contains(g.needs[i], j) })
 	}
-	g.addPrecedingEdges(resources, byKind)
+	g.addBeforeEdges(traits, byKind)
 	return g, nil
 }
 
-// addPrecedingEdges adds the edges of the resources that implement Preceding.
-func (g *graph) addPrecedingEdges(resources []Resource, byKind map[string][]int) {
-	for i, r := range resources {
-		first, ok := r.(Preceding)
-		if !ok {
-			continue
-		}
-		for _, kind := range first.Before() {
+// addBeforeEdges adds the edges that [Traits.Before] declares.
+func (g *graph) addBeforeEdges(traits []Traits, byKind map[string][]int) {
+	for i, t := range traits {
+		for _, kind := range t.Before {
 			for _, j := range byKind[kind] {
-				g.before[j] = append(slices.Clip(g.before[j]), i) // It may share its array with needs.
+				g.before[j] = append(g.before[j], i)
 				g.needs[j], g.named[j] = append(g.needs[j], i), append(g.named[j], i)
 			}
 		}

@@ -20,10 +20,10 @@ type node struct {
 	after []string
 }
 
-func (n node) Name() string                                 { return n.name }
-func (n node) After() []string                              { return n.after }
-func (n node) Check(context.Context) (converge.Diff, error) { return converge.Diff{}, nil }
-func (n node) Apply(context.Context) error                  { return nil }
+func (n node) Name() string                                   { return n.name }
+func (n node) Traits() converge.Traits                        { return converge.Traits{After: n.after} }
+func (n node) Check(context.Context) (converge.Change, error) { return converge.Change{}, nil }
+func (n node) Apply(context.Context) error                    { return nil }
 
 func names(resources []converge.Resource) []string {
 	var out []string

@@ -31,17 +31,12 @@ func (o *Outcome) awaitsLockAfterFirstBoot() bool {
 	return ok && !pending.FirstBoot
 }
 
-// waitForLock changes the outcome o of resource i from failed to blocked if an earlier resource that it depends on waits for the
-// package lock. [Protecting] resources, such as the firewall, are applied even then, and may fail only because their package is not
-// installed yet. A resource that has matched before keeps its failure.
-func (s *pass) waitForLock(i int, o *Outcome) {
-	if s.matched[i] || o.Failure() == nil {
-		return
-	}
+// awaitingLock returns the outcome of a predecessor of resource i that waits for the package lock, or nil.
+func (s *pass) awaitingLock(i int) *Outcome {
 	for _, j := range s.graph.before[i] {
 		if earlier := &s.run.Outcomes[j]; causedBy[LockPending](*earlier) {
-			o.Err = blocked(earlier)
-			return
+			return earlier
 		}
 	}
+	return nil
 }

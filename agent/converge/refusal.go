@@ -5,13 +5,6 @@ import (
 	"errors"
 )
 
-// Vetted is implemented by resources that validate a change before it is applied, for example with a service's configuration test.
-type Vetted interface {
-	// Vet returns nil if the change may be made. It is called after Check found a difference, and before the change waits for the
-	// servers' permission to interrupt a service. It changes nothing.
-	Vet(ctx context.Context) error
-}
-
 // Refusal is the error of a change that was rejected as invalid. It fails the run, but leaves the machine unchanged.
 type Refusal struct {
 	// Subject is the resource that refuses, which need not be the one that would change.
@@ -47,25 +40,14 @@ func (o *Outcome) Deferred() bool { return o.Waits() || o.Refused() || o.awaitsL
 // Failing reports whether the resource has an error other than a [Outcome.Deferred] change.
 func (o *Outcome) Failing() bool { return o.Err != nil && !o.Deferred() }
 
-// mayStartDespiteRefusal reports whether r may be applied although the change of a resource that it depends on was refused. For
-// example, if a new nginx.conf fails validation and nginx later crashes, nginx is restarted with the old file. r must be a service that
-// has run before. It must also be down, unless the refused change was applied and rolled back.
-func mayStartDespiteRefusal(ctx context.Context, r Resource, refused *Outcome) bool {
-	service, ok := r.(Service)
-	if !ok {
-		return false
-	}
-	if !refused.TakenBack() && !service.Down(ctx) {
-		return false
-	}
-	return ranBefore(ctx, r)
+// mayStartDespiteRefusal reports whether a service, which may be nil, may be applied although the change of a resource that it depends on
+// was refused. For example, if a new nginx.conf fails validation and nginx later crashes, nginx is restarted with the old file. The service
+// must have run before. It must also be down, unless the refused change was applied and rolled back.
+func mayStartDespiteRefusal(ctx context.Context, service Service, refused *Outcome) bool {
+	return service != nil && (refused.TakenBack() || service.Down(ctx)) && ranBefore(ctx, service)
 }
 
-func ranBefore(ctx context.Context, r Resource) bool {
-	newcomer, ok := r.(Newcomer)
-	if !ok {
-		return true
-	}
-	fresh, err := newcomer.New(ctx)
+func ranBefore(ctx context.Context, service Service) bool {
+	fresh, err := service.New(ctx)
 	return err == nil && !fresh
 }

@@ -3,111 +3,102 @@ package converge
 import (
 	"context"
 	"time"
+
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
-// Resource is one thing that the agent manages on the machine, such as a file or a service. A resource can opt in to further behaviour
-// by implementing the optional interfaces below.
+// Resource is one thing that the agent manages on the machine, such as a file or a service.
 type Resource interface {
 	// Name is KIND/NAME, such as file//etc/motd, and is unique on the machine.
 	Name() string
-	// Check compares the machine with the desired state, and returns the zero Diff if they match. It is cheap and changes nothing.
-	Check(ctx context.Context) (Diff, error)
+	// Traits returns what holds for the resource whatever the state of the machine. It changes nothing.
+	Traits() Traits
+	// Check compares the machine with the desired state, and returns an empty Change if they match. It is cheap and changes nothing.
+	Check(ctx context.Context) (Change, error)
 	// Apply brings the machine to what is desired. It is safe to repeat. The runner checks again afterwards.
 	Apply(ctx context.Context) error
 }
 
-// Ordered is implemented by resources that must come after others.
-type Ordered interface {
-	// After returns names of resources, or kinds (file, package), that come first. Absent ones are ignored.
-	After() []string
+// Traits describe a resource for as long as a desired state is in force. Every field is optional.
+type Traits struct {
+	// After lists the names of resources, or the kinds (file, package), that come first. Absent ones are ignored.
+	After []string
+	// Before lists kinds whose resources are treated as if their After named this one.
+	Before []string
+	// Regardless lists the entries of After whose failure does not block this resource, for example because it secures the machine.
+	Regardless []string
+	// WaitsForAll makes the resource wait while any predecessor waits for the machine's turn, because it would draw wrong conclusions
+	// from half a change. Otherwise it waits only with the predecessors that After lists by name.
+	WaitsForAll bool
+	// Retires means that the resource may remove installed software. It is not applied after a fetch has failed, because that fetch may
+	// have been for the replacement.
+	Retires bool
+	// Triggers raise events on drift. The runner checks the resource shortly after each. The periodic full check finds all other drift.
+	Triggers []Trigger
+	// ExtraTime is added to the timeout of Apply.
+	ExtraTime time.Duration
+
+	// Service is set if the resource keeps a program running.
+	Service Service
+	// Guard is set if a change can cut the machine off. It is called before Apply, and the change is confirmed from outside or undone.
+	Guard func() Guard
+	// Baseline records what the machine is like before a desired state changes it. A Runner calls it before the first run of a plan, and
+	// a preview does not.
+	Baseline func() error
+	// Foresee predicts the change that a matching resource needs after all resources for which differs returns true are applied. Only
+	// previews call it. It leaves the resource in the same state as a Check that found that change.
+	Foresee func(differs func(resource string) bool) Change
+	// FetchFailed reports whether an error means that new software could not be fetched, and that the installed software is untouched.
+	FetchFailed func(ctx context.Context, err error) bool
 }
 
-// Preceding is implemented by resources that must come before other resources that do not list them in After.
-type Preceding interface {
-	// Before returns kinds. Their resources are treated as if After named this one.
-	Before() []string
-}
-
-// Following is implemented by resources whose order is known only once their predecessors are in place, such as packaged units.
-type Following interface {
-	// Follows returns the names of resources that are converged before this one is applied, except where that would close a cycle.
-	// Their failure blocks nothing. It is called only after Check found a difference.
-	Follows(ctx context.Context) ([]string, error)
-}
-
-// Protecting is implemented by resources that secure the machine, and so must be applied even if a predecessor fails.
-type Protecting interface {
-	Ordered
-	// Regardless returns the entries of After whose failure does not block this resource.
-	Regardless() []string
-}
-
-// Interrupting is implemented by resources whose Apply may interrupt a running service. Such a change is deferred until the servers
-// permit it, which is called the machine's turn.
-type Interrupting interface {
-	// Interrupts describes what Apply would interrupt and why, such as "restart zookeeper.service: /etc/zookeeper/conf/zoo.cfg
-	// changes", or returns "". It is called only after Check found a difference, and changes nothing.
-	Interrupts(ctx context.Context) (string, error)
-}
-
-// Baselined is implemented by resources that must know what the machine was like before a desired state changes it.
-type Baselined interface {
-	// Baseline records the current state. A Runner calls it before the first run of a plan; a preview does not.
-	Baseline() error
-}
-
-// Lengthy is implemented by resources whose Apply may need more than the usual time.
-type Lengthy interface {
-	// Takes returns the time to add to Apply's timeout.
-	Takes() time.Duration
-}
-
-// Reloading is implemented by resources whose change may reload a running service. A reload needs no turn, so only previews use this.
-type Reloading interface {
-	// Reloads describes it, such as "reload nginx.service: /etc/nginx/nginx.conf changes", or returns "".
-	Reloads(ctx context.Context) (string, error)
-}
-
-// Divisible is implemented by resources that can apply part of a change while the rest waits for the machine's turn.
-type Divisible interface {
-	Interrupting
-	// ApplyRest applies the part that interrupts nothing, if any. It is called before Interrupts while the machine waits.
-	ApplyRest(ctx context.Context) error
-}
-
-// Dependent is implemented by resources that need a change as a consequence of changes to other resources. A run that only checks would
-// otherwise miss that change.
-type Dependent interface {
-	// Foresee predicts the difference after all resources for which differs returns true are applied. It leaves the resource in the
-	// same state as a Check that found that difference.
-	Foresee(differs func(resource string) bool) Diff
-}
-
-// Newcomer is implemented by resources that may start a new service. A new service waits as long as any predecessor waits, so that
-// it starts with the complete change. An existing service that is down does not wait.
-type Newcomer interface {
-	New(ctx context.Context) (bool, error)
-}
-
-// Service is implemented by resources that keep a program running, and so can come to differ without anything changing them.
+// Service is a program that a resource keeps running. Such a resource can come to differ without anything changing it.
 type Service interface {
+	// New reports whether it has never run. A new service waits as with [Traits.WaitsForAll], so that it starts with the complete change.
+	// An existing one waits for no predecessor.
+	New(ctx context.Context) (bool, error)
 	// Down reports whether it should run and does not.
 	Down(ctx context.Context) bool
 	// Crashed reports whether it is down although nothing has stopped it since the given time, which may be zero.
 	Crashed(ctx context.Context, since time.Time) bool
+	// Resume starts it as it is installed, although a resource that it depends on has failed. If a package mirror is down and the database
+	// then crashes, the database is thus restarted. It writes no new unit files, since they may refer to software that is missing.
+	Resume(ctx context.Context) error
 }
 
-// Opposed is implemented by resources that may be able to identify the program that keeps undoing their repairs.
-type Opposed interface {
-	// Opponent returns the name of that program, or "". It is called only after Check found a difference.
-	Opponent(ctx context.Context) string
+// Change is what a resource needs in order to match the desired state. A preview shows it, and a run carries it out.
+//
+// Its functions stand for what is costly to find out, or depends on the steps before it. Each may be nil. They are called only if the
+// change is not empty, only if their answer is needed, and in the order in which they are listed.
+type Change struct {
+	// Diff describes the difference for operators, in at most 4 KiB and with secrets redacted. It is "" if the machine matches.
+	Diff string
+	// Part identifies the item that differs, if the resource covers a varying set of items. Repairs of different parts are not treated
+	// as repeated repairs of the same drift.
+	Part string
+	// Futile means that the repair is known not to last, as in a crash loop. It is applied, but not reported as a repair.
+	Futile bool
+	// Routine means that the difference is expected over time, as with the renewal of a certificate. It is not drift, and never makes
+	// the resource contested.
+	Routine bool
+
+	// Opponent names the program that keeps undoing the repairs, or returns "". It is called when the resource becomes contested.
+	Opponent func(ctx context.Context) string
+	// Follows names resources whose order is known only now that the predecessors are in place, such as packaged units. They are
+	// converged first, except where that would close a cycle. Their failure blocks nothing.
+	Follows func(ctx context.Context) ([]string, error)
+	// Vet returns an error, such as a [Refusal], if the change must not be made. It then fails without waiting for the machine's turn.
+	// Previews do not call it, because it may run the manifest's programs.
+	Vet func(ctx context.Context) error
+	// ApplyRest applies the part that interrupts nothing. It is called while the machine has no turn, and followed by another Check.
+	ApplyRest func(ctx context.Context) error
+	// Interruptions returns what Apply would do to running services, and changes nothing. Previews show all of them. A run defers the
+	// change until the machine's turn if one of them needs that.
+	Interruptions func(ctx context.Context) (interruption.List, error)
 }
 
-// Triggered is implemented by resources whose drift raises events. The runner checks the resource shortly after each event. The
-// periodic full check finds all other drift.
-type Triggered interface {
-	Triggers() []Trigger
-}
+// Empty reports whether nothing differs.
+func (c Change) Empty() bool { return c.Diff == "" }
 
 // TriggerKind says where an event comes from.
 type TriggerKind string
@@ -128,56 +119,3 @@ type Trigger struct {
 	Kind TriggerKind
 	Name string
 }
-
-// Guarded is implemented by resources whose change can cut the machine off. A change is confirmed from outside, or undone.
-type Guarded interface {
-	Resource
-	Guard() Guard
-	// Undo describes how to restore the current state. It is called before Apply and changes nothing.
-	Undo(ctx context.Context) (Undo, error)
-}
-
-// Guard describes the connectivity that must be confirmed after a change.
-type Guard struct {
-	// Fingerprint identifies the desired configuration. One that was confirmed before needs no new confirmation.
-	Fingerprint string
-	// Inbound lists the ports of sshd, which must stay reachable. A new connection to a server is always required.
-	Inbound []uint16
-	// Opens is one of Inbound that the change adds, or 0. It must become reachable if another of them was.
-	Opens uint16
-}
-
-// Undo restores the state before a change. It stays on disk until the change is confirmed, so it survives a crash or reboot. Files
-// are restored first. Then all commands run in order, even if one fails.
-type Undo struct {
-	Files    []SavedFile `json:"files,omitempty"`
-	Commands [][]string  `json:"commands,omitempty"`
-}
-
-// SavedFile is a file's state before a change.
-type SavedFile struct {
-	Path    string `json:"path"`
-	Absent  bool   `json:"absent,omitempty"`
-	Content []byte `json:"content,omitempty"`
-	// Link is the target, if the file was a symbolic link.
-	Link string `json:"link,omitempty"`
-	Mode uint32 `json:"mode,omitempty"`
-	UID  int    `json:"uid,omitempty"`
-	GID  int    `json:"gid,omitempty"`
-}
-
-// Diff describes a difference for operators, in at most 4 KiB and with secrets redacted.
-type Diff struct {
-	Text string
-	// Part identifies the item that differs, if the resource covers a varying set of items. Repairs of different parts are not treated
-	// as repeated repairs of the same drift.
-	Part string
-	// Futile means that the repair is known not to last, as in a crash loop. It is applied, but not reported as a repair.
-	Futile bool
-	// Routine means that the difference is expected over time, as with the renewal of a certificate. It is not drift, and never makes
-	// the resource contested.
-	Routine bool
-}
-
-// Empty reports whether nothing differs.
-func (d Diff) Empty() bool { return d.Text == "" }

@@ -6,41 +6,13 @@ import (
 	"slices"
 )
 
-// Fetching is implemented by resources that get software from outside the machine.
-type Fetching interface {
-	// FetchFailed reports whether an error of Apply means that the new software could not be fetched, and the installed software is
-	// untouched.
-	FetchFailed(ctx context.Context, err error) bool
-}
-
-// Retiring is implemented by resources that may remove installed software. They are not applied after a fetch has failed, because the
-// failed fetch may have been for that software's replacement.
-type Retiring interface {
-	Retires() bool
-}
-
-// Resumable is implemented by services that can be started although a resource that they depend on has failed. Normally such a failure
-// blocks the service. But if, say, a package mirror is down and the database then crashes, the database should be restarted with its
-// installed version. The same applies when the repair of a file fails.
-type Resumable interface {
-	// Resume starts the service as it is installed. It writes no new unit files, since they may refer to software that is missing.
-	Resume(ctx context.Context) error
-}
-
 // dataKinds provide the data of services. No service starts while one of them differs, whatever the reason.
 var dataKinds = []string{"filesystem", "backup", "startup"}
 
-// fetchError wraps an error for which [Fetching.FetchFailed] returns true.
+// fetchError wraps an error for which [Traits.FetchFailed] returns true.
 type fetchError struct{ error }
 
 func (e fetchError) Unwrap() error { return e.error }
-
-// markFailedFetch wraps o.Err in a fetchError if r failed only to fetch its software.
-func markFailedFetch(ctx context.Context, r Resource, o *Outcome) {
-	if f, ok := r.(Fetching); ok && o.Failure() != nil && f.FetchFailed(ctx, o.Err) {
-		o.Err = fetchError{o.Err}
-	}
-}
 
 // awaitsSoftware reports whether a resource, or the resource that blocks it, failed to fetch something or waits for the package lock.
 func awaitsSoftware(o Outcome) bool { return causedBy[fetchError](o) || causedBy[LockPending](o) }
@@ -51,16 +23,11 @@ type driftError struct{ error }
 
 func (e driftError) Unwrap() error { return e.error }
 
-// markFailedRepair wraps o.Err in a driftError if resource i is a file that matched earlier and could not be repaired. It excludes
+// failedRepair reports whether resource i is a file that matched earlier and, by its failed outcome o, could not be repaired. It excludes
 // changes that failed validation, and contested files, which another program keeps rewriting.
-func (s *pass) markFailedRepair(i int, o *Outcome) {
+func (s *pass) failedRepair(i int, o *Outcome) bool {
 	matchedBefore := s.matched[i] || causedBy[driftError](s.last[i])
-	if !matchedBefore || kindOf(o.Resource) != "file" {
-		return
-	}
-	if o.Failure() != nil && !o.Refused() && !isContested(o.Err) {
-		o.Err = driftError{o.Err}
-	}
+	return matchedBefore && kindOf(o.Resource) == "file" && !o.Refused() && !isContested(o.Err)
 }
 
 // causedBy reports whether a resource, or the resource that blocks it, has an error of type E.
@@ -77,11 +44,6 @@ func causeOf[E error](o Outcome) (E, bool) {
 	return errors.AsType[E](err)
 }
 
-func retires(r Resource) bool {
-	retiring, ok := r.(Retiring)
-	return ok && retiring.Retires()
-}
-
 // mayResume reports whether a blocked resource is a service that has run before, is down, and is blocked only by failed fetches
 // or by files that cannot be repaired.
 func (s *pass) mayResume(ctx context.Context, i int) bool {
@@ -94,20 +56,19 @@ func (s *pass) mayResume(ctx context.Context, i int) bool {
 			return false
 		}
 	}
-	service, ok := s.resources[i].(Service)
-	return ok && service.Down(ctx) && ranBefore(ctx, s.resources[i])
+	service := s.traits[i].Service
+	return service != nil && service.Down(ctx) && ranBefore(ctx, service)
 }
 
 // resume restarts a blocked service if mayResume allows it. The service stays blocked if it still differs once it is running.
 func (w *worker) resume(ctx context.Context, s *pass, i int, o *Outcome) {
-	service, ok := s.resources[i].(Resumable)
-	if !ok || o.Err == nil || !s.mayResume(ctx, i) {
+	if o.Err == nil || !s.mayResume(ctx, i) {
 		return
 	}
 	w.onApply(o.Resource)
-	if err := callSafely(ctx, applyTimeout, service.Resume); err != nil {
+	if err := callSafely(ctx, applyTimeout, s.traits[i].Service.Resume); err != nil {
 		o.Err = err
-	} else if diff, err := w.check(ctx, i, s.resources[i]); err == nil && diff.Empty() {
+	} else if left, err := w.check(ctx, i, s.resources[i]); err == nil && left.Empty() {
 		o.Changed, o.Err = true, nil
 	}
 }

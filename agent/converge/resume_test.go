@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/provisionr/provisionr/agent/converge"
 )
 
 var errSiteDown = errors.New("the site does not answer")
@@ -13,7 +15,11 @@ var errSiteDown = errors.New("the site does not answer")
 // fetching is a fake resource that downloads software. Only errSiteDown is a failed fetch, which leaves the installed software intact.
 type fetching struct{ *watchedResource }
 
-func (fetching) FetchFailed(_ context.Context, err error) bool { return errors.Is(err, errSiteDown) }
+func (f fetching) Traits() converge.Traits {
+	traits := f.watchedResource.Traits()
+	traits.FetchFailed = func(_ context.Context, err error) bool { return errors.Is(err, errSiteDown) }
+	return traits
+}
 
 // failedFetch returns a resource that needs a change, and whose Apply fails with err.
 func failedFetch(name string, err error) fetching {
@@ -26,6 +32,12 @@ func failedFetch(name string, err error) fetching {
 type resumable struct {
 	fakeService
 	fresh, resumed bool
+}
+
+func (r *resumable) Traits() converge.Traits {
+	traits := r.watchedResource.Traits()
+	traits.Service = r
+	return traits
 }
 
 func (r *resumable) New(context.Context) (bool, error) { return r.fresh, nil }
@@ -60,7 +72,11 @@ func TestServiceIsRestartedDespiteAFailedFetch(t *testing.T) {
 // retiring is a fake resource whose Apply removes old software.
 type retiring struct{ *watchedResource }
 
-func (retiring) Retires() bool { return true }
+func (r retiring) Traits() converge.Traits {
+	traits := r.watchedResource.Traits()
+	traits.Retires = true
+	return traits
+}
 
 func TestOldSoftwareStaysUntilTheNewIsFetched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -30,11 +31,11 @@ type Outcome struct {
 	Changed bool
 	// Drift means that the resource had matched the same desired state before.
 	Drift bool
-	// Futile and Routine are copied from the fields of [Diff].
+	// Futile and Routine are copied from the fields of [Change].
 	Futile, Routine bool
-	// Interrupts describes what the change would interrupt. It is set only while the machine waits for its turn (the permission to
-	// interrupt a service), and by [Check], which also lists reloads.
-	Interrupts string
+	// Interruptions are what the change would do to running services. A run sets those for which the resource waits for the machine's
+	// turn. [Check] sets all, including reloads.
+	Interruptions interruption.List
 	// Err is why the resource still differs or could not be checked.
 	Err error
 }
@@ -111,7 +112,7 @@ type worker struct {
 	held    bool
 	exempt  func(resource string) bool
 	onApply func(resource string)
-	// confirm applies Guarded resources.
+	// confirm applies the resources that have a [Traits.Guard].
 	confirm Confirmer
 	// onCheck is called before each check, because the check covers all events up to that moment.
 	onCheck func(i int)
@@ -183,8 +184,8 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 	r, last, o := s.resources[i], &s.last[i], Outcome{Resource: s.graph.names[i]}
 	failIfDiffers := func(why error) {
 		// The check may fail only because the predecessor is missing.
-		if diff, err := w.check(ctx, i, r); err != nil || !diff.Empty() {
-			o.Diff, o.Err = clipDiff(diff.Text), why
+		if change, err := w.check(ctx, i, r); err != nil || !change.Empty() {
+			o.Diff, o.Err = clipDiff(change.Diff), why
 		}
 	}
 	// The resource is only checked during a hold, if a predecessor has failed, or if a predecessor makes it wait for the machine's
@@ -198,10 +199,7 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 		failIfDiffers(fmt.Errorf("%w with %s", ErrTurn, s.graph.names[with]))
 	} else {
 		w.checkAndRepair(ctx, s, i, &o)
-		s.waitIfMissing(i, &o)
-		s.waitForLock(i, &o)
-		markFailedFetch(ctx, r, &o)
-		s.markFailedRepair(i, &o)
+		o.Err = s.classify(ctx, i, &o)
 	}
 	recovered := o.Err == nil && last.Err != nil
 	pendingDiffChanged := o.Waits() && o.Diff != last.Diff
@@ -209,27 +207,49 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 	return o
 }
 
+// classify returns the error of an attempt to converge resource i, in the form that tells its successors and the servers what it means.
+func (s *pass) classify(ctx context.Context, i int, o *Outcome) error {
+	if o.Err == nil {
+		return nil
+	}
+	waiting, lockless := firstOf(s.graph.needs[i], s.waits), s.awaitingLock(i)
+	switch fetchFailed := s.traits[i].FetchFailed; {
+	case waiting >= 0 && o.maySucceedLater():
+		return fmt.Errorf("%w with %s: %w", ErrTurn, s.graph.names[waiting], o.Err)
+	case o.Failure() == nil:
+		return o.Err
+	// A resource that is applied regardless of packages, such as the firewall, may fail only because its package is not installed yet.
+	case lockless != nil && !s.matched[i]:
+		return blocked(lockless)
+	case fetchFailed != nil && fetchFailed(ctx, o.Err):
+		return fetchError{o.Err}
+	case s.failedRepair(i, o):
+		return driftError{o.Err}
+	}
+	return o.Err
+}
+
 // blocker returns the index of the failed predecessor that blocks resource i, or -1. A contested predecessor, whose repairs something
 // keeps undoing, may fail for a long time. It therefore blocks only the restart of a running service; a service that is down must still
 // be started.
 func (s *pass) blocker(ctx context.Context, i int) int {
-	firstContested := -1
+	service, firstContested := s.traits[i].Service, -1
 	for _, j := range s.graph.needs[i] {
 		switch {
 		case !s.failed[j]:
 		// The predecessor's change was refused, so it is as it was, and this resource may start with it.
-		case s.run.Outcomes[j].Refused() && mayStartDespiteRefusal(ctx, s.resources[i], &s.run.Outcomes[j]):
+		case s.run.Outcomes[j].Refused() && mayStartDespiteRefusal(ctx, service, &s.run.Outcomes[j]):
 		case !isContested(s.run.Outcomes[j].Err):
 			return j
 		case firstContested < 0:
 			firstContested = j
 		}
 	}
-	if service, ok := s.resources[i].(Service); ok && firstContested >= 0 && !service.Down(ctx) {
+	if service != nil && firstContested >= 0 && !service.Down(ctx) {
 		return firstContested
 	}
 	// A resource that removes software is blocked while any other still waits for software, which may be the replacement.
-	if retires(s.resources[i]) {
+	if s.traits[i].Retires {
 		return slices.IndexFunc(s.run.Outcomes, awaitsSoftware)
 	}
 	return -1
@@ -237,7 +257,7 @@ func (s *pass) blocker(ctx context.Context, i int) int {
 
 // due reports whether a resource was picked, waits for a fetch before it retires something, or has a predecessor that changed.
 func (s *pass) due(i int) bool {
-	awaitsFetch := awaitsSoftware(s.last[i]) && retires(s.resources[i])
+	awaitsFetch := awaitsSoftware(s.last[i]) && s.traits[i].Retires
 	return s.picked == nil || s.picked[i] || awaitsFetch || firstOf(s.graph.before[i], s.changed) >= 0
 }
 
@@ -258,33 +278,33 @@ func firstOf(indices []int, set []bool) int {
 
 // checkAndRepair checks a resource and applies it if it differs, unless its repairs are paused because it is contested.
 func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome) {
-	r, repairs := s.resources[i], &s.repairs[i]
-	diff, err := w.check(ctx, i, r)
+	r, traits, repairs := s.resources[i], &s.traits[i], &s.repairs[i]
+	change, err := w.check(ctx, i, r)
 	if err != nil {
 		o.Err = fmt.Errorf("cannot check: %w", err)
 		return
 	}
 	// A preview applies nothing, so a resource that matches has to predict what the changes of other resources would do to it.
-	if dependent, ok := r.(Dependent); ok && diff.Empty() && !w.apply && !w.audit {
-		diff = dependent.Foresee(s.differs)
+	if traits.Foresee != nil && change.Empty() && !w.apply && !w.audit {
+		change = traits.Foresee(s.differs)
 	}
-	o.Diff, o.Futile, o.Routine = clipDiff(diff.Text), diff.Futile, diff.Routine
-	if diff.Empty() {
+	o.Diff, o.Futile, o.Routine = clipDiff(change.Diff), change.Futile, change.Routine
+	if change.Empty() {
 		o.Err = repairs.recordMatch(r, time.Now())
 		return
 	}
 	// A difference that follows from the change of a predecessor, or from a crash, does not mean that something undid a repair.
-	drifted := s.matched[i] && !diff.Routine && firstOf(s.graph.before[i], s.changed) < 0
-	undone := w.apply && drifted && !crashed(ctx, r, repairs.last())
+	drifted := s.matched[i] && !change.Routine && firstOf(s.graph.before[i], s.changed) < 0
+	undone := w.apply && drifted && !s.crashed(ctx, i, repairs.last())
 	// recordDrift returns true if the resource is contested and its repairs are paused.
-	if undone && repairs.recordDrift(ctx, r, diff, time.Now()) {
+	if undone && repairs.recordDrift(ctx, r, change, time.Now()) {
 		o.Err = repairs.failure
 		return
 	}
-	if o.Err = w.convergeFollowed(ctx, s, i); o.Err != nil {
+	if o.Err = w.convergeFollowed(ctx, s, change); o.Err != nil {
 		return
 	}
-	w.change(ctx, i, r, o)
+	w.carryOut(ctx, s, i, change, o)
 	if o.Changed && undone {
 		repairs.recordRepair(r, time.Now())
 	}
@@ -294,8 +314,9 @@ func (w *worker) checkAndRepair(ctx context.Context, s *pass, i int, o *Outcome)
 	}
 }
 
-// change applies a resource that differs, if the worker may, and checks it again.
-func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
+// carryOut applies the change of resource i, if the worker may, and checks the resource again.
+func (w *worker) carryOut(ctx context.Context, s *pass, i int, change Change, o *Outcome) {
+	r, traits := s.resources[i], &s.traits[i]
 	if w.audit {
 		o.Err = ErrAudit
 		return
@@ -303,30 +324,32 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	// This is a preview: only record what the change would interrupt.
 	if !w.apply {
 		var err error
-		if o.Interrupts, err = describeInterruptionOrReload(ctx, r); err != nil {
-			o.Interrupts = "not known: " + clipDiff(err.Error())
+		if o.Interruptions, err = change.interruptions(ctx); err != nil {
+			o.Interruptions = interruption.Unknown(clipDiff(err.Error()))
 		}
 		return
 	}
 	// Validate the change first, so that an invalid one fails without waiting for a turn.
-	if vetted, ok := r.(Vetted); ok {
-		if o.Err = callSafely(ctx, applyTimeout, vetted.Vet); o.Err != nil {
+	if change.Vet != nil {
+		if o.Err = callSafely(ctx, applyTimeout, change.Vet); o.Err != nil {
 			return
 		}
 	}
-	if w.wait && w.postpone(ctx, i, r, o) {
+	if w.wait && w.postpone(ctx, i, r, change, o) {
 		return
 	}
 	w.onApply(o.Resource)
 	apply := r.Apply
-	if guarded, ok := r.(Guarded); ok && w.confirm != nil {
-		apply = func(ctx context.Context) error { return w.confirm.Apply(ctx, guarded) }
+	if traits.Guard != nil && w.confirm != nil {
+		apply = func(ctx context.Context) error { return w.confirm.Apply(ctx, r) }
 	}
-	limit := applyTimeout
-	if lengthy, ok := r.(Lengthy); ok {
-		limit += lengthy.Takes()
-	}
-	if o.Err = callSafely(ctx, limit, apply); o.Err != nil {
+	if o.Err = callSafely(ctx, applyTimeout+traits.ExtraTime, apply); o.Err != nil {
+		// Apply may find that it needs a turn after all, as when nothing confirms a reload. Waiting for that is no failure.
+		if w.wait && errors.Is(o.Err, ErrPending) {
+			if list, _ := change.needingTurn(ctx); len(list) > 0 {
+				o.awaitTurn(list)
+			}
+		}
 		return
 	}
 	again, err := w.check(ctx, i, r)
@@ -334,25 +357,25 @@ func (w *worker) change(ctx context.Context, i int, r Resource, o *Outcome) {
 	case err != nil:
 		o.Err = fmt.Errorf("cannot check after the change: %w", err)
 	case !again.Empty():
-		o.Err = fmt.Errorf("still differs after the change: %s", clipDiff(again.Text))
+		o.Err = fmt.Errorf("still differs after the change: %s", clipDiff(again.Diff))
 	default:
 		o.Changed = true
 	}
 }
 
-func (w *worker) check(ctx context.Context, i int, r Resource) (Diff, error) {
+func (w *worker) check(ctx context.Context, i int, r Resource) (Change, error) {
 	if w.onCheck != nil {
 		w.onCheck(i)
 	}
 	return checkSafely(ctx, r)
 }
 
-func checkSafely(ctx context.Context, r Resource) (diff Diff, err error) {
+func checkSafely(ctx context.Context, r Resource) (change Change, err error) {
 	err = callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
-		diff, err = r.Check(ctx)
+		change, err = r.Check(ctx)
 		return err
 	})
-	return diff, err
+	return change, err
 }
 
 // callSafely calls f with a timeout and turns a panic into an error, so that one resource cannot stop the others.

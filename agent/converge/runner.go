@@ -12,9 +12,9 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Confirmer applies a change that could cut the machine off, and undoes it unless it is confirmed.
+// Confirmer applies a resource that has a [Traits.Guard], and undoes the change unless it is confirmed.
 type Confirmer interface {
-	Apply(ctx context.Context, r Guarded) error
+	Apply(ctx context.Context, r Resource) error
 }
 
 // Config of a Runner.
@@ -25,7 +25,7 @@ type Config struct {
 	Done func(Report)
 	// Now is called with the name of a resource when its Apply starts. Default: nothing.
 	Now func(resource string)
-	// Confirm applies Guarded resources. Default: they are applied without confirmation.
+	// Confirm applies the resources that have a guard. Default: they are applied without confirmation.
 	Confirm Confirmer
 	// Exempt reports whether a resource is applied although the runner is suspended. Default: none is.
 	Exempt func(resource string) bool
@@ -79,6 +79,7 @@ type plan struct {
 	audit     bool
 	wait      bool
 	resources []Resource
+	traits    []Traits
 	graph     *graph
 	triggers  map[Trigger][]int
 	schedule  schedule
@@ -142,16 +143,16 @@ func (r *Runner) SetWait(wait bool) {
 }
 
 func newPlan(d Plan) (*plan, error) {
-	ordered, err := Order(d.Resources)
+	ordered, traits, err := order(d.Resources)
 	if err != nil {
 		return nil, err
 	}
-	g, err := newGraph(ordered)
+	g, err := newGraph(ordered, traits)
 	if err != nil {
 		return nil, err
 	}
 	n := len(ordered)
-	p := &plan{epoch: d.Epoch, audit: d.Audit, wait: d.Wait, resources: ordered, graph: g,
+	p := &plan{epoch: d.Epoch, audit: d.Audit, wait: d.Wait, resources: ordered, traits: traits, graph: g,
 		schedule: schedule{entries: make([]scheduleEntry, n)},
 		history: history{
 			last: make([]Outcome, n), matched: make([]bool, n), lastReason: make([]string, n),
@@ -167,11 +168,9 @@ func newPlan(d Plan) (*plan, error) {
 // indexTriggers maps each trigger to the resources that declare it.
 func (p *plan) indexTriggers() {
 	p.triggers = make(map[Trigger][]int)
-	for i, resource := range p.resources {
-		if triggered, ok := resource.(Triggered); ok {
-			for _, t := range triggered.Triggers() {
-				p.triggers[t] = append(p.triggers[t], i)
-			}
+	for i, traits := range p.traits {
+		for _, t := range traits.Triggers {
+			p.triggers[t] = append(p.triggers[t], i)
 		}
 	}
 }
@@ -181,11 +180,7 @@ func Triggers(resources []Resource) []Trigger {
 	var all []Trigger
 	seen := make(map[Trigger]bool)
 	for _, r := range resources {
-		triggered, ok := r.(Triggered)
-		if !ok {
-			continue
-		}
-		for _, t := range triggered.Triggers() {
+		for _, t := range r.Traits().Triggers {
 			if !seen[t] {
 				seen[t] = true
 				all = append(all, t)
@@ -355,11 +350,12 @@ func (r *Runner) takeBaselines(p *plan) {
 	if p.runs > 0 {
 		return
 	}
-	for _, resource := range p.resources {
-		if b, ok := resource.(Baselined); ok {
-			if err := b.Baseline(); err != nil {
-				r.config.Logger.Error("cannot record the state before a change", "resource", resource.Name(), "error", err)
-			}
+	for i, traits := range p.traits {
+		if traits.Baseline == nil {
+			continue
+		}
+		if err := traits.Baseline(); err != nil {
+			r.config.Logger.Error("cannot record the state before a change", "resource", p.graph.names[i], "error", err)
 		}
 	}
 }

@@ -34,13 +34,13 @@ func (r *fakeResource) drift() {
 	r.differs = true
 }
 
-func (r *fakeResource) Check(context.Context) (converge.Diff, error) {
+func (r *fakeResource) Check(context.Context) (converge.Change, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.differs {
-		return converge.Diff{Text: "-is\n+should be"}, r.checkErr
+		return converge.Change{Diff: "-is\n+should be"}, r.checkErr
 	}
-	return converge.Diff{}, r.checkErr
+	return converge.Change{}, r.checkErr
 }
 
 func (r *fakeResource) Apply(context.Context) error {
@@ -199,7 +199,9 @@ func TestFailureBlocksOnlyDependentResources(t *testing.T) {
 // guardian is a resource that protects the machine, and so is applied even if resources of kind "a" fail.
 type guardian struct{ *fakeResource }
 
-func (guardian) Regardless() []string { return []string{"a"} }
+func (g guardian) Traits() converge.Traits {
+	return converge.Traits{After: g.after, Regardless: []string{"a"}}
+}
 
 // Safeguard: A failed resource blocks neither a protective resource nor the successors of a resource that already matches.
 func TestFailureBlocksNeitherMatchingNorProtectiveResources(t *testing.T) {
@@ -302,7 +304,7 @@ func TestCheckChangesNothing(t *testing.T) {
 // looping is a resource whose repairs are known not to last, like a service in a crash loop.
 type looping struct{ *fakeResource }
 
-func (l looping) Check(ctx context.Context) (converge.Diff, error) {
+func (l looping) Check(ctx context.Context) (converge.Change, error) {
 	d, err := l.fakeResource.Check(ctx)
 	d.Futile = true
 	return d, err

@@ -81,14 +81,14 @@ func driftFrom(ctx context.Context, earlier Resource) (drift string, known bool)
 	if earlier == nil {
 		return "", false
 	}
-	diff, err := checkSafely(ctx, earlier)
-	if err != nil || diff.Empty() || diff.Routine {
+	change, err := checkSafely(ctx, earlier)
+	if err != nil || change.Empty() || change.Routine {
 		return "", err == nil
 	}
-	if what, _ := describeInterruption(ctx, earlier); what != "" {
+	if list, _ := change.needingTurn(ctx); len(list) > 0 {
 		return "", true
 	}
-	return diff.Text, true
+	return change.Diff, true
 }
 
 // checkDuringHold checks resource i without applying it, and records the result in o. Drift, such as a service that the operator
@@ -96,26 +96,26 @@ func driftFrom(ctx context.Context, earlier Resource) (drift string, known bool)
 // permission, which is not reported as a failure.
 func (w *worker) checkDuringHold(ctx context.Context, s *pass, i int, o *Outcome) {
 	r, last := s.resources[i], &s.last[i]
-	diff, err := w.check(ctx, i, r)
+	change, err := w.check(ctx, i, r)
 	if err != nil {
 		o.Err = fmt.Errorf("cannot check (%v); %w", err, ErrHeld)
 		return
 	}
-	if diff.Empty() {
+	if change.Empty() {
 		s.earlier[i] = nil
 		return
 	}
 	// The operator's changes during a hold must not be mistaken for a program that keeps undoing repairs.
 	s.repairs[i] = repairHistory{}
-	o.Diff = clipDiff(diff.Text)
+	o.Diff = clipDiff(change.Diff)
 	drift, known := driftFrom(ctx, s.earlier[i])
-	switch what, _ := describeInterruption(ctx, r); { // An error is treated as no interruption.
+	switch list, _ := change.needingTurn(ctx); { // An error is treated as no interruption.
 	case drift != "":
 		o.Diff, o.Err = clipDiff(drift), ErrHeld
-	case what != "":
-		o.Interrupts, o.Err = what, fmt.Errorf("%w: %s", ErrTurn, what)
+	case len(list) > 0:
+		o.awaitTurn(list)
 	// The resource was already failing, or has drifted: it matched before, and the difference is not a routine one.
-	case last.Failing() && !known, s.matched[i] && !diff.Routine:
+	case last.Failing() && !known, s.matched[i] && !change.Routine:
 		o.Err = ErrHeld
 	default:
 		o.Err = errPostponedByHold

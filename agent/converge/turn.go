@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
 // ErrTurn is the error of a resource that waits for the machine's turn, directly or through a predecessor. A turn is the servers'
@@ -26,87 +27,80 @@ func (r *Run) Failed() error {
 	return nil
 }
 
-// describeInterruption returns what applying r would interrupt, or "". r must differ from its desired state.
-func describeInterruption(ctx context.Context, r Resource) (what string, err error) {
-	interrupting, ok := r.(Interrupting)
-	if !ok {
-		return "", nil
+// interruptions returns what the change would do to running services.
+func (c Change) interruptions(ctx context.Context) (list interruption.List, err error) {
+	if c.Interruptions == nil {
+		return nil, nil
 	}
 	err = callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
-		what, err = interrupting.Interrupts(ctx)
+		list, err = c.Interruptions(ctx)
 		return err
 	})
-	return clipDiff(what), err
+	return list, err
 }
 
-// describeInterruptionOrReload is like describeInterruption, but falls back to what applying r would reload.
-func describeInterruptionOrReload(ctx context.Context, r Resource) (what string, err error) {
-	what, err = describeInterruption(ctx, r)
-	if reloading, ok := r.(Reloading); ok && what == "" && err == nil {
-		err = callSafely(ctx, checkTimeout, func(ctx context.Context) (err error) {
-			what, err = reloading.Reloads(ctx)
-			return err
-		})
-	}
-	return clipDiff(what), err
+// needingTurn returns the interruptions of the change that the servers must permit first.
+func (c Change) needingTurn(ctx context.Context) (interruption.List, error) {
+	list, err := c.interruptions(ctx)
+	return list.NeedingTurn(), err
+}
+
+// awaitTurn records that the resource waits for the machine's turn because of the interruptions.
+func (o *Outcome) awaitTurn(list interruption.List) {
+	o.Interruptions, o.Err = list, fmt.Errorf("%w: %s", ErrTurn, list)
 }
 
 // postpone applies the harmless part of a change and defers the rest if it would interrupt a service. It returns false if the caller
 // should apply the resource.
-func (w *worker) postpone(ctx context.Context, i int, r Resource, o *Outcome) (done bool) {
-	// A Divisible resource can apply the part of its change that interrupts nothing (ApplyRest) without a turn.
-	if part, ok := r.(Divisible); ok {
+func (w *worker) postpone(ctx context.Context, i int, r Resource, change Change, o *Outcome) (done bool) {
+	if change.ApplyRest != nil {
 		w.onApply(o.Resource)
-		if o.Err = callSafely(ctx, applyTimeout, part.ApplyRest); o.Err != nil {
+		if o.Err = callSafely(ctx, applyTimeout, change.ApplyRest); o.Err != nil {
 			return true
 		}
-		left, err := w.check(ctx, i, r)
-		if err != nil {
+		var err error
+		if change, err = w.check(ctx, i, r); err != nil {
 			o.Err = fmt.Errorf("cannot check after a part of the change: %w", err)
 			return true
 		}
-		if left.Empty() {
+		if change.Empty() {
 			o.Changed = true
 			return true
 		}
-		o.Diff = clipDiff(left.Text)
+		o.Diff = clipDiff(change.Diff)
 	}
-	what, err := describeInterruption(ctx, r)
+	list, err := change.needingTurn(ctx)
 	if err != nil {
 		o.Err = fmt.Errorf("cannot determine what the change would interrupt: %w", err)
 		return true
 	}
-	if what != "" {
-		o.Interrupts, o.Err = what, fmt.Errorf("%w: %s", ErrTurn, what)
+	if len(list) > 0 {
+		o.awaitTurn(list)
 	}
-	return what != ""
+	return len(list) > 0
 }
 
 // waitsWith returns the index of a waiting predecessor that makes resource i wait too, or -1. Normally only predecessors listed by name
-// have that effect, such as a file's file system. A new service waits for any predecessor, and an existing service for none.
+// have that effect, such as a file's file system. [Traits.WaitsForAll] and [Service.New] describe the exceptions.
 func (s *pass) waitsWith(ctx context.Context, i int) int {
-	with := firstOf(s.graph.named[i], s.waits)
-	newcomer, ok := s.resources[i].(Newcomer)
-	first := firstOf(s.graph.needs[i], s.waits)
-	// Newcomer is implemented by services, which can report whether they are new. Other resources follow the normal rule.
-	if !ok || first < 0 {
-		return with
+	traits, first := &s.traits[i], firstOf(s.graph.needs[i], s.waits)
+	switch {
+	case first < 0, traits.WaitsForAll:
+		return first
+	case traits.Service == nil:
+		return firstOf(s.graph.named[i], s.waits)
 	}
-	// On an error the resource proceeds, and its own check reports the problem.
-	if isNew, err := newcomer.New(ctx); err != nil || !isNew {
+	// On an error the service proceeds, and its own check reports the problem.
+	if isNew, err := traits.Service.New(ctx); err != nil || !isNew {
 		return -1
 	}
 	return first
 }
 
-// waitIfMissing treats a NotFound error or a failed validation as waiting if a predecessor waits, because the predecessor may provide
-// what is missing. For example, a user's group may be created by a package whose installation is deferred.
-func (s *pass) waitIfMissing(i int, o *Outcome) {
-	retryableRefusal := o.Refused() && !o.TakenBack()
-	maySucceedLater := errs.Is(o.Err, errs.NotFound) || retryableRefusal
-	if with := firstOf(s.graph.needs[i], s.waits); with >= 0 && maySucceedLater {
-		o.Err = fmt.Errorf("%w with %s: %w", ErrTurn, s.graph.names[with], o.Err)
-	}
+// maySucceedLater reports whether the resource lacks something or failed validation, which a predecessor that still waits may put right.
+// For example, a user's group may be created by a package whose installation is deferred.
+func (o *Outcome) maySucceedLater() bool {
+	return errs.Is(o.Err, errs.NotFound) || (o.Refused() && !o.TakenBack())
 }
 
 // pickWaitingPredecessors adds the waiting predecessors of the picked resources to the resources to check. The service that they would

@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
 // interrupting is a fake resource whose change restarts a service if *up is true. Such a change must wait for the machine's turn, the
@@ -22,14 +23,24 @@ type interrupting struct {
 	fresh bool
 }
 
-func (s interrupting) Interrupts(context.Context) (string, error) {
-	if *s.up {
-		return "restart db: " + s.name + " changes", nil
-	}
-	return "", nil
+func (s interrupting) Check(ctx context.Context) (converge.Change, error) {
+	change, err := s.watchedResource.Check(ctx)
+	change.Interruptions = s.interruptions
+	return change, err
 }
 
-func (s interrupting) New(context.Context) (bool, error) { return s.fresh, nil }
+func (s interrupting) interruptions(context.Context) (interruption.List, error) {
+	if *s.up {
+		return interruption.Restart([]string{"db"}, s.name+" changes"), nil
+	}
+	return nil, nil
+}
+
+func (s interrupting) Traits() converge.Traits {
+	traits := s.watchedResource.Traits()
+	traits.Service = &resumable{fakeService: fakeService{runs: true}, fresh: s.fresh}
+	return traits
+}
 
 // setWaiting gives the runner a plan in which the machine waits for its turn, and returns the report of the first run.
 func (g *testRunner) setWaiting(t *testing.T, resources ...converge.Resource) converge.Report {
@@ -185,7 +196,13 @@ type divided struct {
 	err   error
 }
 
-func (d *divided) ApplyRest(context.Context) error {
+func (d *divided) Check(ctx context.Context) (converge.Change, error) {
+	change, err := d.interrupting.Check(ctx)
+	change.ApplyRest = d.applyRest
+	return change, err
+}
+
+func (d *divided) applyRest(context.Context) error {
 	d.parts++
 	return d.err
 }
@@ -204,10 +221,10 @@ func TestAPartGoesOnWhileTheRestWaits(t *testing.T) {
 	})
 }
 
-func TestInterruptsIsNotCalledUnlessTheMachineWaits(t *testing.T) {
+func TestInterruptionsAreNotAskedForUnlessTheMachineWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := startRunner(t)
-		conf := interrupting{watchedResource: newDiffering("file/a")} // up is nil, so Interrupts would panic
+		conf := interrupting{watchedResource: newDiffering("file/a")} // up is nil, so interruptions would panic
 		if r := g.set(t, "one", conf); r.Run.Err() != nil || conf.applyCount() != 1 {
 			t.Error(r.Run.Err())
 		}
@@ -218,7 +235,7 @@ func TestCheckSaysWhatAChangeWouldInterrupt(t *testing.T) {
 	up := true
 	conf := interrupting{watchedResource: newDiffering("file/a"), up: &up}
 	run, err := converge.Check(t.Context(), []converge.Resource{conf, newDiffering("file/b")})
-	if err != nil || run.Outcomes[0].Interrupts != "restart db: file/a changes" || run.Outcomes[1].Interrupts != "" || conf.applyCount() != 0 {
+	if err != nil || run.Outcomes[0].Interruptions.String() != "restart db: file/a changes" || len(run.Outcomes[1].Interruptions) > 0 || conf.applyCount() != 0 {
 		t.Errorf("Check = %+v, %v; want an interruption only for file/a, and nothing applied", run, err)
 	}
 }

@@ -34,6 +34,30 @@ func (h Host) Processes(group string) (pids []string) {
 	return pids
 }
 
+// RunningServices returns the names of the system's services that have processes, at less cost than asking systemd.
+func (h Host) RunningServices() (names []string) {
+	var visit func(root, slice string)
+	visit = func(root, slice string) {
+		entries, _ := os.ReadDir(filepath.Join(h.Root, root, slice))
+		for _, entry := range entries {
+			switch name := entry.Name(); {
+			case name == "user.slice":
+			case strings.HasSuffix(name, ".slice"):
+				visit(root, filepath.Join(slice, name))
+			case strings.HasSuffix(name, ".service") && len(h.Processes(filepath.Join(slice, name))) > 0:
+				// systemd puts an underscore before a name that the kernel could use for a file.
+				names = append(names, strings.TrimPrefix(name, "_"))
+			}
+		}
+	}
+	for _, root := range hierarchies {
+		if len(names) == 0 {
+			visit(root, "")
+		}
+	}
+	return names
+}
+
 // ParentAndStart returns the ID of a process's parent, and its own start time in hundredths of a second since the boot. Both are empty if
 // the process has ended.
 func (h Host) ParentAndStart(pid string) (parent, ticks string) {
@@ -47,8 +71,8 @@ func (h Host) ParentAndStart(pid string) (parent, ticks string) {
 	return fields[ppid], fields[starttime]
 }
 
-// beganBefore reports whether a process is known to have begun before a moment.
-func (h Host) beganBefore(pid string, moment time.Time) bool {
+// BeganBefore reports whether a process is known to have begun before a moment.
+func (h Host) BeganBefore(pid string, moment time.Time) bool {
 	const tick = 10 * time.Millisecond
 	var uptime unix.Timespec
 	if unix.ClockGettime(linux.CLOCK_BOOTTIME, &uptime) != nil {

@@ -16,6 +16,7 @@ const daemonForkWindow = 500 * time.Millisecond
 type Detail struct {
 	Unit
 	Origins
+	RestartTraits
 	// ID is the unit's real name. systemd uses it in signals and logs, even if the unit was queried by an alias.
 	ID string
 	// Stale means that the unit's files have changed since systemd read them.
@@ -89,7 +90,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 	}
 	d.Configured = p.configured()
 	d.AssertionFailed = p["AssertResult"] == false && p.number("AssertTimestampMonotonic") > 0
-	d.Origins = p.origins()
+	d.Origins, d.RestartTraits = p.origins(), p.restartTraits()
 	d.After, d.Before = p.list("After"), p.list("Before")
 	d.CanReload, d.ReloadsToo = p["CanReload"] == true, p.list("PropagatesReloadTo")
 	id, _ := p["InvocationID"].([]byte)
@@ -114,7 +115,7 @@ func (s *Systemd) Inspect(ctx context.Context, name string) (Detail, error) {
 		d.Detached = fmt.Sprint(start[0][1])
 		pids := s.host.Processes(d.Group)
 		d.Populated = d.Sub == "running" || len(pids) > 0
-		d.Latecomers = !slices.ContainsFunc(pids, func(pid string) bool { return s.host.beganBefore(pid, d.Since.Add(daemonForkWindow)) })
+		d.Latecomers = !slices.ContainsFunc(pids, func(pid string) bool { return s.host.BeganBefore(pid, d.Since.Add(daemonForkWindow)) })
 	}
 	return d, nil
 }

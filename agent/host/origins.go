@@ -11,10 +11,13 @@ type Origins struct {
 	Files []string
 	// RequiredBy lists the units that systemd stops together with this one, but does not start again with it.
 	RequiredBy []string
+	// TriggeredBy lists the sockets, timers and path units that start this one.
+	TriggeredBy []string
 }
 
 func (v unitProperties) origins() Origins {
 	o := Origins{User: v.text("User"), Files: append(v.list("DropInPaths"), v.text("FragmentPath")), RequiredBy: v.list("RequiredBy")}
+	o.TriggeredBy = v.list("TriggeredBy")
 	environment, _ := v["EnvironmentFiles"].([][]any)
 	for _, file := range environment {
 		o.Files = append(o.Files, fmt.Sprint(file[0]))

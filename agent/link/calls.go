@@ -70,6 +70,11 @@ func (l *Link) Initialize(ctx context.Context, request *agentv1.InitializeReques
 	return err
 }
 
+// TryPorts has witnesses connect to the machine's ports, and returns their attempts.
+func (l *Link) TryPorts(ctx context.Context, request *agentv1.TryPortsRequest) (*agentv1.TryPortsResponse, error) {
+	return call(ctx, l, agentv1.AgentServiceClient.TryPorts, request)
+}
+
 // Fetch streams a program: next returns io.EOF at its end.
 func (l *Link) Fetch(ctx context.Context, request *agentv1.FetchRequest) (next func() (*agentv1.FetchResponse, error), err error) {
 	c, err := l.current()

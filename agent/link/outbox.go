@@ -51,7 +51,7 @@ func (o *Outbox) Put(r *agentv1.Report) {
 	o.status = &agentv1.Report{
 		DesiredHash: r.DesiredHash, PoolGeneration: r.PoolGeneration, Converged: r.Converged, Message: r.Message, AgentVersion: r.AgentVersion,
 		ProvenHash: r.ProvenHash, Interrupts: r.Interrupts, Failed: r.Failed, Failure: r.Failure, StartedServices: r.StartedServices,
-		Reclaim: r.Reclaim, Copy: r.Copy,
+		Interruptions: r.Interruptions, Reclaim: r.Reclaim, Copy: r.Copy,
 	}
 	o.next = merge(o.next, r)
 	o.signal()

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"pgregory.net/rapid"
 
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -157,6 +158,7 @@ func TestWaitIsCapped(t *testing.T) {
 func TestNewSessionGetsTheWholeStatus(t *testing.T) {
 	o := NewOutbox()
 	want := &agentv1.Report{Sequence: 2, Failed: true, Interrupts: []string{"restart zookeeper.service"}}
+	want.Interruptions = interruption.Restart([]string{"zookeeper.service"}, "")
 	o.Put(want)
 	o.ack(o.nextReport().Sequence)
 	o.restart()

@@ -213,6 +213,24 @@ func TestProofsDetectEachFault(t *testing.T) {
 		{"module", empty("proc/modules"), "modules", stateFailed, "br-netfilter is not loaded"},
 		{"unwanted module", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Modules[2].Name = "veth" },
 			"modules", stateFailed, "veth is loaded"},
+		{"unwanted module in use", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "proc/modules", "br_netfilter 1 0 - Live 0x0\nfloppy 1 2 - Live 0x0\n")
+		}, "modules", stateFailed, "floppy is still loaded"},
+		{"module loaded before its options", func(t *testing.T, w *provetest.World, s *desired.State) {
+			s.Pool.Modules[0].Options = "nested=1"
+			w.Write(t, "sys/module/br_netfilter/parameters/nested", "N\n")
+		}, "modules", stateFailed, "br_netfilter has nested=N, not 1"},
+		{"module that rounds an option", func(t *testing.T, w *provetest.World, s *desired.State) {
+			s.Pool.Modules[0].Options = "size=1000 hidden=1"
+			w.Write(t, "sys/module/br_netfilter/parameters/size", "1024\n")
+		}, "modules", stateProven, ""},
+		{"sysctl that loses at boot", func(t *testing.T, w *provetest.World, _ *desired.State) {
+			w.Write(t, "etc/sysctl.d/99-sysctl.conf", "net.ipv4.tcp_rmem = 4 5 6\n")
+			w.Write(t, "etc/sysctl.d/local.conf", "vm.swappiness = 10\n")
+		}, "sysctl", stateFailed, `local.conf sets vm.swappiness to "10" at boot`},
+		{"mount without its options", func(_ *testing.T, _ *provetest.World, s *desired.State) {
+			s.Pool.Filesystems[0].Options = []string{"noexec", "nofail", "nodev", "dev"}
+		}, "filesystems", stateFailed, "/data is mounted without noexec"},
 		{"zone", func(_ *testing.T, _ *provetest.World, s *desired.State) { s.Pool.Timezone = "UTC" }, "timezone", stateFailed, "Europe/Berlin"},
 		{"locale", empty("etc/default/locale"), "locale", stateFailed, "none"},
 		{"locale not made", func(t *testing.T, w *provetest.World, _ *desired.State) {

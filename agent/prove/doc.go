@@ -16,8 +16,8 @@
 // blocked only if another port responds, because a dead machine is silent too.
 //
 // A proof's text changes only when the machine does (measurements are bucketed), so only changes are reported. A full set
-// finishes within [Timeout], except for a slow sshd or time daemon and a Hadoop installation. In a pool of more than 20 members, each
-// machine probes only its 4 successors in the ring of slots.
+// finishes within [Timeout], except for a slow sshd, time daemon or name server and a Hadoop installation. In a pool of more than 20
+// members, each machine probes only its 4 successors in the ring of slots.
 //
 // Rounds of proofs in quick succession may reuse the results of slow probes, such as those of sshd or a peer's blocked port: see [Recent].
 //

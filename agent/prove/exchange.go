@@ -22,15 +22,49 @@ const (
 	typeA    = uint16(dnsmessage.TypeA)
 	typeAAAA = uint16(dnsmessage.TypeAAAA)
 	typePTR  = uint16(dnsmessage.TypePTR)
+
+	// TypeNS and TypeSOA are the record types that show whether a server resolves names, and whether it knows a domain.
+	TypeNS  = uint16(dnsmessage.TypeNS)
+	TypeSOA = uint16(dnsmessage.TypeSOA)
 )
 
-// errSilent means that a server did not respond.
-var errSilent = errors.New("no answer")
+// ErrSilent means that a server did not respond.
+var ErrSilent = errors.New("no answer")
 
 // errServerFailure is a temporary failure, for example of a server that has just started.
 var errServerFailure = errors.New("SERVFAIL")
 
-// exchange queries one server and returns the data of the answers, sorted. The error wraps errSilent if there was no response.
+// ErrNoSuchName means that the name does not exist.
+var ErrNoSuchName = errors.New("NXDOMAIN")
+
+// Response is what a name server makes of a question.
+type Response int
+
+// The responses of a name server.
+const (
+	// NoResponse means that it is silent, or that nothing listens.
+	NoResponse Response = iota
+	// Declined stands for an error such as REFUSED or SERVFAIL.
+	Declined
+	// Unknown and Known say whether the name exists.
+	Unknown
+	Known
+)
+
+// Ask puts one question to the name server at host:port.
+func (p *Prover) Ask(ctx context.Context, server, name string, kind uint16) Response {
+	switch _, err := p.Exchange(ctx, server, name, kind); {
+	case err == nil:
+		return Known
+	case errors.Is(err, ErrNoSuchName):
+		return Unknown
+	case errors.Is(err, ErrSilent):
+		return NoResponse
+	}
+	return Declined
+}
+
+// exchange queries one server and returns the data of the answers, sorted. The error wraps ErrSilent if there was no response.
 func exchange(ctx context.Context, server, name string, kind uint16) ([]string, error) {
 	owner, err := dnsmessage.NewName(strings.TrimSuffix(name, ".") + ".")
 	if err != nil {
@@ -53,12 +87,15 @@ func exchange(ctx context.Context, server, name string, kind uint16) ([]string, 
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errSilent, err)
+		return nil, fmt.Errorf("%w: %w", ErrSilent, err)
 	}
-	if answer.RCode == dnsmessage.RCodeServerFailure {
+	switch answer.RCode {
+	case dnsmessage.RCodeSuccess:
+	case dnsmessage.RCodeServerFailure:
 		return nil, errServerFailure
-	}
-	if answer.RCode != dnsmessage.RCodeSuccess {
+	case dnsmessage.RCodeNameError:
+		return nil, ErrNoSuchName
+	default:
 		return nil, errors.New(codeText(answer.RCode))
 	}
 	var data []string
@@ -93,8 +130,6 @@ func codeText(code dnsmessage.RCode) string {
 	switch code {
 	case dnsmessage.RCodeFormatError:
 		return "FORMERR"
-	case dnsmessage.RCodeNameError:
-		return "NXDOMAIN"
 	case dnsmessage.RCodeNotImplemented:
 		return "NOTIMP"
 	case dnsmessage.RCodeRefused:

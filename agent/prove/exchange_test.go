@@ -76,7 +76,7 @@ func TestExchange(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if got, err := exchange(ctx, at, "silent.example", dns.TypeA); !errors.Is(err, errSilent) || slices.Contains(got, "") {
-		t.Errorf("without a response: got %v, %v; want errSilent", got, err)
+	if got, err := exchange(ctx, at, "silent.example", dns.TypeA); !errors.Is(err, ErrSilent) || slices.Contains(got, "") {
+		t.Errorf("without a response: got %v, %v; want ErrSilent", got, err)
 	}
 }

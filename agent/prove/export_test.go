@@ -2,4 +2,4 @@ package prove
 
 const MinSilence = minSilence
 
-var ErrSilent, ErrServerFailure = errSilent, errServerFailure
+var ErrServerFailure = errServerFailure

@@ -168,7 +168,7 @@ func (p *Prover) checkSource(ctx context.Context, src source, name string, kind 
 		}
 		switch {
 		// SERVFAIL from the cluster's servers is tolerated like no answer.
-		case errors.Is(err, errSilent), src.mayBeSilent && errors.Is(err, errServerFailure):
+		case errors.Is(err, ErrSilent), src.mayBeSilent && errors.Is(err, errServerFailure):
 			silent[i] = true
 		case err != nil:
 			answers[i] = err.Error()
@@ -183,7 +183,7 @@ func (p *Prover) checkSource(ctx context.Context, src source, name string, kind 
 	}
 	// Every server was silent, and this source must answer.
 	if !slices.Contains(silent, false) && !src.mayBeSilent {
-		return errSilent.Error()
+		return ErrSilent.Error()
 	}
 	return ""
 }
@@ -204,7 +204,7 @@ func LookupError(err error) string {
 	case errors.As(err, &d) && d.IsNotFound:
 		return "not found"
 	case errors.As(err, &d) && d.IsTimeout, errors.Is(err, context.DeadlineExceeded):
-		return errSilent.Error()
+		return ErrSilent.Error()
 	}
 	return "cannot resolve"
 }

@@ -63,9 +63,6 @@ func TestWhatIsPreservedIsProven(t *testing.T) {
 		"a pattern that matches no parameter": {
 			sysctl.New, &pool{Sysctl: files{"net.ipv4.conf.veth*.rp_filter": "1"}}, files{"proc/sys/net/ipv4/conf/lo/rp_filter": "0"}, nil,
 		},
-		"an unwanted module in use": {
-			module.New, &pool{Modules: []*agentv1.KernelModule{{Name: "sctp", Absent: true}}}, files{"proc/modules": "sctp 1 2 - Live 0x0\n"}, nil,
-		},
 		"a built-in module that only /sys shows": {
 			module.New, &pool{Modules: []*agentv1.KernelModule{{Name: "loop"}}}, files{"proc/modules": "", "sys/module/loop/uevent": ""}, nil,
 		},

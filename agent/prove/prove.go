@@ -220,24 +220,29 @@ func (p *Prover) mustAnswer(peer *agentv1.Member) bool {
 
 func hasFailed(p *agentv1.Proof) bool { return p.State == agentv1.ProofState_PROOF_STATE_FAILED }
 
-// runProof runs a proof. A panic makes only this proof unprovable. Missing texts get defaults, so that every verdict other than proven has
-// a finding and a remedy.
+// runProof runs a proof. A panic makes only this proof unprovable.
 func runProof(name agentv1.Proof_Name, machine string, judge func() Verdict) (result *agentv1.Proof) {
 	var v Verdict
 	defer func() {
 		if defect := recover(); defect != nil {
 			v = Unprovable("", fmt.Sprintf("defect of the agent: %v", defect), "report it; see journalctl -u provisionr-agent")
 		}
-		if v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
-			v.Found, v.Remedy = cmp.Or(v.Found, "nothing"), cmp.Or(v.Remedy, "see the machine's events")
-		}
-		result = &agentv1.Proof{
-			Assumption: name.Assumption(), Machine: machine, State: v.State, StillServes: v.StillServes,
-			Expected: clipText(cmp.Or(v.Expected, name.Assumption())), Found: clipText(v.Found), Remedy: clipText(v.Remedy), Failure: v.Failure,
-		}
+		result = v.Proof(name, machine)
 	}()
 	v = judge()
 	return result
+}
+
+// Proof returns the verdict on a machine as it is reported. Missing texts get defaults, so that every verdict other than proven has a
+// finding and a remedy.
+func (v Verdict) Proof(name agentv1.Proof_Name, machine string) *agentv1.Proof {
+	if v.State != agentv1.ProofState_PROOF_STATE_PROVEN {
+		v.Found, v.Remedy = cmp.Or(v.Found, "nothing"), cmp.Or(v.Remedy, "see the machine's events")
+	}
+	return &agentv1.Proof{
+		Assumption: name.Assumption(), Machine: machine, State: v.State, StillServes: v.StillServes,
+		Expected: clipText(cmp.Or(v.Expected, name.Assumption())), Found: clipText(v.Found), Remedy: clipText(v.Remedy), Failure: v.Failure,
+	}
 }
 
 // InParallel calls f with 0 to n-1 at once and waits.

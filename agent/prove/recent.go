@@ -13,6 +13,8 @@ const reuseFor = 10 * time.Second
 // need not repeat them. Its owner replaces it whenever a result may have changed, which also limits its size. The zero value is ready
 // to use.
 type Recent struct {
+	// Passed may be nil. It can outlive the Recent.
+	Passed  *Passed
 	results sync.Map
 }
 

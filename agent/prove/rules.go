@@ -123,10 +123,11 @@ func dropped(s *desired.State, port uint32) bool {
 // namesThisMachine reports whether a rule names this machine's address or slot.
 func namesThisMachine(s *desired.State, r *agentv1.FirewallRule) bool {
 	own, err := netip.ParseAddr(s.Machine.GetAddress())
-	return err == nil && within(r, own) || slices.Contains(r.Machines, s.Machine.GetName())
+	return err == nil && Within(r, own) || slices.Contains(r.Machines, s.Machine.GetName())
 }
 
-func within(r *agentv1.FirewallRule, a netip.Addr) bool {
+// Within reports whether one of a rule's ranges contains an address.
+func Within(r *agentv1.FirewallRule, a netip.Addr) bool {
 	return slices.ContainsFunc(r.Cidrs, func(cidr string) bool {
 		prefix, err := netip.ParsePrefix(cidr)
 		return err == nil && prefix.Contains(a) || cidr == a.String()
@@ -149,7 +150,7 @@ func EgressAllows(s *desired.State, to netip.Addr, port uint32) bool {
 		return true
 	}
 	return slices.ContainsFunc(rules, func(r *agentv1.FirewallRule) bool {
-		return !r.Drop && Covers(r, port) && (within(r, to) || namesMember(s, r, to.String()))
+		return !r.Drop && Covers(r, port) && (Within(r, to) || namesMember(s, r, to.String()))
 	})
 }
 

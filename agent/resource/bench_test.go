@@ -104,7 +104,7 @@ func TestSecondRunChangesNothing(t *testing.T) {
 	ran := len(c.Calls())
 	for _, r := range allResources(s, h) {
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: Check = %q, %v; want no difference", r.Name(), d.Text, err)
+			t.Errorf("%s: Check = %q, %v; want no difference", r.Name(), d.Diff, err)
 		}
 	}
 	if len(c.Calls()) != ran {

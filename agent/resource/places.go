@@ -2,10 +2,18 @@ package resource
 
 import (
 	"path"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
+
+// GivesWhole reports whether the pool's files or downloads decide all of a path's content. No other resource may then edit it.
+func GivesWhole(pool *agentv1.PoolComponent, name string) bool {
+	isWhole := func(f *agentv1.File) bool { return f.Path == name && f.GetParts() == nil && !f.IfMissing }
+	return slices.ContainsFunc(pool.GetFiles(), isWhole) ||
+		slices.ContainsFunc(pool.GetDownloads(), func(d *agentv1.Download) bool { return d.Path == name })
+}
 
 // Places returns the set of paths that a pool's manifest manages, with their parent directories. For example, the file /srv/app/conf
 // gives /srv/app/conf, /srv/app and /srv. Code that cleans up after entries that were removed from the manifest must skip these paths,

@@ -17,9 +17,12 @@ type unsupported struct{ name, field string }
 // Name implements converge.Resource.
 func (r unsupported) Name() string { return r.name }
 
+// Traits implements converge.Resource.
+func (unsupported) Traits() converge.Traits { return converge.Traits{} }
+
 // Check implements converge.Resource.
-func (r unsupported) Check(context.Context) (converge.Diff, error) {
-	return converge.Diff{}, SharedKernelError(r.field)
+func (r unsupported) Check(context.Context) (converge.Change, error) {
+	return converge.Change{}, SharedKernelError(r.field)
 }
 
 // Apply implements converge.Resource.

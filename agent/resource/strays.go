@@ -28,8 +28,10 @@ type Strays struct {
 // Name implements converge.Resource.
 func (f *Strays) Name() string { return f.Kind + "/strays" }
 
-// Triggers requests a check whenever one of the directories changes, because a stray file may grant access.
-func (f *Strays) Triggers() []converge.Trigger { return OnFiles(f.Dirs...) }
+// Traits implements converge.Resource. A stray file may grant access.
+func (f *Strays) Traits() converge.Traits {
+	return converge.Traits{Triggers: OnFiles(f.Dirs...)}
+}
 
 func (f *Strays) find() ([]string, error) {
 	var stray []string
@@ -48,12 +50,12 @@ func (f *Strays) find() ([]string, error) {
 }
 
 // Check implements converge.Resource.
-func (f *Strays) Check(context.Context) (converge.Diff, error) {
+func (f *Strays) Check(context.Context) (converge.Change, error) {
 	stray, err := f.find()
 	if err != nil || len(stray) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: textdiff.Bound(f.What + " that are not listed: " + strings.Join(stray, ", "))}, nil
+	return converge.Change{Diff: textdiff.Bound(f.What + " that are not listed: " + strings.Join(stray, ", "))}, nil
 }
 
 // Apply implements converge.Resource.

@@ -40,10 +40,7 @@ func (m *memory) resources(s *desired.State, h *host.Host) []converge.Resource {
 		if isReal(kind) {
 			continue
 		}
-		one := &memoryResource{memory: m, name: r.Name(), state: s, wanted: wanted[kind]}
-		if ordered, ok := r.(converge.Ordered); ok {
-			one.after = ordered.After()
-		}
+		one := &memoryResource{memory: m, name: r.Name(), state: s, wanted: wanted[kind], after: r.Traits().After}
 		list[n] = one
 		if kind == "service" {
 			list[n] = asService(one)
@@ -83,15 +80,15 @@ type memoryResource struct {
 
 func (r *memoryResource) Name() string { return r.name }
 
-func (r *memoryResource) After() []string { return r.after }
+func (r *memoryResource) Traits() converge.Traits { return converge.Traits{After: r.after} }
 
-func (r *memoryResource) Check(context.Context) (converge.Diff, error) {
+func (r *memoryResource) Check(context.Context) (converge.Change, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if got, ok := r.applied[r.name]; ok && got == r.wanted {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
-	return converge.Diff{Text: "simulated: " + r.name + " is to change"}, nil
+	return converge.Change{Diff: "simulated: " + r.name + " is to change"}, nil
 }
 
 func (r *memoryResource) Apply(context.Context) error {

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/converge"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -60,36 +61,42 @@ func (s *service) status() (runs, outdated bool) {
 	return runs, runs && (s.foreseen || started != s.inputs())
 }
 
-func (s *service) restartDiff() converge.Diff {
-	return converge.Diff{Text: "simulated: " + s.want.Name + " is to restart"}
+func (s *service) Traits() converge.Traits {
+	return converge.Traits{After: s.after, Foresee: s.foresee}
 }
 
-func (s *service) Check(ctx context.Context) (converge.Diff, error) {
+func (s *service) restart() converge.Change {
+	return converge.Change{Diff: "simulated: " + s.want.Name + " is to restart", Interruptions: s.interruptions}
+}
+
+func (s *service) Check(ctx context.Context) (converge.Change, error) {
 	if _, outdated := s.status(); outdated {
-		return s.restartDiff(), nil
+		return s.restart(), nil
 	}
-	return s.memoryResource.Check(ctx)
+	change, err := s.memoryResource.Check(ctx)
+	change.Interruptions = s.interruptions
+	return change, err
 }
 
-// Foresee predicts, for a preview, that a running service will restart if one of its restartOn files differs.
-func (s *service) Foresee(differs func(resource string) bool) converge.Diff {
+// foresee predicts, for a preview, that a running service will restart if one of its restartOn files differs.
+func (s *service) foresee(differs func(resource string) bool) converge.Change {
 	runs, _ := s.status()
 	if !runs || !slices.ContainsFunc(s.want.RestartOn, func(file string) bool { return differs("file/" + file) }) {
-		return converge.Diff{}
+		return converge.Change{}
 	}
 	s.foreseen = true
-	return s.restartDiff()
+	return s.restart()
 }
 
-// Interrupts describes the stop or restart that Apply would cause, or returns "". A rollout must permit such a change first.
-func (s *service) Interrupts(context.Context) (string, error) {
+// interruptions describes the stop or restart that Apply would cause, if any. A rollout must permit such a change first.
+func (s *service) interruptions(context.Context) (interruption.List, error) {
 	switch runs, outdated := s.status(); {
 	case runs && !s.want.Running:
-		return "stop " + s.want.Name + ": the manifest lists it as stopped (simulated)", nil
+		return interruption.Stop([]string{s.want.Name}, "the manifest lists it as stopped (simulated)"), nil
 	case outdated:
-		return "restart " + s.want.Name + ": its unit or files change (simulated)", nil
+		return interruption.Restart([]string{s.want.Name}, "its unit or files change (simulated)"), nil
 	}
-	return "", nil
+	return nil, nil
 }
 
 func (s *service) Apply(ctx context.Context) error {
@@ -107,16 +114,22 @@ func (s *service) Apply(ctx context.Context) error {
 // unlisted stops the services that the pool no longer lists.
 type unlisted struct{ *memoryResource }
 
-// Interrupts describes the stop of the first running service that the pool does not list, or returns "".
-func (u unlisted) Interrupts(context.Context) (string, error) {
+func (u unlisted) Check(ctx context.Context) (converge.Change, error) {
+	change, err := u.memoryResource.Check(ctx)
+	change.Interruptions = u.interruptions
+	return change, err
+}
+
+// interruptions describes the stop of the first running service that the pool does not list, if any.
+func (u unlisted) interruptions(context.Context) (interruption.List, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(u.running)) {
 		if u.listed(name) == nil {
-			return "stop " + name + ": no longer listed (simulated)", nil
+			return interruption.Stop([]string{name}, "no longer listed (simulated)"), nil
 		}
 	}
-	return "", nil
+	return nil, nil
 }
 
 func (u unlisted) Apply(ctx context.Context) error {

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -33,12 +33,11 @@ func TestWhatInterruptsAService(t *testing.T) {
 		step.change()
 		got := ""
 		for _, r := range m.resources(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: pool}, h) {
-			service, ok := r.(converge.Interrupting)
-			if !ok || !strings.HasPrefix(r.Name(), "service/") {
+			if !strings.HasPrefix(r.Name(), "service/") {
 				continue
 			}
 			if diff, _ := r.Check(t.Context()); !diff.Empty() {
-				what, _ := service.Interrupts(t.Context())
+				what, _ := changetest.Interrupts(t.Context(), r)
 				action, _, _ := strings.Cut(what, ":")
 				got += action
 				if err := r.Apply(t.Context()); err != nil {

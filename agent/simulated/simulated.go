@@ -190,14 +190,17 @@ func (noSystem) Run(context.Context, host.Command) (host.Result, error) {
 	return host.Result{}, unsupported("run a command")
 }
 
-// Unit succeeds, because the real file resource checks which services are running before it removes a file.
+// Unit succeeds, because the real file resource checks which services are running before it changes a file.
 func (noSystem) Unit(context.Context, string) (host.Unit, error) {
 	return host.Unit{Load: "not-found", Active: "inactive"}, nil
 }
 
-func (noSystem) Inspect(context.Context, string) (host.Detail, error) {
-	return host.Detail{}, unsupported("ask for a unit")
+// Inspect succeeds for the same reason.
+func (s noSystem) Inspect(ctx context.Context, name string) (host.Detail, error) {
+	u, err := s.Unit(ctx, name)
+	return host.Detail{Unit: u}, err
 }
+
 func (noSystem) Start(context.Context, string) error           { return unsupported("start a unit") }
 func (noSystem) StopAlone(context.Context, string) error       { return unsupported("stop a unit") }
 func (noSystem) Stop(context.Context, string) error            { return unsupported("stop a unit") }

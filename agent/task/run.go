@@ -39,13 +39,14 @@ func (s store) run(ctx context.Context, runner Runner, task *agentv1.Task) *agen
 		taskMasks.Add(name, task.GetEnvironment()[variable])
 	}
 	for _, m := range task.GetMasks() {
-		masks[string(m.GetText())] = m.GetLabel()
+		masks.Set[string(m.GetText())] = m.GetLabel()
 	}
-	maps.Copy(masks, taskMasks)
+	maps.Copy(masks.Set, taskMasks)
 	log := &log{file: s.createLog(task.GetId())}
 	// shown is the fully masked output, for people. passed is the output for later workflow steps, with only the task's own secrets
 	// masked.
-	shown, passed := newCapture(task, masks, log.stream(false), log.stream(true)), newCapture(task, taskMasks, io.Discard, io.Discard)
+	shown := newCapture(task, masks, log.stream(false), log.stream(true))
+	passed := newCapture(task, mask.Masker{Set: taskMasks}, io.Discard, io.Discard)
 	var stdout, stderr io.Writer = shown.stdout, shown.stderr
 	if task.GetPasses() > 0 {
 		stdout, stderr = io.MultiWriter(stdout, passed.stdout), io.MultiWriter(stderr, passed.stderr)
@@ -145,10 +146,12 @@ type capture struct {
 	both, stdoutOnly tail
 }
 
-func newCapture(task *agentv1.Task, masks mask.Set, stdout, stderr io.Writer) *capture {
+func newCapture(task *agentv1.Task, masks mask.Masker, stdout, stderr io.Writer) *capture {
 	c := &capture{both: tail{limit: maxOutput}, stdoutOnly: tail{limit: max(maxOutput, int(task.GetPasses()))}}
-	c.stdout = masks.Writer(io.MultiWriter(stdout, &c.both, &c.stdoutOnly))
-	c.stderr = masks.Writer(io.MultiWriter(stderr, &c.both))
+	c.stdout = masks.Set.Writer(io.MultiWriter(stdout, &c.both, &c.stdoutOnly))
+	c.stderr = masks.Set.Writer(io.MultiWriter(stderr, &c.both))
+	c.stdout.IncludeEarlier(masks.Earlier)
+	c.stderr.IncludeEarlier(masks.Earlier)
 	return c
 }
 
@@ -157,9 +160,9 @@ func (c *capture) close() {
 }
 
 // unmasked returns the captured output with the masks for the secrets that it contains, or nil if it contains none.
-func (c *capture) unmasked(secrets mask.Set) *agentv1.UnmaskedOutput {
+func (c *capture) unmasked(secrets mask.Masker) *agentv1.UnmaskedOutput {
 	u := &agentv1.UnmaskedOutput{Output: c.both.bytes(), Stdout: c.stdoutOnly.bytes(), StdoutCut: c.stdoutOnly.cut()}
-	for text, label := range secrets {
+	for text, label := range secrets.In(string(u.Output) + "\n" + string(u.Stdout)) {
 		printed := bytes.Contains(u.Output, []byte(text)) || bytes.Contains(u.Stdout, []byte(text))
 		if printed && text != label {
 			u.Masks = append(u.Masks, &agentv1.Mask{Text: []byte(text), Label: label})

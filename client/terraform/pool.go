@@ -34,6 +34,7 @@ type machine struct {
 
 func (r *poolResource) Schema(ctx context.Context, req resource.SchemaRequest, resp *resource.SchemaResponse) {
 	r.object.Schema(ctx, req, resp)
+	resp.Schema.Version = poolSchemaVersion
 	output := schema.StringAttribute{Computed: true}
 	resp.Schema.Attributes["wait"] = schema.StringAttribute{
 		Optional: true, Description: "How long to wait until the pool is ready or deleted; 0s does not wait. Default: " + defaultWait + ".",

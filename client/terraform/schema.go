@@ -17,13 +17,13 @@ import (
 )
 
 // writableFields yields the fields that a configuration can set, by name. It omits extends and source, which refer to files,
-// and a zone's records, which are resources of their own.
+// a zone's records, which are resources of their own, and the types of variables, which their values have.
 func writableFields(m protoreflect.MessageDescriptor) iter.Seq2[string, protoreflect.FieldDescriptor] {
 	return func(yield func(string, protoreflect.FieldDescriptor) bool) {
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
 			switch f.FullName() {
-			case "provisionr.v1.PoolSpec.extends", "provisionr.v1.File.source", "provisionr.v1.ZoneSpec.records":
+			case "provisionr.v1.PoolSpec.extends", "provisionr.v1.File.source", "provisionr.v1.ZoneSpec.records", "provisionr.v1.PoolSpec.variable_types":
 				continue
 			}
 			if !spec.OutputOnly(f) && !yield(string(f.Name()), f) {
@@ -78,6 +78,8 @@ func block(m protoreflect.MessageDescriptor, repeated bool, text string) schema.
 
 func attribute(f protoreflect.FieldDescriptor, text string) schema.Attribute {
 	switch t := scalarType(f); {
+	case isVariables(f):
+		return schema.DynamicAttribute{Optional: true, Description: text}
 	case f.IsList():
 		return schema.ListAttribute{Optional: true, Description: text, ElementType: t}
 	case f.IsMap():

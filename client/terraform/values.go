@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // members are the attributes of an object, or the entries of a map.
@@ -48,8 +49,8 @@ func toManifest(m protoreflect.MessageDescriptor, v tftypes.Value) map[string]an
 
 func toManifestValue(f protoreflect.FieldDescriptor, v tftypes.Value) any {
 	switch t := v.Type(); {
-	case v.IsNull():
-		return nil
+	case v.IsNull(), isVariables(f):
+		return toUntyped(v)
 	case t.Is(tftypes.Object{}):
 		return toManifest(nestedMessage(f), v)
 	case f.IsMap() && nestedMessage(f) != nil:
@@ -60,19 +61,8 @@ func toManifestValue(f protoreflect.FieldDescriptor, v tftypes.Value) any {
 			items = append(items, toManifestValue(f, item))
 		}
 		return items
-	case t.Is(tftypes.Map{}):
-		entries := map[string]any{}
-		for key, entry := range as[members](v) {
-			entries[key] = toManifestValue(f, entry)
-		}
-		return entries
-	case t.Is(tftypes.Bool):
-		return as[bool](v)
-	case t.Is(tftypes.Number):
-		n := as[big.Float](v)
-		return json.Number(n.Text('f', -1))
 	}
-	return as[string](v)
+	return toUntyped(v)
 }
 
 func keyOf(entry tftypes.Value) string { return as[string](as[members](entry)[entryKey]) }
@@ -127,6 +117,8 @@ func refreshedState(t tftypes.Type, prior tftypes.Value, want, live protoreflect
 	}
 	for name, f := range writableFields(live.Descriptor()) {
 		switch {
+		case isVariables(f):
+			out[name] = refreshedVariables(out[name], want.Interface().(*provisionrv1.PoolSpec), live.Interface().(*provisionrv1.PoolSpec))
 		case want.Has(f) == live.Has(f) && want.Get(f).Equal(live.Get(f)): // Unchanged: keep the prior value.
 		case live.Has(f) || f.Name() == "size":
 			// A size of zero is stored as 0, because null would mean that the size is managed outside OpenTofu.

@@ -59,9 +59,11 @@ test("a pool's life without a terminal", async ({ page, expectedErrors }) => {
     await expect(page.locator(".waves .bad")).toHaveCount(1);
   });
 
-  await test.step("find the cause in the logs", async () => {
+  await test.step("find the cause, and see in the logs that nginx was not stopped", async () => {
+    await expect(page.locator(".failure").first()).toContainText('unknown directive "client_max_body_sise"');
     await page.locator(".failure").getByRole("link", { name: "Logs" }).first().click();
-    await expect(page.locator("#log")).toContainText('unknown directive "client_max_body_sise"');
+    await expect(page.locator("#log")).toContainText("Started nginx.service");
+    await expect(page.locator("#log")).not.toContainText("Stopping nginx.service");
   });
 
   await test.step("undo it", async () => {

@@ -193,7 +193,7 @@ func driftCases() []truthCase {
 		{name: "egress opened", proofs: "firewall.egress",
 			change: "nft 'add chain inet provisionr output { policy accept; }'", undo: "nft 'add chain inet provisionr output { policy drop; }'",
 			detect: "nft list chain inet provisionr output | grep 'policy accept'"},
-		{name: "allowed port dropped by another table", proofs: "peer.firewall", want: broken,
+		{name: "allowed port dropped by another table", proofs: "peer.firewall peer.ports", want: broken,
 			change: "filter input 'tcp dport 8020 drop'", undo: "unfilter",
 			detect: "connects $address 8020 || test $? = 124"},
 		{name: "VPN interface resized", proofs: "vpn",

@@ -76,6 +76,7 @@ spec:
     - name: full-first
       render: true
       reloadOn: [/etc/full/link]
+      confirm: test -e /run/full-reloaded
       content: "[Service]\nExecStartPre=/bin/sh -c 'echo {{ .Machine.Name }} >/run/full-first'\nExecStart=/bin/sleep infinity\nExecReload=/bin/touch /run/full-reloaded\n"
     - {name: full-off, state: stopped, masked: true}
     - {name: work@1}
@@ -196,8 +197,8 @@ func checkProofColumns(t *testing.T, d *harness.Cluster) {
 	want := []string{
 		"certificates",
 		"clock", "commands", "dns.forward", "dns.reverse", "downloads", "files", "firewall", "firewall.egress", "hadoop.address", "hadoop.clock", "hadoop.fqdn",
-		"hadoop.getent", "hadoop.loopback", "hadoop.ptr", "hostname", "locale", "network", "os", "packages", "peer.dns", "peer.firewall", "repositories",
-		"resolver", "services", "ssh", "sysctl", "timezone", "users", "vpn", "vpn.peer",
+		"hadoop.getent", "hadoop.loopback", "hadoop.ptr", "hostname", "locale", "network", "os", "packages", "peer.dns", "peer.firewall", "peer.ports",
+		"repositories", "resolver", "services", "ssh", "sysctl", "timezone", "users", "vpn", "vpn.peer",
 	}
 	if got = slices.Compact(got); !slices.Equal(got, want) {
 		t.Errorf("columns %v, want %v", got, want)

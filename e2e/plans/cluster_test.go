@@ -130,9 +130,11 @@ type stateRecorder struct {
 
 func (stateRecorder) Name() string { return "witness/state" }
 
-func (w stateRecorder) Check(context.Context) (diff converge.Diff, _ error) {
+func (stateRecorder) Traits() converge.Traits { return converge.Traits{} }
+
+func (w stateRecorder) Check(context.Context) (diff converge.Change, _ error) {
 	if noted, ok := w.agents.Load(w.state.Machine.GetMachineId()); !ok || !slices.Equal(noted.(appliedState).state.Hash, w.state.Hash) {
-		diff.Text = "another state"
+		diff.Diff = "another state"
 	}
 	return diff, nil
 }

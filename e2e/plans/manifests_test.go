@@ -35,7 +35,7 @@ var poolChoices = withSampleSettings(map[string][]string{
 		`[{path: /etc/b, template: '{{ range members "web" }}{{ .Name }} {{ .Address }} {{ end }}'}]`,
 		`[{path: /etc/a, link: /etc/b}, {path: /etc/b, template: '{{ members "db" }}'}]`,
 	},
-	"variables":           {"{port: '1'}", "{port: '2', mode: fast}"},
+	"variables":           {"{port: '1'}", "{port: 2, mode: fast}"},
 	"structuredVariables": {"{hosts: '[1]'}", `{hosts: '{"a": 1}'}`},
 	"packages":            {"[{name: curl}]", "[{name: curl, absent: true}, {name: jq}]", "[{name: jq, version: '1.6'}]"},
 	"repositories": {
@@ -90,6 +90,7 @@ var notGenerated = map[string]string{
 	"zone image placement spot":            "replace machines, as hardware does",
 	"providers providerPolicy perProvider": "move machines, as provider does",
 	"loadBalancers":                        "not on a machine; TestLeavingABalancerIsALoss has them",
+	"variableTypes":                        "set by the values of variables",
 	"keepHostname":                         "only for adopted machines",
 	"packageLock":                          "its versions come from a machine; TestPlanDescribesPackageLockChanges has its words",
 	"bake rebakeAfter":                     "only choose a cache",

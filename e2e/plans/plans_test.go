@@ -267,7 +267,8 @@ func (r *review) checkFiles(was, is *machine) {
 
 var (
 	// specFields maps fields of the desired state to the spec fields that they come from, where the names differ.
-	specFields = map[string]string{"maxClockOffset": "ntp", "ntpServers": "ntp", "ntpPools": "ntp", "structuredVariables": "variables"}
+	specFields = map[string]string{"maxClockOffset": "ntp", "ntpServers": "ntp", "ntpPools": "ntp", "structuredVariables": "variables",
+		"variableTypes": "variables"}
 	// effects maps the fields that other objects can change to the phrase that the plan uses for that effect.
 	effects = map[string]string{"firewall": "firewall rule", "zones": "for names in", "ntpServers": "new settings", "httpProxy": "new settings", "vpn": "new settings"}
 	// undone lists the fields whose entries the agent removes from a machine when they leave its desired state. The values are the

@@ -62,7 +62,6 @@ func (r *daemonTrial) createPostgreSQL(service map[string]any) func(workMem stri
 // reloadWrapper reloads through postgresql.service, a wrapper unit without a daemon of its own. The agent must not mistake the
 // wrapper's reload command for a daemon, because it would then restart the service when that command exits.
 func reloadWrapper(t *testing.T, r *daemonTrial) {
-	r.unconfirmed = true
 	manifest := r.createPostgreSQL(map[string]any{
 		"name":     "postgresql",
 		"reloadOn": []string{"/etc/postgresql/15/main"},
@@ -75,8 +74,12 @@ func reloadWrapper(t *testing.T, r *daemonTrial) {
 		r.expectAnswer("8MB", allowedDisruption{})
 	})
 	r.step(t, "good", func() { r.applyAccepted(manifest("16MB"), "reload", "16MB") })
-	// PostgreSQL ignores the invalid value and keeps 16MB. Without a confirm command, Provisionr cannot notice that.
-	r.step(t, "ignored and unconfirmed", func() { r.applyAccepted(manifest("8MBB"), "reload", "16MB") })
+	// PostgreSQL ignores the invalid value, and logs that. Without a confirm command, a restart follows, which fails and is rolled back.
+	r.step(t, "ignored and unconfirmed", func() {
+		r.ExpectApplyFails(manifest("8MBB"), "halted", "work_mem")
+		r.rejection = "work_mem"
+		r.expectAnswer("16MB", allowedDisruption{restart: true, outages: 1})
+	})
 }
 
 func reloadDocumentedPostgreSQL(t *testing.T, r *daemonTrial) {

@@ -84,7 +84,7 @@ func (row daemon) runSteps(t *testing.T, d *harness.Cluster) {
 		marks++
 		return fmt.Sprintf("99900%02d", marks)
 	}
-	r := &daemonTrial{Cluster: d, pool: row.Name, unit: cmp.Or(row.Part, row.Unit), reopens: row.Reopens, unconfirmed: row.Confirm == ""}
+	r := &daemonTrial{Cluster: d, pool: row.Name, unit: cmp.Or(row.Part, row.Unit), reopens: row.Reopens}
 	defer r.cleanUp()
 	first := nextMark()
 	r.create(row.manifest(actions[0], first, ""), first, row.Request, markPattern)

@@ -18,10 +18,9 @@ import (
 // that a client of the machine's service received.
 type daemonTrial struct {
 	*harness.Cluster
-	pool        string
-	unit        string // the systemd unit that contains the daemon's processes
-	reopens     bool   // the daemon closes its port for a moment when it reloads
-	unconfirmed bool   // the service has no confirm command to check its reloads
+	pool    string
+	unit    string // the systemd unit that contains the daemon's processes
+	reopens bool   // the daemon closes its port for a moment when it reloads
 
 	machine    harness.Machine
 	client     *steadyClient
@@ -92,10 +91,6 @@ func (r *daemonTrial) applyAccepted(manifest, action, answer string) {
 	r.CLI("apply", "-f", path, "--yes", "--timeout", "3m")
 	r.rejection = ""
 	r.expectAnswer(answer, announced)
-	wantConfirmHint := action == "reload" && r.unconfirmed
-	if _, out := r.CLIExitCode("verify", r.pool); strings.Contains(out, "confirm") != wantConfirmHint {
-		r.T.Errorf("verify should ask for confirm: %t, but says:\n%s", wantConfirmHint, out)
-	}
 }
 
 // applyRejected applies a change that the daemon rejects with the given message. The rollout must halt, and the service must keep its

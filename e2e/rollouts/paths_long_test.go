@@ -5,7 +5,6 @@ package rollouts
 //test:run long
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -35,8 +34,7 @@ spec:
 `
 
 // TestChangesReachRunningProcesses checks that indirect changes, such as a removed link or a user's new home, restart the affected
-// service or rerun the affected command, and that the plan announces this. A changed EnvironmentFile that is not in restartOn causes no
-// restart, but `verify` must mention it.
+// service or rerun the affected command, and that the plan announces this.
 func TestChangesReachRunningProcesses(t *testing.T) {
 	d, pool := harness.StartCluster(t), pathsPool
 	d.CLI("apply", "-f", d.WriteManifest(pool), "--yes")
@@ -55,7 +53,7 @@ func TestChangesReachRunningProcesses(t *testing.T) {
 		{"/var/lib/app", "/srv/app", "restart app.service", "runuser -u app -- grep HOME=/srv/app $app/environ"},
 		{"system: true", "system: true, groups: [adm]", "restart app.service", "grep -P 'Groups:\t4 ' $app/status"},
 		{"tls}", "tls, lifetime: 48h}", "run command store", "test /etc/store -nt /srv/app && cmp /etc/store /etc/app/tls/cert.pem"},
-		{"A=1", "A=2", "No service is interrupted", "grep A=2 /etc/app/env"},
+		{"A=1", "A=2", "restart app.service", "runuser -u app -- grep A=2 $app/environ"},
 	} {
 		pool = strings.Replace(pool, c.from, c.to, 1)
 		if _, plan := d.CLIExitCode("plan", "-f", d.WriteManifest(pool)); !strings.Contains(plan, c.planned) {
@@ -64,11 +62,4 @@ func TestChangesReachRunningProcesses(t *testing.T) {
 		d.CLI("apply", "-f", d.WriteManifest(pool), "--yes")
 		awaitScriptPasses(c.script)
 	}
-	d.Eventually("verify names the changed file that app has not loaded", time.Minute, func() error {
-		out, err := d.TryCLI("verify", "paths")
-		if !strings.Contains(out, "app.service (/etc/app/env)") {
-			return fmt.Errorf("got %s", out)
-		}
-		return err
-	})
 }

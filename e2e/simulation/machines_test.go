@@ -15,14 +15,15 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/simulated"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider/sim"
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// interruption is how long a restart of the service, or a workflow's command, takes.
-const interruption = 8 * time.Second
+// downtime is how long a restart of the service, or a workflow's command, takes.
+const downtime = 8 * time.Second
 
 // machine is the actual state of a simulated instance, independent of the servers' records. It runs the real agent with a fake service,
 // and reports a violation if the servers terminate or restart it without cause, or interrupt too many machines of a pool at once.
@@ -129,7 +130,7 @@ func (m *machine) interrupt(ctx context.Context, why string) error {
 	if len(down) > p.budget && !m.degraded() {
 		m.violation("%v are interrupted at once; the budget is %d", down, p.budget)
 	}
-	sleep(ctx, interruption)
+	sleep(ctx, downtime)
 	if p.interrupted[m]--; p.interrupted[m] == 0 {
 		delete(p.interrupted, m)
 	}
@@ -159,18 +160,21 @@ type service struct {
 
 func (service) Name() string { return "service/app" }
 
-func (s service) Check(context.Context) (diff converge.Diff, _ error) {
+func (service) Traits() converge.Traits { return converge.Traits{} }
+
+func (s service) Check(context.Context) (diff converge.Change, _ error) {
 	if s.version != s.wanted {
-		diff.Text = "app is not at " + s.wanted
+		diff.Diff = "app is not at " + s.wanted
+		diff.Interruptions = s.interruptions
 	}
 	return diff, nil
 }
 
-func (s service) Interrupts(context.Context) (string, error) {
+func (s service) interruptions(context.Context) (interruption.List, error) {
 	if s.version == "" {
-		return "", nil
+		return nil, nil
 	}
-	return "restart app", nil
+	return interruption.Restart([]string{"app"}, ""), nil
 }
 
 func (s service) Apply(ctx context.Context) error {

@@ -62,9 +62,11 @@ type membership struct {
 
 func (membership) Name() string { return "service/membership" }
 
-func (s membership) Check(context.Context) (diff converge.Diff, _ error) {
+func (membership) Traits() converge.Traits { return converge.Traits{} }
+
+func (s membership) Check(context.Context) (diff converge.Change, _ error) {
 	if s.votes != s.wanted {
-		diff.Text = "the member must start or stop"
+		diff.Diff = "the member must start or stop"
 	}
 	return diff, nil
 }

@@ -59,7 +59,6 @@ spec:
     - {name: postgresql, state: stopped, masked: true} # Debian's sample cluster
     - name: db
       initialize: {command: [/usr/local/bin/first-data, /srv/db/data], creates: /srv/db/data, user: postgres, oncePer: machine}
-      restartOn: [/etc/db]
       content: |
         [Service]
         Type=notify

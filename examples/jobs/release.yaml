@@ -28,7 +28,6 @@ spec:
                 http.server.HTTPServer(("", 8080), Shop).serve_forever()
           services:
             - name: shop
-              restartOn: [/etc/shop]
               content: |
                 [Service]
                 User=nobody

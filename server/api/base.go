@@ -26,11 +26,11 @@ import (
 // base contains the dependencies and helpers that all gRPC services share.
 type base struct {
 	Config
-	providerChecker    *providercheck.Checker
-	poolChanges        *changeTracker
-	machineChanges     *changeTracker
-	statuses           poolview.Statuses
-	versionDifferences *differences.Finder
+	providerChecker *providercheck.Checker
+	poolChanges     *changeTracker
+	machineChanges  *changeTracker
+	statuses        poolview.Statuses
+	differences     *differences.Finder
 	// watches limits the concurrent watches per user, and commands limits the running remote commands per user and machine.
 	watches, commands share.Limit
 }
@@ -40,11 +40,11 @@ func newBase(c Config) *base {
 		Config:          c,
 		providerChecker: &providercheck.Checker{Providers: c.Providers, Seed: c.Seed},
 		// A pool's status is derived from its machines.
-		poolChanges:        &changeTracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
-		machineChanges:     &changeTracker{state: c.State, tables: []state.Table{state.TableMachines}},
-		versionDifferences: differences.NewFinder(c.Agents),
-		watches:            share.Limit{Of: "watches", Total: MaxWatches, Each: MaxWatches / 2, Hint: "try another server, or poll"},
-		commands:           share.Limit{Of: "commands", Each: maxCommandsPerUser, Hint: tooManyCommandsHint},
+		poolChanges:    &changeTracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
+		machineChanges: &changeTracker{state: c.State, tables: []state.Table{state.TableMachines}},
+		differences:    differences.NewFinder(c.Agents),
+		watches:        share.Limit{Of: "watches", Total: MaxWatches, Each: MaxWatches / 2, Hint: "try another server, or poll"},
+		commands:       share.Limit{Of: "commands", Each: maxCommandsPerUser, Hint: tooManyCommandsHint},
 	}
 }
 

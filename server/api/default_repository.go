@@ -101,6 +101,7 @@ func (s *clusterService) RevealRepository(
 func (s *clusterService) resticEnvironment(snapshot *state.Snapshot, p *provisionrv1.Pool) (map[string]string, error) {
 	b := repository.Backups(snapshot, p)
 	data := tmpl.Sample(p.Metadata.Name, snapshot.Zone(snapshot.ZoneName(p)).GetSpec().GetDomain(), 1, p.Spec.Variables)
+	data.Types = p.Spec.VariableTypes
 	for name, value := range p.Spec.StructuredVariables {
 		if err := data.AddStructured(name, value); err != nil {
 			return nil, err

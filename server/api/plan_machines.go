@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -29,6 +31,8 @@ const (
 	// maxResources limits the resources listed for one machine, and maxDiff each of their texts in bytes.
 	maxResources = 1000
 	maxDiff      = 4 << 10
+	// maxInterruptions limits the interruptions of one resource.
+	maxInterruptions = 16
 	// maxPreviewBytes limits the total size of the texts in one response. Further resources are only counted.
 	maxPreviewBytes = 16 << 20
 )
@@ -125,16 +129,19 @@ func (s *manifestService) addInterruptions(ctx context.Context, planned *plan.Pl
 		}
 		var bytesLeft atomic.Int64
 		bytesLeft.Store(maxPreviewBytes)
-		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) { s.previewMachine(ctx, planned.After, p, &bytesLeft, false) })
+		fanout.Each(sample.Ask, func(p *provisionrv1.MachinePlan) {
+			sample.Predict(p, s.previewMachine(ctx, planned.After, p, &bytesLeft, false))
+		})
 		sample.Describe(c, pastTurnDurations()[c.Name])
 	}
 }
 
-// previewMachine has one machine compare itself with its desired state in after, and stores the result in p. bytesLeft is the space
-// left in the response. If consequences is true, the machine also queries its package manager, which takes longer.
+// previewMachine has one machine compare itself with its desired state in after, and stores the result in p. It returns the
+// interruptions that p has in words. bytesLeft is the space left in the response. If consequences is true, the machine also queries its
+// package manager, which takes longer.
 func (s *manifestService) previewMachine(
 	ctx context.Context, after *state.Snapshot, p *provisionrv1.MachinePlan, bytesLeft *atomic.Int64, consequences bool,
-) {
+) (predicted interruption.List) {
 	wanted, err := s.Preview(after, p.Id)
 	var answer *agentv1.Answer
 	if err == nil {
@@ -143,29 +150,33 @@ func (s *manifestService) previewMachine(
 	}
 	if err != nil {
 		p.Error = messageWithHint(err)
-		return
+		return nil
 	}
 	p.Checked = answer.GetPreview().GetChecked()
 	p.Losses = truncateAgentMessages(answer.GetPreview().GetLosses())
 	if len(p.Losses) > 0 && bytesLeft.Add(-int64(len(strings.Join(p.Losses, "")))) < 0 {
 		p.Losses = []string{fmt.Sprintf("%d ports and logins are cut off: `provisionr-agent check` on the machine names them", len(p.Losses))}
 	}
-	p.Resources = resourcePlans(answer.GetPreview().GetDifferences(), bytesLeft)
+	p.UnreadFiles = truncateAgentMessages(answer.GetPreview().GetUnreadFiles())
+	bytesLeft.Add(-int64(len(strings.Join(p.UnreadFiles, ""))))
+	p.Resources, predicted = resourcePlans(answer.GetPreview().GetDifferences(), bytesLeft)
+	return predicted
 }
 
 // resourcePlans converts the differences that a machine reported, until bytesLeft is used up. The limit is applied as responses arrive,
 // because thousands of them could exhaust memory.
-func resourcePlans(changes []*agentv1.ResourceChange, bytesLeft *atomic.Int64) (out []*provisionrv1.ResourcePlan) {
+func resourcePlans(changes []*agentv1.ResourceChange, bytesLeft *atomic.Int64) (out []*provisionrv1.ResourcePlan, predicted interruption.List) {
 	for i, d := range changes {
+		list := interruption.List(d.GetInterruptions()).Bounded(maxInterruptions)
 		r := &provisionrv1.ResourcePlan{
 			Resource: validTail(d.GetResource(), maxDiff), Diff: text.Head(d.GetDiff(), maxDiff), Error: text.Head(d.GetError(), maxDiff),
-			Interrupts: text.Head(d.GetInterrupts(), maxDiff),
+			Interrupts: text.Head(cmp.Or(list.String(), d.GetInterrupts()), maxDiff), // Agents of 0.5.0 send only a sentence.
 		}
 		size := len(r.Resource) + len(r.Diff) + len(r.Error) + len(r.Interrupts)
 		if i == maxResources || bytesLeft.Add(-int64(size)) < 0 {
-			return append(out, &provisionrv1.ResourcePlan{Resource: fmt.Sprintf("and %d more: select a single pool to see more", len(changes)-i)})
+			return append(out, &provisionrv1.ResourcePlan{Resource: fmt.Sprintf("and %d more: select a single pool to see more", len(changes)-i)}), predicted
 		}
-		out = append(out, r)
+		out, predicted = append(out, r), append(predicted, list...)
 	}
-	return out
+	return out, predicted
 }

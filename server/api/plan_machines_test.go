@@ -173,16 +173,16 @@ func TestPlansAreBounded(t *testing.T) {
 	var bytesLeft atomic.Int64
 	bytesLeft.Store(250)
 	long := &agentv1.ResourceChange{Resource: "file//a", Diff: strings.Repeat("x", 100)}
-	first := resourcePlans([]*agentv1.ResourceChange{long, long}, &bytesLeft)
+	first, _ := resourcePlans([]*agentv1.ResourceChange{long, long}, &bytesLeft)
 	if len(first) != 2 || len(first[1].Diff) != 100 {
 		t.Errorf("first machine = %v, want both diffs in full", first)
 	}
-	second := resourcePlans([]*agentv1.ResourceChange{long, long}, &bytesLeft)
+	second, _ := resourcePlans([]*agentv1.ResourceChange{long, long}, &bytesLeft)
 	if len(second) != 1 || second[0].Resource != "and 2 more: select a single pool to see more" || second[0].Diff != "" {
 		t.Errorf("second machine = %v, want only a count, because the space is used up", second)
 	}
 	bytesLeft.Store(maxPreviewBytes)
-	many := resourcePlans(make([]*agentv1.ResourceChange, maxResources+7), &bytesLeft)
+	many, _ := resourcePlans(make([]*agentv1.ResourceChange, maxResources+7), &bytesLeft)
 	if len(many) != maxResources+1 || !strings.HasPrefix(many[maxResources].Resource, "and 7 more") {
 		t.Errorf("got %d entries, want %d resources and a count of 7 more", len(many), maxResources)
 	}

@@ -37,7 +37,7 @@ func (s *poolService) ListPools(ctx context.Context, req *provisionrv1.ListPools
 	}
 	fanout.Each(resp.Pools, func(p *provisionrv1.Pool) {
 		p.Status = state.ShallowCopy(p.Status) // The cached status must not be modified.
-		p.Status.Differences = s.versionDifferences.In(ctx, snapshot, p)
+		p.Status.Differences = s.differences.In(ctx, snapshot, p)
 	})
 	return resp, nil
 }
@@ -54,7 +54,7 @@ func (s *poolService) GetPool(ctx context.Context, req *provisionrv1.GetPoolRequ
 	p = s.withStatus(snapshot, p)
 	p.Status = state.ShallowCopy(p.Status) // The cached status must not be modified.
 	p.Status.Baking = recipe.Describe(snapshot, p, time.Now())
-	p.Status.Differences = s.versionDifferences.In(ctx, snapshot, p)
+	p.Status.Differences = s.differences.In(ctx, snapshot, p)
 	return p, nil
 }
 
@@ -143,7 +143,7 @@ func (s *poolService) poolProofs(
 		return nil, notFound("pool", pool)
 	}
 	resp := &provisionrv1.ListProofsResponse{Version: snapshot.Version()}
-	resp.Differences = s.versionDifferences.In(ctx, snapshot, s.withStatus(snapshot, snapshot.Pool(pool)))
+	resp.Differences = s.differences.In(ctx, snapshot, s.withStatus(snapshot, snapshot.Pool(pool)))
 	for m := range snapshot.MachinesOf(pool) {
 		if phase := m.GetStatus().GetPhase(); phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE {
 			continue // The pool's assumptions do not apply to this machine.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/losstest"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -417,7 +418,8 @@ func TestPlanSaysWhatIsInterrupted(t *testing.T) {
 	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 		result := &agentv1.PreviewResult{Checked: 9}
 		if poolOf(t, ask).GetVariables()["colour"] == "green" {
-			result.Differences = []*agentv1.ResourceChange{{Resource: "file//etc/zoo.cfg", Interrupts: "restart zookeeper.service: /etc/zoo.cfg changes"}}
+			restart := interruption.Restart([]string{"zookeeper.service"}, "/etc/zoo.cfg changes")
+			result.Differences = []*agentv1.ResourceChange{{Resource: "file//etc/zoo.cfg", Interruptions: restart}}
 		}
 		return &agentv1.Answer{Kind: &agentv1.Answer_Preview{Preview: result}}, nil
 	}

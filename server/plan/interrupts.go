@@ -7,14 +7,17 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
 // Sample is a subset of a pool's machines whose agents are asked to predict which services a change will interrupt. The caller creates
-// it with [Plan.Sample], sends the requests to the agents, and then calls [Sample.Describe].
+// it with [Plan.Sample], sends the requests to the agents, passes their answers to [Sample.Predict], and then calls
+// [Sample.Describe].
 type Sample struct {
 	// Ask has an empty plan for each sampled machine. The caller fills it in with the agent's response.
 	Ask []*provisionrv1.MachinePlan
@@ -23,9 +26,10 @@ type Sample struct {
 	pool *provisionrv1.Pool
 	// closesPort means that the change also closes a port.
 	closesPort bool
-	// order lists the interruptions in the order first reported; machines maps each to the affected machines.
-	order    []string
-	machines map[string][]string
+	// reported holds the interruptions that the agent of each machine in Ask has sent.
+	reported []interruption.List
+	// predictions lists the distinct interruptions in the order first reported.
+	predictions []*prediction
 	// answered counts the usable responses, and notSampled the machines that were omitted because the sample was full.
 	answered, notSampled int
 	// unknown lists the machines for which there is no prediction. unknownReason is the reason for the first of them.
@@ -33,13 +37,24 @@ type Sample struct {
 	unknownReason string
 }
 
+// prediction is an interruption, with the machines that expect it.
+type prediction struct {
+	sentence string
+	// value is nil if only agents of 0.5.0 predict it. They send only the sentence, which is shown as it is.
+	value    *agentv1.Interruption
+	machines []string
+}
+
+// byTurns reports whether each machine is known to wait for its turn.
+func (p *prediction) byTurns() bool { return p.value != nil && interruption.NeedsTurn(p.value) }
+
 // Sample selects up to limit machines to preview the change c, or returns nil if c does not reconfigure a pool. role is the caller's
 // role, and connected is the set of IDs of the machines whose agents have a session.
 func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected map[string]bool, limit int) *Sample {
 	if c.Kind != "Pool" || c.Action != Update || !reconfigured(r.Before, r.After, c.Name) {
 		return nil
 	}
-	e := &Sample{plan: r, pool: r.After.Pool(c.Name), machines: map[string][]string{}}
+	e := &Sample{plan: r, pool: r.After.Pool(c.Name)}
 	e.closesPort = r.closesPort(c.Name)
 	old := slotsWithOldAgents(r.After, e.pool)
 	for _, p := range Machines(r.After, e.pool) {
@@ -60,7 +75,13 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 			e.Ask = append(e.Ask, p)
 		}
 	}
+	e.reported = make([]interruption.List, len(e.Ask))
 	return e
+}
+
+// Predict records the interruptions that the agent has sent for p, which is one of Ask. Calls for different machines may be concurrent.
+func (e *Sample) Predict(p *provisionrv1.MachinePlan, list interruption.List) {
+	e.reported[slices.Index(e.Ask, p)] = list
 }
 
 // markUnknown records that there is no prediction for a machine.
@@ -68,7 +89,7 @@ func (e *Sample) markUnknown(machine, why string) {
 	e.unknown, e.unknownReason = append(e.unknown, machine), cmp.Or(e.unknownReason, why)
 }
 
-func (e *Sample) addResponse(p *provisionrv1.MachinePlan) {
+func (e *Sample) addResponse(p *provisionrv1.MachinePlan, reported interruption.List) {
 	if p.GetError() != "" {
 		e.markUnknown(p.GetMachine(), p.GetError())
 		return
@@ -81,44 +102,54 @@ func (e *Sample) addResponse(p *provisionrv1.MachinePlan) {
 		return
 	}
 	e.answered++
+	for _, i := range reported {
+		e.addPrediction(p.GetMachine(), interruption.Sentence(i), i)
+	}
 	for _, r := range p.GetResources() {
-		what := r.GetInterrupts()
-		if what == "" || slices.Contains(e.machines[what], p.GetMachine()) {
-			continue
+		if len(reported) == 0 && r.GetInterrupts() != "" {
+			e.addPrediction(p.GetMachine(), r.GetInterrupts(), nil)
 		}
-		if e.machines[what] == nil {
-			e.order = append(e.order, what)
-		}
-		e.machines[what] = append(e.machines[what], p.GetMachine())
+	}
+}
+
+// addPrediction records that a machine expects an interruption. Interruptions that read the same are shown together.
+func (e *Sample) addPrediction(machine, sentence string, value *agentv1.Interruption) {
+	n := slices.IndexFunc(e.predictions, func(p *prediction) bool { return p.sentence == sentence })
+	if n < 0 {
+		n, e.predictions = len(e.predictions), append(e.predictions, &prediction{sentence: sentence})
+	}
+	p := e.predictions[n]
+	p.value = cmp.Or(p.value, value)
+	if !slices.Contains(p.machines, machine) {
+		p.machines = append(p.machines, machine)
 	}
 }
 
 // Describe adds the predicted interruptions to c. Call it once, after filling in Ask. turns are the durations of earlier turns (the
 // periods in which one machine restarted its services), from which it estimates the total time.
 func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
-	for _, p := range e.Ask {
-		e.addResponse(p)
+	for i, p := range e.Ask {
+		e.addResponse(p, e.reported[i])
 	}
 	lines, sentences := (*lineList)(&c.Interrupts), (*lineList)(&OverviewOf(c).Interruptions)
 	if len(e.Ask)+len(e.unknown) > 0 {
 		*sentences = slices.DeleteFunc(*sentences, func(s string) bool { return s == notAsked })
 	}
-	for i, what := range e.order {
+	for i, p := range e.predictions {
 		if i == text.MaxNamed {
-			lines.add("and %d more", len(e.order)-i)
+			lines.add("and %d more", len(e.predictions)-i)
 			break
 		}
-		where := e.formatScope(len(e.machines[what]), !strings.HasPrefix(what, "reload "), turns)
-		lines.add("%s, %s", what, where)
+		lines.add("%s, %s", p.sentence, e.formatScope(len(p.machines), p.byTurns(), turns))
 	}
 	e.addSentences(sentences, turns)
-	if len(e.order) > 0 && e.closesPort {
+	if len(e.predictions) > 0 && e.closesPort {
 		const clients = "clients of the closed ports, at once, even while a restart waits or after it is rejected: " +
 			"to move a service to another port, keep the old one open until the rollout is done"
 		lines.add(clients)
 		sentences.add("this cuts off " + clients)
 	}
-	if len(e.order) == 0 && e.answered > 0 {
+	if len(e.predictions) == 0 && e.answered > 0 {
 		lines.add("nothing on %s", text.Count(e.answered, "machine"))
 		if e.notSampled+len(e.unknown) > 0 {
 			sentences.add("the new settings restart no service on the %s that answered", text.Count(e.answered, "machine"))
@@ -129,47 +160,72 @@ func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 		sentences.add("it is not known whether services are interrupted on %s: %s", machineNames(e.unknown), e.unknownReason)
 	}
 	e.plan.sayIfUninterrupted(c)
+	e.describeUnread(lines, sentences)
+}
+
+// describeUnread names the changed configuration files that would cause no restart, because the agents know of no service that reads them.
+func (e *Sample) describeUnread(lines, sentences *lineList) {
+	var files []string
+	for _, p := range e.Ask {
+		files = append(files, p.GetUnreadFiles()...)
+	}
+	if files = distinct(files); len(files) > 0 {
+		const format = "no service is known to read %s; if one does, add the path to its restartOn"
+		lines.add(format, strings.Join(files, ", "))
+		sentences.add(format, text.Few(files))
+	}
 }
 
 // addSentences adds one sentence for each action, however many reasons the agents give for it.
 func (e *Sample) addSentences(sentences *lineList, turns []time.Duration) {
 	var actions []string
-	reasons, machines := map[string][]string{}, map[string][]string{}
-	for _, what := range e.order {
-		action, why, hasReason := strings.Cut(what, ": ")
-		if machines[action] == nil {
+	alike := map[string][]*prediction{}
+	for _, p := range e.predictions {
+		action := p.sentence
+		if p.value != nil {
+			action = interruption.Action(p.value)
+		}
+		if alike[action] == nil {
 			actions = append(actions, action)
 		}
-		machines[action] = append(machines[action], e.machines[what]...)
-		if hasReason {
-			reasons[action] = append(reasons[action], why)
-		}
+		alike[action] = append(alike[action], p)
 	}
 	for i, action := range actions {
 		if i == text.MaxNamed {
 			sentences.add("`provisionr plan --machines` lists %s", text.Count(len(actions)-i, "more interruption"))
 			break
 		}
-		slices.Sort(machines[action])
-		where := e.formatScope(len(slices.Compact(machines[action])), !strings.HasPrefix(action, "reload "), turns)
-		sentences.add("%s", formatInterruption(action, where, reasons[action]))
+		var machines, causes []string
+		for _, p := range alike[action] {
+			machines = append(machines, p.machines...)
+			if cause := p.value.GetCause(); cause != "" {
+				causes = append(causes, cause)
+			}
+		}
+		slices.Sort(machines)
+		first := alike[action][0]
+		where := e.formatScope(len(slices.Compact(machines)), first.byTurns(), turns)
+		if len(causes) > 0 {
+			where += " (" + text.Few(causes) + ")"
+		}
+		sentences.add("%s", first.format(e.pool.GetSpec(), where))
 	}
 }
 
-// formatInterruption formats an action that agents predict, such as "restart db.service", as a sentence.
-func formatInterruption(action, where string, reasons []string) string {
-	if len(reasons) > 0 {
-		where += " (" + text.Few(reasons) + ")"
+// format returns a sentence that says what is done, followed by where.
+func (p *prediction) format(pool *provisionrv1.PoolSpec, where string) string {
+	if p.value == nil {
+		return fmt.Sprintf("the agents predict %q %s", p.sentence, where)
 	}
-	switch work, services, whileRunning := strings.Cut(action, " under "); {
-	case action == "not known":
-		return "it is not known whether services are interrupted " + where
-	case whileRunning:
-		return fmt.Sprintf("this will %s, which may interrupt %s %s", work, services, where)
-	case strings.HasPrefix(action, "reload "):
-		return fmt.Sprintf("this will %s, without a restart, %s", action, where)
+	switch p.value.Action {
+	case agentv1.Interruption_ACTION_RESTART, agentv1.Interruption_ACTION_STOP, agentv1.Interruption_ACTION_UPGRADE:
+		return fmt.Sprintf("this will %s %s", interruption.Action(p.value), where)
+	case agentv1.Interruption_ACTION_RELOAD:
+		return formatReload(pool, p.value, where)
+	case agentv1.Interruption_ACTION_DISTURB:
+		return fmt.Sprintf("this will %s, which may interrupt %s %s", p.value.Work, interruption.Affected(p.value), where)
 	}
-	return fmt.Sprintf("this will %s %s", action, where)
+	return "it is not known whether services are interrupted " + where
 }
 
 // formatScope returns a phrase such as "on 6 machines, 2 at a time, taking about 30s" for an action that n sampled machines predict. The pace

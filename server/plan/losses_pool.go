@@ -26,9 +26,10 @@ func (l *lineList) addAccountChanges(was, is *provisionrv1.PoolSpec) {
 		// The account was already marked absent, and does not come back.
 		case old.GetAbsent() && (now == nil || now.GetAbsent()):
 		case now == nil:
-			l.add("account %s is deleted, or reverted if Provisionr did not create it; a home directory that contains data is kept", name)
+			l.add("account %s is deleted with its open sessions and cron jobs, or reverted if Provisionr did not create it; "+
+				"a home directory that contains data is kept", name)
 		case now.GetAbsent():
-			l.add("account %s is deleted; its home directory is kept", name)
+			l.add("account %s is deleted; its open sessions and cron jobs end, and its home directory is kept", name)
 		default:
 			l.addAccountAccessChanges(old, now)
 		}
@@ -47,26 +48,28 @@ func (l *lineList) addAccountChanges(was, is *provisionrv1.PoolSpec) {
 func (l *lineList) addAccountAccessChanges(was, is *provisionrv1.UserAccount) {
 	name := is.GetName()
 	if keys := difference(was.GetSshKeys(), is.GetSshKeys(), stringKey); len(keys) > 0 {
-		l.add("account %s loses %d of %d ssh keys", name, len(keys), len(was.GetSshKeys()))
+		l.add("account %s loses %d of %d ssh keys; sessions opened with those end", name, len(keys), len(was.GetSshKeys()))
 	}
 	if is.GetExclusiveKeys() && !was.GetExclusiveKeys() {
-		l.add("account %s loses the ssh keys that the manifest does not list", name)
+		l.add("account %s loses the ssh keys that the manifest does not list; sessions opened with those end", name)
 	}
 	if keys := difference(is.GetSshKeys(), was.GetSshKeys(), stringKey); len(keys) > 0 {
 		l.add("account %s gains %s", name, text.Count(len(keys), "ssh key"))
 	}
 	switch {
 	case was.GetAdmin() && !is.GetAdmin():
-		l.add("account %s is no longer an admin", name)
+		l.add("account %s is no longer an admin; its open sudo sessions end", name)
 	case is.GetAdmin() && !was.GetAdmin():
 		l.add("account %s becomes an admin", name)
 	}
-	l.addIfAny("account "+name+" can no longer run as root:", difference(was.GetSudo(), is.GetSudo(), stringKey))
+	if !is.GetAdmin() {
+		l.addIfAny("account "+name+" loses its open sudo sessions, and can no longer run as root:", difference(was.GetSudo(), is.GetSudo(), stringKey))
+	}
 	l.addIfAny("account "+name+" can now run as root:", difference(is.GetSudo(), was.GetSudo(), stringKey))
 	groups := func(u *provisionrv1.UserAccount) []string {
 		return difference(append([]string{u.GetGroup()}, u.GetGroups()...), []string{"", name}, stringKey)
 	}
-	l.addIfAny("account "+name+" leaves groups:", difference(groups(was), groups(is), stringKey))
+	l.addIfAny("account "+name+" leaves groups, and its open sessions end:", difference(groups(was), groups(is), stringKey))
 	l.addIfAny("account "+name+" joins groups:", difference(groups(is), groups(was), stringKey))
 	locked := func(u *provisionrv1.UserAccount) bool {
 		return slices.Contains([]string{"nologin", "false"}, path.Base(u.GetShell()))
@@ -75,7 +78,7 @@ func (l *lineList) addAccountAccessChanges(was, is *provisionrv1.UserAccount) {
 	case locked(was) && !locked(is):
 		l.add("account %s gets a shell to log in with", name)
 	case locked(is) && was != nil && !locked(was):
-		l.add("account %s can no longer log in", name)
+		l.add("account %s can no longer log in; its open sessions end", name)
 	}
 }
 
@@ -227,7 +230,10 @@ func (l *lineList) addSoftwareLosses(was, is *provisionrv1.PoolSpec) {
 	}
 	l.addFileLosses(was.GetFiles(), is.GetFiles())
 	for _, name := range newlyAbsent(was.GetPackages(), is.GetPackages(), (*provisionrv1.Package).GetName) {
-		l.add("package %s is removed", name)
+		l.add("package %s is removed; if its programs stay in another package, the proof fails and names that one", name)
+	}
+	for _, name := range reconfiguredPackages(was, is) {
+		l.add("package %s is reconfigured if its answers change, which may restart it and reset its configuration or data", name)
 	}
 }
 

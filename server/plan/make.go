@@ -102,6 +102,9 @@ func (r *Plan) planApply(ctx context.Context) (err error) {
 	if r.Objects, err = admit(ctx, r.Before, r.Apply); err != nil {
 		return err
 	}
+	if err := r.dropUnneededTypes(); err != nil {
+		return err
+	}
 	r.simulate(r.applyCommand(r.Apply))
 	if err := r.refuseSharedAddresses(); err != nil {
 		return err

@@ -119,18 +119,27 @@ func templateRestartClause(pool *provisionrv1.PoolSpec, site sites.Site) (end st
 	}
 	watchable := spec.WatchableOf(pool)
 	var restarted, reloaded []string
+	isReread := false
 	for _, s := range pool.GetServices() {
 		switch {
 		case slices.Contains(watchable.Covered(s.GetRestartOn()), site.Name):
 			restarted = append(restarted, s.GetName())
 		case slices.Contains(watchable.Covered(s.GetReloadOn()), site.Name):
 			reloaded = append(reloaded, s.GetName())
+		case slices.Contains(watchable.Covered(s.GetRereads()), site.Name):
+			isReread = true
 		}
 	}
 	for _, c := range pool.GetCommands() {
 		if slices.Contains(watchable.Covered(c.GetRunOn()), site.Name) {
 			restarted = distinct(append(restarted, c.GetBefore()...))
 		}
+	}
+	// Only the agents know which service reads a file that no entry lists.
+	hasServices := len(pool.GetServices())+len(pool.GetPackages()) > 0
+	isInput := len(watchable.Covered([]string{site.Name})) > 0
+	if restarted == nil && reloaded == nil && !isReread && hasServices && isInput {
+		return ", which restarts any service that reads it", true
 	}
 	joint := ", which"
 	if restarted != nil {

@@ -55,6 +55,8 @@ func (r *Plan) describeObjects(ctx context.Context) error {
 			membersChange = r.describeMachines(before.GetPool(), p, c)
 			r.describeLock(before.GetPool(), c)
 			describeCommands(before.GetPool().GetSpec(), p.GetSpec(), c)
+			describeCommandsAfterPackages(before.GetPool().GetSpec(), p.GetSpec(), c)
+			c.Warnings = append(c.Warnings, retypedWarnings(before.GetPool().GetSpec(), p.GetSpec())...)
 			c.Warnings = append(c.Warnings, oldAgentWarnings(after, p)...)
 			c.Warnings = append(c.Warnings, holdWarnings(after, c.Name)...)
 			if snapshot.Recovering() {

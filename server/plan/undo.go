@@ -105,7 +105,7 @@ func (l *lineList) addUnrevertedPackages(from, to *provisionrv1.PoolSpec) {
 func (l *lineList) addUnrevertedScripts(from, to *provisionrv1.Revision) {
 	was, is := from.GetSpec(), to.GetSpec()
 	sameValues := len(state.ChangedSecrets(from, to)) == 0 && maps.Equal(was.GetVariables(), is.GetVariables()) &&
-		maps.Equal(was.GetStructuredVariables(), is.GetStructuredVariables())
+		maps.Equal(was.GetStructuredVariables(), is.GetStructuredVariables()) && maps.Equal(was.GetVariableTypes(), is.GetVariableTypes())
 	rendered := func(input proto.Message) bool {
 		f, _ := input.(*provisionrv1.File)
 		return f.GetTemplate() != "" || f.GetSecret() != "" || f.GetRender()

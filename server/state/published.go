@@ -12,6 +12,9 @@ import (
 
 const endpointPrefix = "endpoint."
 
+// PortsAssumption is the name of the proof that clients get through to a machine's ports.
+const PortsAssumption = "peer.ports"
+
 // IsEndpoint reports whether the name of an assumption (a fact that agents verify on each machine) is that of an endpoint, a port that
 // the pool publishes in spec.endpoints.
 func IsEndpoint(assumption string) bool { return strings.HasPrefix(assumption, endpointPrefix) }

@@ -133,7 +133,7 @@ func drillSpec(p *provisionrv1.PoolSpec, slot string) *provisionrv1.PoolSpec {
 		Os: p.Os, Hardware: p.Hardware, Image: p.Image, Bake: p.Bake, RebakeAfter: p.RebakeAfter, SkipInContainers: p.SkipInContainers,
 		Ntp: p.Ntp, OsPolicy: p.OsPolicy, Ssh: p.Ssh, Users: p.Users, Groups: p.Groups,
 		Packages: p.Packages, Files: p.Files,
-		Variables: p.Variables, StructuredVariables: p.StructuredVariables, Services: p.Services, Backups: p.Backups,
+		Variables: p.Variables, StructuredVariables: p.StructuredVariables, VariableTypes: p.VariableTypes, Services: p.Services, Backups: p.Backups,
 
 		Firewall: &provisionrv1.Firewall{SshFrom: []string{"self"}},
 		Safety:   &provisionrv1.Safety{BootDeadline: p.Safety.GetBootDeadline(), ConvergeDeadline: p.Safety.GetConvergeDeadline()},

@@ -48,12 +48,6 @@ type Timers interface {
 	Disarm(ctx context.Context, name string) error
 }
 
-// Admitter is implemented by guarded resources that can report whether their desired state lets a source reach a port. Sources that
-// are blocked on purpose need not confirm the change.
-type Admitter interface {
-	Admits(port uint16, source netip.Addr) bool
-}
-
 // Config of a Confirmer. All fields but Listening and Within are required.
 type Config struct {
 	Host   *host.Host
@@ -94,11 +88,11 @@ func New(c Config) (*Confirmer, error) {
 	return &Confirmer{Config: c, records: records{c.Host}}, nil
 }
 
-// Apply applies r, and rolls it back unless the machine is still reachable afterwards. It returns nil if the change is in effect and
-// confirmed. It returns an error without trying the change if that needs a confirmation and no server is reachable, or if the same
-// configuration was rolled back recently.
-func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
-	guard := r.Guard()
+// Apply applies r, which must have a guard, and rolls it back unless the machine is still reachable afterwards. It returns nil if the
+// change is in effect and confirmed. It returns an error without trying the change if that needs a confirmation and no server is reachable,
+// or if the same configuration was rolled back recently.
+func (c *Confirmer) Apply(ctx context.Context, r converge.Resource) error {
+	guard := r.Traits().Guard()
 	undoErr := c.undoPending(ctx)
 	v, err := c.records.readDecisions()
 	if err != nil {
@@ -139,7 +133,7 @@ func (c *Confirmer) Apply(ctx context.Context, r converge.Guarded) error {
 		// A partial change can also lock the machine out. The runner decides whether to retry.
 		return errors.Join(err, c.abort(ctx, p, nil))
 	}
-	if missing := c.awaitReachable(ctx, c.requiredPorts(r, before, guard.Opens), guard.Inbound); missing != "" {
+	if missing := c.awaitReachable(ctx, c.requiredPorts(guard, before), guard.Inbound); missing != "" {
 		rejection := &Rejected{Fingerprint: p.Fingerprint, Why: missing, Until: time.Now().Add(rejectedFor)}
 		// The wait was cancelled, which does not show that the change is bad, so record a different reason and retry time.
 		if ctx.Err() != nil {
@@ -175,8 +169,8 @@ func notConnected() error {
 }
 
 // arm saves the undo record and starts the watchdog.
-func (c *Confirmer) arm(ctx context.Context, r converge.Guarded, guard converge.Guard) (*Pending, error) {
-	undo, err := r.Undo(ctx)
+func (c *Confirmer) arm(ctx context.Context, r converge.Resource, guard converge.Guard) (*Pending, error) {
+	undo, err := guard.Undo(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("cannot find out how to undo the change: %w", err)
 	}
@@ -287,19 +281,18 @@ func (c *Confirmer) isExpectedGreeting(r *agentv1.Reach) bool {
 }
 
 // requiredPorts returns the ports that must be reachable after the change, each with an earlier successful probe. It ignores probes
-// from sources that the change blocks on purpose. A newly opened SSH port (opens) is required if any other SSH port is.
-func (c *Confirmer) requiredPorts(r converge.Guarded, before map[uint16][]*agentv1.Reach, opens uint16) map[uint16]*agentv1.Reach {
+// from sources that the change blocks on purpose. A newly opened SSH port is required if any other SSH port is.
+func (c *Confirmer) requiredPorts(guard converge.Guard, before map[uint16][]*agentv1.Reach) map[uint16]*agentv1.Reach {
 	required := make(map[uint16]*agentv1.Reach)
-	admitter, filtersSources := r.(Admitter)
 	for port, list := range before {
 		for _, one := range list {
 			// Skip a source that the new rules block on purpose. The agent's own port must stay reachable whatever the rules are.
-			if source, err := netip.ParseAddr(one.Address); filtersSources && port != Port && err == nil && !admitter.Admits(port, source.Unmap()) {
+			if source, err := netip.ParseAddr(one.Address); guard.Admits != nil && port != Port && err == nil && !guard.Admits(port, source.Unmap()) {
 				continue
 			}
 			required[port] = one
-			if opens != 0 && port != Port {
-				required[opens] = one
+			if guard.Opens != 0 && port != Port {
+				required[guard.Opens] = one
 			}
 		}
 	}

@@ -133,11 +133,11 @@ type change struct {
 }
 
 func (c change) Name() string { return "rules/all" }
-func (c change) Check(context.Context) (converge.Diff, error) {
+func (c change) Check(context.Context) (converge.Change, error) {
 	if c.content() == c.to {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
-	return converge.Diff{Text: "differs"}, nil
+	return converge.Change{Diff: "differs"}, nil
 }
 
 func (c change) Apply(ctx context.Context) error {
@@ -153,18 +153,15 @@ func (c change) Apply(ctx context.Context) error {
 	}
 	return c.applyErr
 }
-func (c change) Guard() converge.Guard {
-	return converge.Guard{Fingerprint: c.fingerprint + c.to, Inbound: []uint16{22, 8080}}
+func (c change) Traits() converge.Traits { return converge.Traits{Guard: c.guard} }
+func (c change) guard() converge.Guard {
+	return converge.Guard{Fingerprint: c.fingerprint + c.to, Inbound: []uint16{22, 8080}, Undo: c.undo}
 }
-func (c change) Undo(context.Context) (converge.Undo, error) {
+func (c change) undo(context.Context) (converge.Undo, error) {
 	c.crashPoint()
 	saved := converge.SavedFile{Path: rules, Content: []byte(c.content()), Mode: 0o640, UID: os.Getuid(), GID: os.Getgid()}
 	return converge.Undo{Files: []converge.SavedFile{saved}, Commands: [][]string{{"reload", "now"}}}, nil
 }
-
-type filteringChange struct{ change }
-
-func (c filteringChange) Admits(port uint16, source netip.Addr) bool { return c.admits(port, source) }
 
 // Safeguard: A change that cuts a machine off is undone.
 func TestConfirm(t *testing.T) {
@@ -268,7 +265,7 @@ func TestBlockedSourcesNeedNotConfirm(t *testing.T) {
 			c := w.confirmer()
 			before, err := c.probePorts(t.Context(), []uint16{22, 8080})
 			must(t, err)
-			got := c.requiredPorts(filteringChange{change{w, "open"}}, before, 0)
+			got := c.requiredPorts(converge.Guard{Admits: w.admits}, before)
 			if (got[8080] != nil) != admitted || got[22] == nil || got[Port] == nil {
 				t.Errorf("admitted %v: required %v", admitted, got)
 			}
@@ -336,7 +333,7 @@ func TestWatchdogIsQuicker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFakeMachine(t)
 		c := w.confirmer()
-		p, err := c.arm(t.Context(), change{w, "open"}, change{w, "open"}.Guard())
+		p, err := c.arm(t.Context(), change{w, "open"}, change{w, "open"}.guard())
 		must(t, err)
 		undone, err := Undo(t.Context(), &w.host, "not confirmed in time")
 		if err != nil || undone == nil {
@@ -355,7 +352,7 @@ func TestWatchdogIsQuicker(t *testing.T) {
 func TestConfirmedIsNotUndone(t *testing.T) {
 	w := newFakeMachine(t)
 	c := w.confirmer()
-	p, err := c.arm(t.Context(), change{w, "closed"}, change{w, "closed"}.Guard())
+	p, err := c.arm(t.Context(), change{w, "closed"}, change{w, "closed"}.guard())
 	must(t, err)
 	w.write("closed")
 	must(t, c.records.recordDecision(p, nil))

@@ -18,8 +18,10 @@ type sshPortChange struct {
 	port uint16
 }
 
-func (o sshPortChange) Guard() converge.Guard {
-	return converge.Guard{Fingerprint: "same", Inbound: []uint16{22, o.port}, Opens: o.port}
+func (o sshPortChange) Traits() converge.Traits { return converge.Traits{Guard: o.guard} }
+
+func (o sshPortChange) guard() converge.Guard {
+	return converge.Guard{Fingerprint: "same", Inbound: []uint16{22, o.port}, Opens: o.port, Undo: o.undo}
 }
 
 // Safeguard: A change of the ssh port is undone if the new port does not answer.

@@ -56,6 +56,8 @@ type Status struct {
 	Down []string
 	// Run identifies the listed unit's current or last run.
 	Run string
+	// changed is when the state of any of the units last changed.
+	changed time.Time
 	// Hollow means that systemd reports the listed unit as active although its daemon appears to be gone. Crashes is then the number of
 	// times that this has happened in a row.
 	Hollow  bool
@@ -164,6 +166,9 @@ func (m *Monitor) familyStatus(ctx context.Context, family []member, now time.Ti
 		s.parts = append(s.parts, root.ID)
 	}
 	for i, one := range family {
+		if one.Detail.Changed.After(s.changed) {
+			s.changed = one.Detail.Changed
+		}
 		if i > 0 {
 			s.parts = append(s.parts, one.name)
 		}

@@ -33,6 +33,8 @@ type entry struct {
 	fromUnit bool
 	// alert means that it has one of the two highest priorities of syslog(3).
 	alert bool
+	// severe means that it has at least the priority of an error.
+	severe bool
 }
 
 // record is what journalctl prints (systemd.journal-fields(7)).
@@ -70,8 +72,7 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 		}
 	}
 	slices.SortStableFunc(all, func(a, b record) int { return cmp.Compare(a.Monotonic, b.Monotonic) })
-	// Mask secrets here, and not only when a report is sent. The monitor caches these lines with the failure, and by the time of a
-	// later report the secret may have been replaced and deleted from the machine.
+	// Mask secrets here, and not only when a report is sent, because by then a line may have been cut within a secret.
 	masks := m.host.Masks()
 	for _, r := range all {
 		for part := range strings.Lines(masks.Replace(r.text())) {
@@ -81,6 +82,7 @@ func (m *Monitor) journal(ctx context.Context, run host.Detail, options ...strin
 					at:       time.Duration(r.Monotonic) * time.Microsecond,
 					fromUnit: r.PID != "1",
 					alert:    r.Priority == "0" || r.Priority == "1",
+					severe:   r.Priority != "" && r.Priority <= "3",
 				})
 			}
 		}

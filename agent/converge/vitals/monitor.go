@@ -62,6 +62,8 @@ type Monitor struct {
 	tried map[string]map[string]string
 	// daemons is the content of daemonsPath, or nil before it is read.
 	daemons map[string]string
+	// readings caches [Monitor.Objection] for each listed unit.
+	readings map[string]reading
 }
 
 // New returns a monitor without units. It calls changed synchronously when an inspection finds a change, so changed must not call the
@@ -70,6 +72,7 @@ func New(h *host.Host, changed func(Change)) *Monitor {
 	return &Monitor{
 		host: h, changed: changed, wake: make(chan struct{}, 1),
 		last: map[string]Status{}, histories: map[string]*unitHistory{}, tried: map[string]map[string]string{},
+		readings: map[string]reading{},
 	}
 }
 
@@ -190,6 +193,15 @@ func (m *Monitor) Loops(name string) bool {
 	return m.last[name].Loops()
 }
 
+// QuietSince reports whether a unit and its parts are known not to have started, stopped or reloaded after a time. It does not ask
+// systemd.
+func (m *Monitor) QuietSince(name string, since time.Time) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	last, followed := m.last[name]
+	return followed && last.changed.Before(since)
+}
+
 func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
@@ -207,8 +219,9 @@ func (m *Monitor) look(ctx context.Context, name string) (Status, error) {
 		return current, nil
 	}
 	m.last[name] = current
-	// Announce any change other than the time of the next inspection.
-	if previous.due = current.due; !reflect.DeepEqual(current, previous) {
+	// Announce any change other than of times, which are converted from systemd's clock and so vary slightly between inspections. An
+	// announcement starts a round of proofs, which inspects the unit again.
+	if previous.due, previous.changed = current.due, current.changed; !reflect.DeepEqual(current, previous) {
 		m.announce(name, previous.Failure != nil && !previous.Unstarted && current.Failure == nil)
 	}
 	return current, nil

@@ -399,3 +399,17 @@ func TestLinesThatJournaldCouldNotPlaceExplainAFailure(t *testing.T) {
 		}
 	})
 }
+
+// The time of a unit's last change is converted from systemd's clock, so no two inspections agree on it. An announcement starts a round of
+// proofs, which inspects the unit again.
+func TestInspectingAQuietUnitAnnouncesNothing(t *testing.T) {
+	withRunningUnit(t, app, func(m *machine) {
+		m.edit(app, func(d *host.Detail) { d.Changed = time.Now() })
+		m.expectAfter(time.Hour, fine)
+		before := len(m.changes)
+		m.edit(app, func(d *host.Detail) { d.Changed = d.Changed.Add(time.Microsecond) })
+		if m.look(); len(m.changes) != before {
+			t.Error("a unit that has not changed was announced")
+		}
+	})
+}

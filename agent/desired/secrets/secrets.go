@@ -148,7 +148,7 @@ func (s *Store) fetchValues(ctx context.Context, refs []*agentv1.SecretRef) ([][
 	return values, nil
 }
 
-// Prune removes the values that a desired state does not refer to.
+// Prune removes the values that a desired state does not refer to. They stay masked.
 func (s *Store) Prune(d *desired.State) error {
 	keep := make(map[string]bool)
 	for _, ref := range d.Pool.GetSecrets() {
@@ -168,7 +168,7 @@ func (s *Store) Prune(d *desired.State) error {
 	failed := []error{err}
 	for _, e := range entries {
 		if !keep[e.Name()] {
-			failed = append(failed, s.host.Remove(path.Join(Dir, e.Name())))
+			failed = append(failed, s.host.RetireSecret(e.Name()))
 		}
 	}
 	return errors.Join(failed...)

@@ -4,6 +4,7 @@ package dpkg
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"io"
 	"maps"
 	"slices"
@@ -21,6 +22,10 @@ type Package struct {
 	Version, Architecture string
 	// Depends names what it depends or pre-depends on, with all alternatives. Provides names its virtual packages.
 	Depends, Provides []string
+	// Source is the package that it was built from.
+	Source string
+	// Base means that its priority makes it part of every installation.
+	Base bool
 }
 
 // Packages holds packages by name. Of a package that is installed for two architectures, it has the first.
@@ -29,15 +34,19 @@ type Packages map[string]Package
 // Parse reads a status file.
 func Parse(r io.Reader) (Packages, error) {
 	all := make(Packages)
-	var e struct{ name, status, version, architecture, depends, preDepends, provides string }
+	var e struct{ name, status, version, architecture, depends, preDepends, provides, source, priority string }
 	fields := map[string]*string{
 		"Package": &e.name, "Status": &e.status, "Version": &e.version, "Architecture": &e.architecture,
-		"Depends": &e.depends, "Pre-Depends": &e.preDepends, "Provides": &e.provides,
+		"Depends": &e.depends, "Pre-Depends": &e.preDepends, "Provides": &e.provides, "Source": &e.source, "Priority": &e.priority,
 	}
 	endEntry := func() {
 		removed := strings.HasSuffix(e.status, " not-installed") || strings.HasSuffix(e.status, " config-files")
 		if _, second := all[e.name]; e.name != "" && !removed && !second {
-			all[e.name] = Package{e.version, e.architecture, namesIn(e.preDepends + "," + e.depends), namesIn(e.provides)}
+			source, _, _ := strings.Cut(e.source, " ") // A version may follow.
+			all[e.name] = Package{
+				Version: e.version, Architecture: e.architecture, Depends: namesIn(e.preDepends + "," + e.depends), Provides: namesIn(e.provides),
+				Source: cmp.Or(source, e.name), Base: e.priority == "required" || e.priority == "important",
+			}
 		}
 		for _, field := range fields {
 			*field = ""

@@ -71,8 +71,8 @@ type barrier struct{ *Job }
 // Name implements converge.Resource.
 func (barrier) Name() string { return "data/barrier" }
 
-// Before implements converge.Preceding.
-func (barrier) Before() []string { return []string{"package"} }
+// Traits implements converge.Resource.
+func (barrier) Traits() converge.Traits { return converge.Traits{Before: []string{"package"}} }
 
 // plan returns the units that still have to be blocked. If the machine needs no restore, it sets lift instead, which means that all
 // units should be unblocked. It never blocks a running unit. It returns nothing during a restore, which manages the blocks itself.
@@ -96,15 +96,15 @@ func (b barrier) plan(ctx context.Context) (add []string, lift bool, err error) 
 }
 
 // Check implements converge.Resource.
-func (b barrier) Check(ctx context.Context) (converge.Diff, error) {
+func (b barrier) Check(ctx context.Context) (converge.Change, error) {
 	add, lift, err := b.plan(ctx)
 	switch {
 	case lift:
-		return converge.Diff{Text: "let the services start, since they no longer wait for a backup", Routine: true}, nil
+		return converge.Change{Diff: "let the services start, since they no longer wait for a backup", Routine: true}, nil
 	case len(add) > 0:
-		return converge.Diff{Text: "keep " + strings.Join(add, ", ") + " from starting without data", Routine: true}, nil
+		return converge.Change{Diff: "keep " + strings.Join(add, ", ") + " from starting without data", Routine: true}, nil
 	}
-	return converge.Diff{}, err
+	return converge.Change{}, err
 }
 
 // Apply implements converge.Resource.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
@@ -15,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
 // These kinds restore a new machine from a backup if the manifest sets backups.startFrom. SurveyKind decides whether the machine lacks
@@ -76,27 +76,32 @@ func newSurvey(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (survey) Name() string { return "data/survey" }
 
-// After orders the survey after the pool's file systems are mounted. If the pool has none, it declares no dependency, because depending
-// on "filesystem" would delay the survey until packages are installed.
-func (s survey) After() []string {
+// Traits implements converge.Resource.
+func (s survey) Traits() converge.Traits {
+	return converge.Traits{
+		After: s.predecessors(),
+		// A path may look empty only because its file system is not mounted yet.
+		WaitsForAll: true,
+	}
+}
+
+// predecessors orders the survey after the pool's file systems are mounted. If the pool has none, it declares no dependency, because
+// depending on "filesystem" would delay the survey until packages are installed.
+func (s survey) predecessors() []string {
 	if len(s.State.Pool.GetFilesystems()) == 0 {
 		return nil
 	}
 	return []string{"filesystem"}
 }
 
-// New implements converge.Newcomer. It returns true so that the survey waits while a change to a file system is postponed: a path may
-// look empty only because its file system is not mounted yet.
-func (survey) New(context.Context) (bool, error) { return true, nil }
-
 // Check implements converge.Resource.
-func (s survey) Check(context.Context) (converge.Diff, error) {
+func (s survey) Check(context.Context) (converge.Change, error) {
 	note, err := s.restoreDecision().Read()
 	decided := note == noRestoreNeeded || (note == restoreNeeded && s.mayStartFromBackup())
 	if err != nil || decided {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: "note that the machine is " + s.finding()}, nil
+	return converge.Change{Diff: "note that the machine is " + s.finding()}, nil
 }
 
 // Apply implements converge.Resource.
@@ -155,30 +160,31 @@ func newRestorer(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (restorer) Name() string { return "backup/restore" }
 
-// After lists the kinds of resource to apply first. Files are among them because they may contain the repository's keys.
-func (restorer) After() []string {
-	return []string{"data", "filesystem", "package", "user", "download", "file", "firewall"}
+// Traits implements converge.Resource.
+func (r restorer) Traits() converge.Traits {
+	return converge.Traits{
+		// Files come first because they may contain the repository's keys.
+		After:     []string{"data", "filesystem", "package", "user", "download", "file", "firewall"},
+		ExtraTime: r.config().GetTimeout().AsDuration(),
+	}
 }
 
 // Check implements converge.Resource.
-func (r restorer) Check(ctx context.Context) (converge.Diff, error) {
+func (r restorer) Check(ctx context.Context) (converge.Change, error) {
 	if r.State.Secrets != nil && r.config() != nil {
 		_, _ = r.repository(ctx) // Cache the secrets, which jobs cannot fetch themselves. Tend reports any error.
 	}
-	return converge.Diff{Text: r.whyIncomplete()}, nil
+	return converge.Change{Diff: r.whyIncomplete(), Interruptions: r.interruptions}, nil
 }
 
-// Interrupts describes how starting the restore would interrupt running services, so that the agent gets the servers' permission first.
-// It returns "" if no automatic restore is due: a restore that has already begun needs no further permission.
-func (r restorer) Interrupts(ctx context.Context) (string, error) {
+// interruptions describes how starting the restore would interrupt running services, so that the agent gets the servers' permission first.
+// It returns nothing if no automatic restore is due: a restore that has already begun needs no further permission.
+func (r restorer) interruptions(ctx context.Context) (interruption.List, error) {
 	if !r.awaitsRestore() {
-		return "", nil
+		return nil, nil
 	}
-	return starts.Of(r.State, r.Host).DescribeInterruption(ctx, "restore the latest backup", "the machine has no data")
+	return starts.Of(r.State, r.Host).Disturb(ctx, "restore the latest backup", "the machine has no data")
 }
-
-// Takes returns the time that Apply may need.
-func (r restorer) Takes() time.Duration { return r.config().GetTimeout().AsDuration() }
 
 // Apply implements converge.Resource.
 func (r restorer) Apply(ctx context.Context) error {

@@ -113,7 +113,7 @@ func (r *testMachine) converge(resources []converge.Resource) (left string) {
 		}
 		diff, err := resource.Check(r.t.Context())
 		r.must(err)
-		left += diff.Text
+		left += diff.Diff
 	}
 	return left
 }

@@ -1,6 +1,7 @@
 package certificate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -86,18 +88,15 @@ type certificate struct {
 // Name implements converge.Resource.
 func (c *certificate) Name() string { return "certificate/" + c.spec.Path }
 
-// After implements converge.Ordered.
-func (c *certificate) After() []string { return c.after }
-
-// Triggers implements converge.Triggered.
-func (c *certificate) Triggers() []converge.Trigger {
-	return resource.OnFiles(pki.ServiceFiles(c.spec.Path)...)
+// Traits implements converge.Resource.
+func (c *certificate) Traits() converge.Traits {
+	return converge.Traits{After: c.after, Triggers: resource.OnFiles(pki.ServiceFiles(c.spec.Path)...)}
 }
 
 // Check implements converge.Resource.
-func (c *certificate) Check(ctx context.Context) (_ converge.Diff, err error) {
+func (c *certificate) Check(ctx context.Context) (change converge.Change, err error) {
 	if c.record, err = load(c.host, recordPath(c.spec.Path)); err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	due := c.due(c.record)
 	if due != "" && c.certifier != nil {
@@ -108,28 +107,31 @@ func (c *certificate) Check(ctx context.Context) (_ converge.Diff, err error) {
 	}
 	cannotRenew := due != "" && c.certifier == nil
 	if cannotRenew || c.record.leaf() == nil {
-		return converge.Diff{Text: c.spec.Path + ": needs a certificate: " + due}, nil
+		change.Diff = c.spec.Path + ": needs a certificate: " + due
+	} else {
+		change, err = c.compare()
 	}
-	return c.compare()
+	change.ApplyRest, change.Interruptions = c.applyRest, c.interruptions
+	return change, err
 }
 
 // compare returns how the directory differs from the record.
-func (c *certificate) compare() (converge.Diff, error) {
+func (c *certificate) compare() (converge.Change, error) {
 	files, err := c.files()
 	if err != nil {
 		// An owner that does not exist yet is a difference, until Apply finds it still missing.
-		return converge.Diff{Text: err.Error()}, nil
+		return converge.Change{Diff: err.Error()}, nil
 	}
 	text, err := conffile.CheckAll(c.host, files...)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if text == "" {
 		c.renewReason = ""
 	} else if c.renewReason != "" {
-		return converge.Diff{Text: textdiff.Join(c.spec.Path+": gets a new certificate: "+c.renewReason, text), Routine: true}, nil
+		return converge.Change{Diff: textdiff.Join(c.spec.Path+": gets a new certificate: "+c.renewReason, text), Routine: true}, nil
 	}
-	return converge.Diff{Text: text}, nil
+	return converge.Change{Diff: text}, nil
 }
 
 // files returns the desired files. The first belongs to root, so that the directories created for it do too. All are marked secret,
@@ -152,12 +154,19 @@ func (c *certificate) files() ([]conffile.File, error) {
 	}, nil
 }
 
-// Interrupts describes the service restart that writing the new files would cause, or returns "". The agent defers such a change until
-// the servers permit it.
-func (c *certificate) Interrupts(ctx context.Context) (string, error) {
+// interruptions returns the restarts that the new certificate would cause, and the reloads of other services.
+func (c *certificate) interruptions(ctx context.Context) (interruption.List, error) {
+	restarts, restartsErr := c.restarts(ctx)
+	reloads, err := c.reloads(ctx)
+	return interruption.WithReloads(restarts, reloads), cmp.Or(restartsErr, err)
+}
+
+// restarts describes the service restart that writing the new files would cause, if any. The agent defers such a change until the servers
+// permit it.
+func (c *certificate) restarts(ctx context.Context) (interruption.List, error) {
 	files, err := c.files()
 	if err != nil {
-		return "", nil // Apply reports the error.
+		return nil, nil // Apply reports the error.
 	}
 	for _, f := range files {
 		if c.unsigned() && f.Path == c.spec.Path+"/"+pki.CertFile {
@@ -168,14 +177,14 @@ func (c *certificate) Interrupts(ctx context.Context) (string, error) {
 		}
 		units, err := c.services.Restarted(ctx, f.Path, starts.Sum(f.Content))
 		if err != nil || len(units) > 0 {
-			return starts.Restart(units, "the certificate in "+c.spec.Path+" changes"), err
+			return interruption.Restart(units, "the certificate in "+c.spec.Path+" changes"), err
 		}
 	}
-	return "", nil
+	return nil, nil
 }
 
-// Reloads describes, for previews, the service reload that the new certificate would cause, or returns "".
-func (c *certificate) Reloads(ctx context.Context) (string, error) {
+// reloads describes the service reload that the new certificate would cause, if any.
+func (c *certificate) reloads(ctx context.Context) (interruption.List, error) {
 	content := c.record.Cert
 	if c.unsigned() {
 		content = []byte(placeholder)
@@ -189,10 +198,10 @@ const placeholder = "unsigned"
 // unsigned reports whether a new certificate is due that this resource will not request.
 func (c *certificate) unsigned() bool { return c.certifier == nil && c.due(c.record) != "" }
 
-// ApplyRest does the harmless part of a change whose restart is deferred: it creates missing files and fixes owners and modes, but
-// keeps the existing contents.
-func (c *certificate) ApplyRest(ctx context.Context) error {
-	if what, err := c.Interrupts(ctx); what == "" || err != nil {
+// applyRest does the harmless part of a change whose restart is deferred: it creates missing files and fixes owners and modes, but keeps
+// the existing contents.
+func (c *certificate) applyRest(ctx context.Context) error {
+	if restarts, err := c.restarts(ctx); len(restarts) == 0 || err != nil {
 		return err // Apply follows.
 	}
 	return c.write(func(f *conffile.File) (err error) {

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
@@ -75,7 +76,7 @@ func (m *machine) CertifyService(_ context.Context, _ string, request []byte) ([
 }
 
 // converge applies the only resource if it differs, and returns the difference.
-func (m *machine) converge() converge.Diff {
+func (m *machine) converge() converge.Change {
 	m.Helper()
 	r := New(m.state, &m.host)[0]
 	diff, err := r.Check(m.Context())
@@ -84,7 +85,7 @@ func (m *machine) converge() converge.Diff {
 		m.must(r.Apply(m.Context()))
 	}
 	if again, err := r.Check(m.Context()); err != nil || !again.Empty() {
-		m.Fatalf("after the change: %q, %v", again.Text, err)
+		m.Fatalf("after the change: %q, %v", again.Diff, err)
 	}
 	return diff
 }
@@ -138,7 +139,7 @@ func TestDriftIsRepairedWithoutAServer(t *testing.T) {
 	if m.proven() {
 		t.Error("proven without a key")
 	}
-	if diff := m.converge(); diff.Routine || strings.Contains(diff.Text, strings.Split(key, "\n")[1]) {
+	if diff := m.converge(); diff.Routine || strings.Contains(diff.Diff, strings.Split(key, "\n")[1]) {
 		t.Error("the difference is not drift, or shows the key")
 	}
 	if info, err := os.Stat(m.path("combined.pem")); err != nil || info.Mode() != 0o600 || m.read("key.pem") != key || !m.proven() {
@@ -154,7 +155,7 @@ func TestWithoutAServerItIsProvenUntilItExpires(t *testing.T) {
 		// With less than a quarter of the lifetime left, the proof passes with a warning. After expiry it fails.
 		time.Sleep(lifetime * 4 / 5)
 		if diff := m.converge(); !diff.Empty() || !m.proven() || m.verdict().Failure == nil {
-			t.Errorf("got %q and %+v, want no difference and a proof that warns", diff.Text, m.verdict())
+			t.Errorf("got %q and %+v, want no difference and a proof that warns", diff.Diff, m.verdict())
 		}
 		time.Sleep(lifetime / 4)
 		if m.proven() || m.verdict().Failure == nil {
@@ -188,9 +189,10 @@ func TestARestartWaitsButModesDoNot(t *testing.T) {
 	for _, certifier := range []desired.ServiceCertifier{nil, m} { // a preview, then a run
 		m.state.ServiceCertifier = certifier
 		r := New(m.state, &m.host)[0].(*certificate)
-		_, err = r.Check(t.Context())
-		m.must(errors.Join(err, r.ApplyRest(t.Context())))
-		if got, err := r.Interrupts(t.Context()); got != "restart app.service: the certificate in "+dir+" changes" {
+		change, err := r.Check(t.Context())
+		m.must(err)
+		m.must(change.ApplyRest(t.Context()))
+		if got, err := changetest.Interrupts(t.Context(), r); got != "restart app.service: the certificate in "+dir+" changes" {
 			t.Errorf("got %q, %v, want a restart", got, err)
 		}
 	}

@@ -14,12 +14,13 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/effect"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_CERTIFICATES, Covers: []string{"certificate"}, Waits: true, Judge: proveCertificates,
+	Name: agentv1.Proof_CERTIFICATES, Covers: []string{"certificate"}, Waits: true, Judge: proveCertificates, Patient: true,
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetCertificates()) > 0 },
 }}
 
@@ -30,7 +31,7 @@ const (
 
 // proveCertificates verifies the installed certificates. An expired one fails the proof, even if its renewal only waits for permission
 // to restart a service. One that is overdue for renewal yields a warning: a proven verdict with Failure set.
-func proveCertificates(_ context.Context, p *prove.Round) prove.Verdict {
+func proveCertificates(ctx context.Context, p *prove.Round) prove.Verdict {
 	var wrong []string
 	var warning *agentv1.Failure
 	for _, c := range p.State.Pool.GetCertificates() {
@@ -51,7 +52,7 @@ func proveCertificates(_ context.Context, p *prove.Round) prove.Verdict {
 	if len(wrong) == 0 && warning != nil {
 		seen.Found, seen.Failure = warning.Cause, warning
 	}
-	return p.UnlessFailing("certificate", seen)
+	return effect.Certificates(ctx, p, p.UnlessFailing("certificate", seen))
 }
 
 func expiryFailure(dir string, leaf *x509.Certificate, verb string) *agentv1.Failure {

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -40,33 +41,35 @@ type unlisted struct {
 // them.
 func (u *unlisted) Name() string { return "old-certificate/" + u.dir }
 
-// After delays the removal until configuration files, which may refer to the certificate, are updated, and the services that were
-// removed from the manifest ("service/left") have stopped.
-func (u *unlisted) After() []string { return []string{"file", "service/left"} }
-
-// New implements converge.Newcomer, so that the removal is deferred whenever a predecessor's change is.
-func (u *unlisted) New(context.Context) (bool, error) { return true, nil }
+// Traits implements converge.Resource. Configuration files, which may refer to the certificate, are updated first, and removed services are
+// stopped.
+func (*unlisted) Traits() converge.Traits {
+	return converge.Traits{After: []string{"file", "service/left"}, WaitsForAll: true}
+}
 
 // Check implements converge.Resource.
-func (u *unlisted) Check(context.Context) (converge.Diff, error) {
+func (u *unlisted) Check(context.Context) (converge.Change, error) {
 	if !conffile.Exists(u.host, recordPath(u.dir)) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
-	return converge.Diff{Text: u.dir + ": is not listed any more: its key and certificate are removed"}, nil
+	return converge.Change{
+		Diff: u.dir + ": is not listed any more: its key and certificate are removed",
+		Vet:  u.vet, Interruptions: u.interruptions,
+	}, nil
 }
 
-// Interrupts implements converge.Interrupting: services that were started with the certificate are restarted without it.
-func (u *unlisted) Interrupts(ctx context.Context) (string, error) {
+// interruptions returns the restarts of the services that were started with the certificate.
+func (u *unlisted) interruptions(ctx context.Context) (interruption.List, error) {
 	for _, file := range pki.ServiceFiles(u.dir) {
 		if units, err := u.services.StartedWith(ctx, file); err != nil || len(units) > 0 {
-			return starts.Restart(units, "the certificate in "+u.dir+" is not listed any more"), err
+			return interruption.Restart(units, "the certificate in "+u.dir+" is not listed any more"), err
 		}
 	}
-	return "", nil
+	return nil, nil
 }
 
-// Vet implements converge.Vetted. It refuses the removal if a service that uses the certificate was rolled back to its earlier files.
-func (u *unlisted) Vet(context.Context) error { return u.services.Refusal(recordPath(u.dir)) }
+// vet refuses the removal if a service that uses the certificate was rolled back to its earlier files.
+func (u *unlisted) vet(context.Context) error { return u.services.Refusal(recordPath(u.dir)) }
 
 // Apply first saves the files, so that their services can be rolled back if they fail without them. It then removes each file, or
 // restores the original that it replaced.

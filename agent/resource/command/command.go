@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"path"
 	"slices"
@@ -19,12 +20,14 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 const (
 	// stateDir has these files for each command: NAME.note, which says how far it got; NAME.log, the output of its last run; NAME.scope,
-	// the unit of a run in progress; NAME.ran, which changes after each success and so restarts services; and NAME.paths.
+	// the unit of a run in progress; NAME.ran, which changes after each success and so restarts services; NAME.paths;
+	// NAME.versions, a [once.History]; and NAME.missed, which marks an edit that an earlier agent did not run.
 	stateDir = conffile.StateDir + "/commands/"
 	// completed begins the note of a command that has succeeded. The hash of its inputs follows.
 	completed = "completed "
@@ -47,6 +50,7 @@ const (
 	stepHalfDone
 	stepNoEffect
 	stepNoAccount
+	stepEdited
 )
 
 // finding is the result of evaluating a command: the next step and the reason for it.
@@ -62,11 +66,12 @@ type command struct {
 	host     *host.Host
 	state    *desired.State
 	want     *agentv1.Command
+	version  once.Version
 	after    []string
 	renderer *render.Renderer
 	accounts *accounts.Reader
 
-	// found is the result of the last Check, so that Interrupts and Apply agree with it.
+	// found is the result of the last Check, so that interruptions and Apply agree with it.
 	found finding
 	// guardPassed means that the guard has been satisfied under this desired state. failingSince is when it began to fail, or zero.
 	guardPassed  bool
@@ -76,32 +81,36 @@ type command struct {
 // Name implements converge.Resource.
 func (c *command) Name() string { return "command/" + c.want.Name }
 
-// After implements converge.Ordered.
-func (c *command) After() []string { return c.after }
-
-// New implements converge.Newcomer. It returns true so that the command waits while a change to a package or file system is deferred,
-// because its guard may fail for that reason alone.
-func (c *command) New(context.Context) (bool, error) { return true, nil }
+// Traits implements converge.Resource.
+func (c *command) Traits() converge.Traits {
+	return converge.Traits{
+		After: c.after,
+		// Its guard may fail only because a change to a package or file system is deferred.
+		WaitsForAll: true,
+		Baseline:    func() error { return errors.Join(c.baseline(), c.acceptVersion()) },
+		Foresee:     c.foresee,
+	}
+}
 
 func (c *command) stateFile(ending string) once.Note {
 	return once.Note{Host: c.host, Path: stateDir + c.want.Name + ending}
 }
 
 // Check implements converge.Resource.
-func (c *command) Check(ctx context.Context) (diff converge.Diff, err error) {
+func (c *command) Check(ctx context.Context) (diff converge.Change, err error) {
 	c.found, err = c.evaluate(ctx)
-	return converge.Diff{Text: c.found.why}, err
+	return converge.Change{Diff: c.found.why, Interruptions: c.interruptions}, err
 }
 
-// Foresee predicts, for previews, that the script will run if a file that it depends on is about to change.
-func (c *command) Foresee(differs func(resource string) bool) converge.Diff {
+// foresee predicts, for previews, that the script will run if a file that it depends on is about to change.
+func (c *command) foresee(differs func(resource string) bool) converge.Change {
 	for _, file := range slices.Concat(c.want.RunOn, c.want.AlsoRunOn) {
 		if differs("file/"+file) || differs("download/"+file) || differs("certificate/"+path.Dir(file)) {
 			c.found.step, c.found.why = stepRun, "the script runs if the content of "+file+" changes"
 			break
 		}
 	}
-	return converge.Diff{Text: c.found.why}
+	return converge.Change{Diff: c.found.why, Interruptions: c.interruptions}
 }
 
 func (c *command) evaluate(ctx context.Context) (finding, error) {
@@ -129,6 +138,11 @@ func (c *command) evaluate(ctx context.Context) (finding, error) {
 	}
 	inGrace := c.withinGrace(satisfied, j.done(note))
 	next, why := c.decide(j, satisfied, note)
+	if next == stepNone {
+		if edited, err := c.edited(); edited || err != nil {
+			return finding{stepEdited, editedCause, j}, err
+		}
+	}
 	testFails := !satisfied && c.want.Test != ""
 	mayBeTransient := testFails && (justStarted || inGrace)
 	// Do not run the script while a service that it needs is down, or while its test may fail only because a service is starting.
@@ -211,13 +225,13 @@ func (c *command) guardSatisfied(ctx context.Context, j *job) (bool, error) {
 	return c.test(ctx, j)
 }
 
-// Interrupts describes a due run as an interruption, which needs the servers' permission, because a script may do anything to the
+// interruptions describes a due run as an interruption, which needs the servers' permission, because a script may do anything to the
 // services.
-func (c *command) Interrupts(ctx context.Context) (string, error) {
+func (c *command) interruptions(ctx context.Context) (interruption.List, error) {
 	if c.found.step != stepRun {
-		return "", nil
+		return nil, nil
 	}
-	return starts.Of(c.state, c.host).DescribeInterruption(ctx, "run command "+c.want.Name, c.found.why)
+	return starts.Of(c.state, c.host).Disturb(ctx, "run command "+c.want.Name, c.found.why)
 }
 
 // Apply implements converge.Resource.
@@ -230,6 +244,8 @@ func (c *command) Apply(ctx context.Context) error {
 		return fmt.Errorf("%w for %s to be ready", converge.ErrPending, strings.Join(c.want.After, ", "))
 	case stepNoAccount:
 		return f.missing
+	case stepEdited:
+		return once.RefuseEdit(c.Name(), f.why, editRemedy)
 	case stepHalfDone:
 		return c.failure(ctx, f.why, "correct the script, or empty that path to try again, or remove "+note.Path+" to use the data")
 	case stepNoEffect:
@@ -250,6 +266,9 @@ func (c *command) Apply(ctx context.Context) error {
 		return err
 	}
 	if err := c.savePaths(f.paths); err != nil {
+		return err
+	}
+	if err := errors.Join(c.history().Done(c.version), c.stateFile(".missed").Remove()); err != nil {
 		return err
 	}
 	return note.Write(completed + f.inputs)

@@ -28,13 +28,14 @@ const (
 // machine runs real scripts in its root directory, but without systemd.
 type machine struct {
 	host.Host
-	t     *testing.T
-	units *hosttest.Units
+	t         *testing.T
+	units     *hosttest.Units
+	variables map[string]string
 }
 
 func newMachine(t *testing.T) *machine {
 	h, _, units := hosttest.New(t)
-	m := &machine{h, t, units}
+	m := &machine{Host: h, t: t, units: units}
 	m.Commands = m
 	hosttest.Write(t, h, "/etc/passwd", fmt.Sprintf("root:x:%d:%d::/home/r:/bin/sh\n", os.Geteuid(), os.Getegid()))
 	return m
@@ -54,13 +55,16 @@ func (m *machine) Secret(context.Context, string) ([]byte, error) { return []byt
 
 func (m *machine) resource(c *agentv1.Command) converge.Resource {
 	c.Name, c.Directory = "one", m.Root
-	pool := &agentv1.PoolComponent{Commands: []*agentv1.Command{c}, Locale: "C", Secrets: []*agentv1.SecretRef{{Name: "pw"}}}
+	pool := &agentv1.PoolComponent{Commands: []*agentv1.Command{c}, Locale: "C", Secrets: []*agentv1.SecretRef{{Name: "pw"}}, Variables: m.variables}
 	return command.New(&desired.State{Pool: pool, Secrets: m}, &m.Host)[0]
 }
 
 // converge checks a command as a new agent would, and applies it if it differs.
 func (m *machine) converge(c *agentv1.Command) error {
 	r := m.resource(c)
+	if err := r.Traits().Baseline(); err != nil {
+		return err
+	}
 	if diff, err := r.Check(m.t.Context()); err != nil || diff.Empty() {
 		return err
 	}
@@ -84,15 +88,14 @@ func (m *machine) read(name string) string {
 	return string(content)
 }
 
-// A command's guard says whether its work is done: a path that must have data (Creates), or a script that must succeed (Test). Editing
-// the script does not rerun it; undoing its work does.
+// A command's guard says whether its work is done: a path that must have data (Creates), or a script that must succeed (Test). Undoing
+// its work reruns it.
 func TestRunsOnlyWhileTheGuardFails(t *testing.T) {
 	for _, c := range []*agentv1.Command{{Creates: "/made"}, {Test: "test -e made"}} {
 		m := newMachine(t)
 		c.Run = "printf x >>runs; touch made"
 		m.expect(c, "", "x")
 		first := m.read(successMarker)
-		c.Run += " # edited"
 		m.expect(c, "", "x")
 		if err := m.Remove("/made"); err != nil {
 			t.Fatal(err)
@@ -182,7 +185,7 @@ func TestTimeout(t *testing.T) {
 func TestARunNeedsATurn(t *testing.T) {
 	m := newMachine(t)
 	run, err := converge.Check(t.Context(), []converge.Resource{m.resource(&agentv1.Command{Run: "printf x >>runs", Creates: "/runs"})})
-	if err != nil || !strings.HasPrefix(run.Outcomes[0].Interrupts, "run command one") || m.read("/runs") != "" {
+	if err != nil || !strings.HasPrefix(run.Outcomes[0].Interruptions.String(), "run command one") || m.read("/runs") != "" {
 		t.Errorf("a check gives %+v, %v and runs %q, want an interruption and no run", run, err, m.read("/runs"))
 	}
 }
@@ -190,9 +193,10 @@ func TestARunNeedsATurn(t *testing.T) {
 // changing is a file that is about to change.
 type changing struct{ converge.Resource }
 
-func (changing) Name() string { return "file//input" }
-func (changing) Check(context.Context) (converge.Diff, error) {
-	return converge.Diff{Text: "differs"}, nil
+func (changing) Traits() converge.Traits { return converge.Traits{} }
+func (changing) Name() string            { return "file//input" }
+func (changing) Check(context.Context) (converge.Change, error) {
+	return converge.Change{Diff: "differs"}, nil
 }
 
 func TestACheckForeseesTheRunThatAFileCauses(t *testing.T) {
@@ -200,7 +204,7 @@ func TestACheckForeseesTheRunThatAFileCauses(t *testing.T) {
 	c := &agentv1.Command{Run: "printf x >>runs", Creates: "/runs", Reruns: true, RunOn: []string{"/input"}}
 	m.expect(c, "", "x")
 	run, err := converge.Check(t.Context(), []converge.Resource{changing{}, m.resource(c)})
-	if err != nil || !strings.Contains(run.Outcomes[1].Interrupts, "/input changes") {
+	if err != nil || !strings.Contains(run.Outcomes[1].Interruptions.String(), "/input changes") {
 		t.Errorf("a check gives %+v, %v, want an interruption", run, err)
 	}
 }
@@ -211,7 +215,7 @@ func TestNewlyCoveredPathRunsNothingUntilItChanges(t *testing.T) {
 	hosttest.Write(t, m.Host, "/jar", "1")
 	m.expect(c, "", "x")
 	c.AlsoRunOn = []string{"/jar"}
-	if err := m.resource(c).(converge.Baselined).Baseline(); err != nil {
+	if err := m.resource(c).Traits().Baseline(); err != nil {
 		t.Fatal(err)
 	}
 	m.expect(c, "", "x")

@@ -16,11 +16,11 @@ const maxDrillNote = 200
 type inDrill struct{ *command }
 
 // Check implements converge.Resource.
-func (c inDrill) Check(context.Context) (converge.Diff, error) {
+func (c inDrill) Check(context.Context) (converge.Change, error) {
 	if note, err := once.InDrill(c.host, c.want.Name).Read(); err != nil || note != "" {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: "the drill has not tried it yet"}, nil
+	return converge.Change{Diff: "the drill has not tried it yet", Interruptions: c.interruptions}, nil
 }
 
 // Apply implements converge.Resource.

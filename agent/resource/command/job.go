@@ -140,7 +140,7 @@ func (c *command) run(ctx context.Context, j *job) error {
 	if err := c.host.LabelAs("initrc_tmp_t", log.Path); err != nil {
 		return err
 	}
-	argv, input := j.shell(j.script)
+	argv, input := j.shell(checkingPipelines(c.host, j.script))
 	logged := []string{"-c", `exec "$@" >>"$0" 2>&1`, filepath.Join(c.host.Root, log.Path)}
 	scoped := []string{"systemd-run", "--scope", "--quiet", "--collect", "--unit=" + scope, "--property=TimeoutStopSec=5", "--"}
 	limit := c.want.Timeout.AsDuration()

@@ -1,7 +1,6 @@
 package command
 
 import (
-	"context"
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/converge"
@@ -26,7 +25,7 @@ func Kind(others []resource.Kind) resource.Kind {
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_COMMANDS, Covers: []string{"command"}, Waits: true,
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetCommands()) > 0 },
-	Judge:  func(_ context.Context, p *prove.Round) prove.Verdict { return p.Resources("commands", "command") },
+	Judge:  judge,
 }}
 
 func validate(s *desired.State, v *desired.Validator) {
@@ -53,7 +52,7 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) (list []conver
 		for _, unit := range want.After {
 			after = append(after, "service/"+unit)
 		}
-		c := &command{host: h, state: s, want: want, after: after, renderer: renderer, accounts: db}
+		c := &command{host: h, state: s, want: want, version: versionOf(s, want), after: after, renderer: renderer, accounts: db}
 		// During a drill, which is a test restore of a backup, a command is tried once and may fail.
 		if s.Pool.GetBackups().GetDrillOf() != "" {
 			list = append(list, inDrill{c})

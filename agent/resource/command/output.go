@@ -8,7 +8,6 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/fetch"
-	"github.com/provisionr/provisionr/internal/text/mask"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -55,7 +54,7 @@ func (c *command) describe(ctx context.Context, cause, next, output string) *con
 
 // mask hides the pool's secrets, which a script may also have read from a file, and the password of the proxy.
 func (c *command) mask(ctx context.Context, output string) string {
-	masks := mask.Set{}
+	masks := c.host.Masks().In(output)
 	if url := c.state.Machine.GetHttpProxy(); url != "" {
 		masks[url] = fetch.Redacted(url)
 	}

@@ -23,9 +23,9 @@ func (c *command) savePaths(hashes map[string]string) error {
 	return conffile.SaveJSON(c.host, c.stateFile(".paths").Path, hashes)
 }
 
-// Baseline implements converge.Baselined. It records the current hashes of paths that are new in AlsoRunOn, so that adding a path does
-// not by itself run the script.
-func (c *command) Baseline() error {
+// baseline records the current hashes of paths that are new in AlsoRunOn, so that adding a path does not
+// by itself run the script.
+func (c *command) baseline() error {
 	was, err := c.loadPaths()
 	if err != nil {
 		return err

@@ -24,10 +24,10 @@ func TestSHA512(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("afterwards: %q, %v; want no difference", diff.Text, err)
+		t.Errorf("afterwards: %q, %v; want no difference", diff.Diff, err)
 	}
 	hosttest.Write(t, h, "/opt/tool", "drifted")
-	if diff, err := d.Check(t.Context()); err != nil || !strings.Contains(diff.Text, "+sha512 ") {
-		t.Errorf("drift: %q, %v; want a different SHA-512", diff.Text, err)
+	if diff, err := d.Check(t.Context()); err != nil || !strings.Contains(diff.Diff, "+sha512 ") {
+		t.Errorf("drift: %q, %v; want a different SHA-512", diff.Diff, err)
 	}
 }

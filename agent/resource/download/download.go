@@ -23,6 +23,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/machine/pkgconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -96,24 +97,30 @@ type download struct {
 // Name implements converge.Resource.
 func (d *download) Name() string { return "download/" + d.want.Path }
 
-// After implements converge.Ordered: a package provides xz, and the owner must exist.
-func (d *download) After() []string {
+// Traits implements converge.Resource.
+func (d *download) Traits() converge.Traits {
+	return converge.Traits{
+		After:       d.predecessors(),
+		Before:      d.successors(),
+		Triggers:    resource.OnFiles(d.want.Path),
+		FetchFailed: d.fetchFailed,
+	}
+}
+
+// predecessors returns what comes first. A package provides xz, and the owner must exist.
+func (d *download) predecessors() []string {
 	if d.early {
 		return []string{"resolver", "proxy"}
 	}
 	return []string{"package", "user", "group", "resolver", "proxy", "filesystem"}
 }
 
-// Before implements converge.Preceding.
-func (d *download) Before() []string {
+func (d *download) successors() []string {
 	if d.early {
 		return pkgconf.Readers()
 	}
 	return nil
 }
-
-// Triggers implements converge.Triggered.
-func (d *download) Triggers() []converge.Trigger { return resource.OnFiles(d.want.Path) }
 
 func (d *download) digest() desired.Digest { return desired.DigestOf(d.want) }
 
@@ -135,15 +142,15 @@ func (d *download) owner() (host.Owner, error) {
 }
 
 // Check implements converge.Resource.
-func (d *download) Check(context.Context) (converge.Diff, error) {
+func (d *download) Check(context.Context) (converge.Change, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	text, err := d.compare()
 	if text == "" && err == nil {
 		// The content is right, but systemd may still have to reload it if it is a unit file.
-		return systemdunit.PendingReload(d.host, d.want.Path), nil
+		text = systemdunit.PendingReload(d.host, d.want.Path)
 	}
-	return converge.Diff{Text: textdiff.Bound(text)}, err
+	return converge.Change{Diff: textdiff.Bound(text), Opponent: d.opponent, Interruptions: d.interruptions}, err
 }
 
 func (d *download) compare() (string, error) {
@@ -220,19 +227,21 @@ func isEmpty(dir *os.Root, base string) (bool, error) {
 	return len(names) == 0, nil
 }
 
-// Interrupts implements converge.Interrupting: a new version restarts the services that use it. Repairing drift does not.
-func (d *download) Interrupts(ctx context.Context) (string, error) {
-	n, err := d.currentRecord()
-	if err != nil || d.installed(n) {
-		return "", err
-	}
-	units, err := d.pool.Using(ctx, d.want.Path)
-	return starts.Restart(units, d.want.Path+" changes"), err
+// interruptions returns the restarts that the change would cause, and the reloads of other services.
+func (d *download) interruptions(ctx context.Context) (interruption.List, error) {
+	restarts, restartsErr := d.restarts(ctx)
+	reloads, err := d.pool.Reloads(ctx, d.want.Path, "")
+	return interruption.WithReloads(restarts, reloads), cmp.Or(restartsErr, err)
 }
 
-// Reloads describes, for previews, the service reload that the change would cause, or returns "".
-func (d *download) Reloads(ctx context.Context) (string, error) {
-	return d.pool.Reloads(ctx, d.want.Path, "")
+// restarts returns the restarts of the services that use the download, if its version changes. A repair of drift restarts none.
+func (d *download) restarts(ctx context.Context) (interruption.List, error) {
+	n, err := d.currentRecord()
+	if err != nil || d.installed(n) {
+		return nil, err
+	}
+	units, err := d.pool.Using(ctx, d.want.Path)
+	return interruption.Restart(units, d.want.Path+" changes"), err
 }
 
 // Apply implements converge.Resource.
@@ -243,9 +252,9 @@ func (d *download) Apply(ctx context.Context) error {
 	return systemdunit.Change(ctx, d.host, d.want.Path, func() error { return d.fetchAndInstall(ctx) })
 }
 
-// FetchFailed reports whether err means that the new version could not be fetched, in which case the agent removes no old software. It
-// is false for a full disk, because removing the old version may free the needed space.
-func (d *download) FetchFailed(_ context.Context, err error) bool {
+// fetchFailed reports whether err means that the new version could not be fetched, in which case the agent removes no old software. It is
+// false for a full disk, because removing the old version may free the needed space.
+func (d *download) fetchFailed(_ context.Context, err error) bool {
 	return (errs.Is(err, errs.Unavailable) || errs.Is(err, errs.Denied)) && !errors.Is(err, syscall.ENOSPC)
 }
 

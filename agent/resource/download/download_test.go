@@ -80,13 +80,13 @@ func sum(content []byte) []byte {
 func mustConverge(t *testing.T, d *download) {
 	t.Helper()
 	if diff, err := d.Check(t.Context()); err != nil || diff.Empty() {
-		t.Fatalf("Check before Apply = %q, %v; want a difference", diff.Text, err)
+		t.Fatalf("Check before Apply = %q, %v; want a difference", diff.Diff, err)
 	}
 	if err := d.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Fatalf("Check after Apply = %q, %v; want no difference", diff.Text, err)
+		t.Fatalf("Check after Apply = %q, %v; want no difference", diff.Diff, err)
 	}
 }
 
@@ -131,7 +131,7 @@ func TestFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("Check = %q, %v; want no difference before hashing is due", diff.Text, err)
+		t.Errorf("Check = %q, %v; want no difference before hashing is due", diff.Diff, err)
 	}
 	d.cache.at = time.Now().Add(-3 * rehashInterval)
 	mustConverge(t, d)
@@ -262,7 +262,7 @@ func TestTree(t *testing.T) {
 			}
 			// A restarted agent finds no difference.
 			if diff, err := newDownload(t, &h, want).Check(t.Context()); err != nil || !diff.Empty() {
-				t.Errorf("Check = %q, %v; want no difference", diff.Text, err)
+				t.Errorf("Check = %q, %v; want no difference", diff.Diff, err)
 			}
 		})
 	}

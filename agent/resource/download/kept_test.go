@@ -87,13 +87,13 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 	hosttest.Write(t, h, "opt/used/data", "of people")
 	for _, r := range New(&desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{}}, &h) {
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s before: %q, %v", r.Name(), d.Text, err)
+			t.Errorf("%s before: %q, %v", r.Name(), d.Diff, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
+			t.Errorf("%s after: %q, %v", r.Name(), d.Diff, err)
 		}
 	}
 	// The replaced file is restored, the agent's own file and directory are gone (""), and the directory with added data stays.
@@ -126,8 +126,8 @@ func TestListedFilesInAnArchiveAreNotDrift(t *testing.T) {
 	for _, name := range []string{"lib/a", "etc/new/conf", "logs/today", "etc/stray", "bin/run"} {
 		hosttest.Write(t, h, "/opt/app/"+name, "written")
 	}
-	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "bin/run: changed; repair keeps any other content in /opt/app.added-*" {
-		t.Errorf("Check = %q, %v; want only bin/run changed", diff.Text, err)
+	if diff, err := d.Check(t.Context()); err != nil || diff.Diff != "bin/run: changed; repair keeps any other content in /opt/app.added-*" {
+		t.Errorf("Check = %q, %v; want only bin/run changed", diff.Diff, err)
 	}
 }
 

@@ -87,7 +87,7 @@ func TestAddedFilesAreNotDrift(t *testing.T) {
 	hosttest.Write(t, h, "/opt/app/data/db", "rows")
 	hosttest.Write(t, h, "/opt/app/bin/log", "lines")
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("got %q, %v, want no difference", diff.Text, err)
+		t.Errorf("got %q, %v, want no difference", diff.Diff, err)
 	}
 }
 

@@ -2,6 +2,7 @@ package download
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io/fs"
 	"strings"
@@ -10,12 +11,16 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/effect"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_DOWNLOADS, Covers: []string{"download"}, Waits: true, Observe: observe, Expiries: expiries,
+	Name: agentv1.Proof_DOWNLOADS, Covers: []string{"download"}, Waits: true, Expiries: expiries, Patient: true,
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetDownloads()) > 0 },
+	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
+		return effect.Downloads(ctx, p, prove.Both(p.Resources("downloads", "download"), observe(p)))
+	},
 }}
 
 // maxHashed is the largest download that the proof hashes. The resource hashes larger ones whenever their metadata changes.

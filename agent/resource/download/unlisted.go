@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -51,23 +52,21 @@ type unlisted struct {
 // Name implements converge.Resource.
 func (g *unlisted) Name() string { return "download/" + g.record.Path }
 
-// After implements converge.Ordered: unlisted services stop before their programs are removed.
-func (g *unlisted) After() []string { return []string{"service/left"} }
-
-// Retires returns true because this resource removes software. The agent skips it after a failed fetch, which may have been for the
-// replacement.
-func (g *unlisted) Retires() bool { return true }
+// Traits implements converge.Resource. Unlisted services stop before their programs are removed.
+func (*unlisted) Traits() converge.Traits {
+	return converge.Traits{After: []string{"service/left"}, Retires: true}
+}
 
 // Check implements converge.Resource.
-func (g *unlisted) Check(context.Context) (converge.Diff, error) {
+func (g *unlisted) Check(context.Context) (converge.Change, error) {
 	if !conffile.Exists(g.host, recordPath(g.record.Path)) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
 	text, what := g.record.Path+" is not listed any more", conffile.DescribeGiveBack(g.host, g.record.Path)
 	if g.record.Tree {
 		other, err := g.addedFile()
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		if what = "it will be removed"; other != "" {
 			what = "it is kept, because " + other + " is not from the archive"
@@ -76,13 +75,13 @@ func (g *unlisted) Check(context.Context) (converge.Diff, error) {
 	if what != "" {
 		text += ": " + what
 	}
-	return converge.Diff{Text: text}, nil
+	return converge.Change{Diff: text, Interruptions: g.interruptions}, nil
 }
 
-// Interrupts implements converge.Interrupting: services may be running code from the download.
-func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
+// interruptions returns the restarts of the services that run code from the download.
+func (g *unlisted) interruptions(ctx context.Context) (interruption.List, error) {
 	units, err := g.pool.Using(ctx, g.record.Path)
-	return starts.Restart(units, g.record.Path+" is not listed any more"), err
+	return interruption.Restart(units, g.record.Path+" is not listed any more"), err
 }
 
 // Apply implements converge.Resource.

@@ -105,9 +105,9 @@ func (d *download) checkUnwritten(dir *os.Root, base string) error {
 	return nil
 }
 
-// Opponent guesses which service keeps undoing the agent's repairs of the download, for the error message. It returns "" if no service
+// opponent guesses which service keeps undoing the agent's repairs of the download, for the error message. It returns nothing if no service
 // uses the download.
-func (d *download) Opponent(ctx context.Context) string {
+func (d *download) opponent(ctx context.Context) string {
 	if units, err := d.pool.Using(ctx, d.want.Path); err == nil && len(units) > 0 {
 		return "something (perhaps " + slices.Min(units) + ", which runs from it)"
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/pki"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // installedValidator is a resource that runs a service's validate command after a download or certificate that the service uses has
@@ -16,13 +17,15 @@ import (
 // because the validate commands and the manifest's files may need them.
 type installedValidator struct {
 	gate *gate // runs the validate commands
-	// guarded maps each unit with a validate command to the paths of its downloads and certificates.
-	guarded map[string][]string
+	pool *starts.Pool
+	// services have a validate command, and paths are those of the pool's downloads and certificates.
+	services []*agentv1.Service
+	paths    []string
 	// found has the hashes of the paths that the last Check found changed, and accepted the hashes that have passed validation.
 	found, accepted map[string]string
 }
 
-func newInstalledValidator(g *gate) []converge.Resource {
+func newInstalledValidator(g *gate, pool *starts.Pool) []converge.Resource {
 	var paths []string
 	for _, d := range g.state.Pool.GetDownloads() {
 		paths = append(paths, d.Path)
@@ -30,15 +33,13 @@ func newInstalledValidator(g *gate) []converge.Resource {
 	for _, c := range g.state.Pool.GetCertificates() {
 		paths = append(paths, pki.ServiceFiles(c.Path)...)
 	}
-	d := &installedValidator{gate: g, guarded: map[string][]string{}, accepted: map[string]string{}}
+	d := &installedValidator{gate: g, pool: pool, paths: paths, accepted: map[string]string{}}
 	for _, u := range g.state.Pool.GetServices() {
-		for _, path := range slices.Concat(u.RestartOn, u.ReloadOn) {
-			if u.Running && u.Validate != "" && slices.Contains(paths, path) {
-				d.guarded[u.Name] = append(d.guarded[u.Name], path)
-			}
+		if u.Running && u.Validate != "" {
+			d.services = append(d.services, u)
 		}
 	}
-	if len(d.guarded) == 0 || g.host.Scratch == nil {
+	if len(d.services) == 0 || len(paths) == 0 || g.host.Scratch == nil {
 		return nil
 	}
 	return []converge.Resource{d}
@@ -47,25 +48,29 @@ func newInstalledValidator(g *gate) []converge.Resource {
 // Name implements converge.Resource.
 func (d *installedValidator) Name() string { return "file/validate" }
 
-// After implements converge.Ordered.
-func (d *installedValidator) After() []string { return append(d.gate.after(), "file") }
+// Traits implements converge.Resource.
+func (d *installedValidator) Traits() converge.Traits {
+	return converge.Traits{After: append(d.gate.after(), "file")}
+}
 
 // Check finds the paths whose content is new: their service was not started or reloaded with it, and it has not passed validation. It
 // skips units that have never been started or reloaded with any file, since no working service is at risk.
-func (d *installedValidator) Check(context.Context) (converge.Diff, error) {
+func (d *installedValidator) Check(context.Context) (converge.Change, error) {
 	started, err := starts.New(d.gate.host).Units()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	d.found = map[string]string{}
-	for unit, paths := range d.guarded {
+	for _, service := range d.services {
+		unit := service.Name
+		paths := slices.DeleteFunc(d.pool.Inputs(service), func(path string) bool { return !slices.Contains(d.paths, path) })
 		loaded, err := starts.Loaded(d.gate.host, unit)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
-		now, err := starts.Hash(d.gate.host, paths)
+		now, err := d.pool.Hash(paths)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		for path, sum := range now {
 			hasUsedFiles := len(started[unit])+len(loaded) > 0
@@ -75,9 +80,9 @@ func (d *installedValidator) Check(context.Context) (converge.Diff, error) {
 		}
 	}
 	if len(d.found) == 0 {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
-	return converge.Diff{Text: "to be validated: " + strings.Join(slices.Sorted(maps.Keys(d.found)), ", "), Routine: true}, nil
+	return converge.Change{Diff: "to be validated: " + strings.Join(slices.Sorted(maps.Keys(d.found)), ", "), Routine: true}, nil
 }
 
 // Apply implements converge.Resource.

@@ -103,9 +103,3 @@ func (g *gate) before() []string {
 	}
 	return nil
 }
-
-// Before implements converge.Preceding.
-func (f *file) Before() []string { return f.gate.before() }
-
-// Before implements converge.Preceding.
-func (g *unlisted) Before() []string { return g.gate.before() }

@@ -56,7 +56,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	content := render.New(s)
 	pool := starts.Of(s, h)
 	noted := &managedPaths{host: h}
-	gate := newGate(s, h, content)
+	gate := newGate(s, h, content, pool)
 	for _, f := range s.Pool.GetFiles() {
 		one := &file{
 			managed: noted, gate: gate, downloads: s.Pool.GetDownloads(),
@@ -73,7 +73,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		list = append(list, one)
 	}
 	gate.splitEarly()
-	return append(list, newInstalledValidator(gate)...)
+	return append(list, newInstalledValidator(gate, pool)...)
 }
 
 // secretMode is the default mode of a file that is a secret.
@@ -144,8 +144,18 @@ type file struct {
 // Name implements converge.Resource.
 func (f *file) Name() string { return "file/" + f.want.Path }
 
-// After implements converge.Ordered. Packages and accounts create owners, directories and the originals of files.
-func (f *file) After() []string {
+// Traits implements converge.Resource.
+func (f *file) Traits() converge.Traits {
+	return converge.Traits{
+		After:    f.predecessors(),
+		Before:   f.gate.before(),
+		Retires:  f.retires(),
+		Triggers: resource.OnFiles(f.want.Path),
+	}
+}
+
+// predecessors returns what comes first. Packages and accounts create owners, directories and the originals of files.
+func (f *file) predecessors() []string {
 	if f.gate.early {
 		return f.prerequisites
 	}
@@ -156,9 +166,9 @@ func (f *file) After() []string {
 	return slices.Concat(kinds, f.prerequisites, f.gate.after())
 }
 
-// Retires reports whether the file is a link into a download, such as /opt/app to /opt/app-2. The agent does not change such a link
-// after a failed fetch, so it keeps leading to the old version.
-func (f *file) Retires() bool {
+// retires reports whether the file is a link into a download, such as /opt/app to /opt/app-2. The agent does not change such a link after a
+// failed fetch, so it keeps leading to the old version.
+func (f *file) retires() bool {
 	target := f.spec.GetLink()
 	if target == "" {
 		return false
@@ -169,42 +179,38 @@ func (f *file) Retires() bool {
 	return slices.ContainsFunc(f.downloads, func(d *agentv1.Download) bool { return target == d.Path || below(target, d.Path) })
 }
 
-// Triggers implements converge.Triggered.
-func (f *file) Triggers() []converge.Trigger { return resource.OnFiles(f.want.Path) }
-
 // Check implements converge.Resource.
-func (f *file) Check(ctx context.Context) (converge.Diff, error) {
+func (f *file) Check(ctx context.Context) (converge.Change, error) {
 	diff, err := f.compare(ctx)
-	if err != nil || !diff.Empty() {
-		return diff, err
+	if err == nil && diff == "" {
+		f.matched, diff = true, systemdunit.PendingReload(f.host, f.want.Path)
 	}
-	f.matched = true
-	return systemdunit.PendingReload(f.host, f.want.Path), nil
+	return converge.Change{Diff: diff, Opponent: f.opponent, Vet: f.vet, Interruptions: f.interruptions}, err
 }
 
-func (f *file) compare(ctx context.Context) (converge.Diff, error) {
+func (f *file) compare(ctx context.Context) (string, error) {
 	if f.want.Absent {
 		text, err := conffile.CheckAbsent(f.host, f.want.Path)
-		return converge.Diff{Text: text}, err
+		return text, err
 	}
 	// A file with ifMissing is left alone once it has its own content. If the agent has managed it so far, report a difference so that
 	// Apply stops tracking it.
 	if alone, err := f.leftAlone(ctx); alone || err != nil {
 		if f.managed.has(f.want.Path) {
-			return converge.Diff{Text: f.want.Path + ": is left to its program from now on"}, err
+			return f.want.Path + ": is left to its program from now on", err
 		}
-		return converge.Diff{}, err
+		return "", err
 	}
 	if err := f.render(ctx); err != nil {
-		return converge.Diff{}, err
+		return "", err
 	}
 	if f.spec.GetParts() != nil {
 		text, err := f.compareParts()
-		return converge.Diff{Text: text}, err
+		return text, err
 	}
 	if err := f.resolve(); err != nil {
 		// An owner that does not exist yet is a difference, until Apply finds it still missing.
-		return converge.Diff{Text: err.Error()}, nil
+		return err.Error(), nil
 	}
 	var text string
 	var err error
@@ -216,11 +222,11 @@ func (f *file) compare(ctx context.Context) (converge.Diff, error) {
 	default:
 		text, err = conffile.Check(f.host, &f.want)
 	}
-	return converge.Diff{Text: text}, err
+	return text, err
 }
 
-// Opponent names the program that probably keeps undoing the agent's repairs of the file, or returns "".
-func (f *file) Opponent(ctx context.Context) string {
+// opponent names the program that probably keeps undoing the agent's repairs of the file, if any.
+func (f *file) opponent(ctx context.Context) string {
 	if w, ok := starts.Writers(f.host, f.want.Path)["."]; ok {
 		return w.String()
 	}

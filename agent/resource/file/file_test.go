@@ -54,14 +54,14 @@ func TestConverge(t *testing.T) {
 		&agentv1.File{Path: "/etc/old", Source: &agentv1.File_Absent{Absent: true}},
 	), &h)
 	for _, r := range list {
-		if d, err := r.Check(t.Context()); err != nil || d.Empty() || !strings.Contains(d.Text, strings.TrimPrefix(r.Name(), "file/")) {
-			t.Errorf("%s before: %q, %v; want a difference that names the path", r.Name(), d.Text, err)
+		if d, err := r.Check(t.Context()); err != nil || d.Empty() || !strings.Contains(d.Diff, strings.TrimPrefix(r.Name(), "file/")) {
+			t.Errorf("%s before: %q, %v; want a difference that names the path", r.Name(), d.Diff, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s after: %q, %v; want no difference", r.Name(), d.Text, err)
+			t.Errorf("%s after: %q, %v; want no difference", r.Name(), d.Diff, err)
 		}
 	}
 	for name, want := range map[string]string{
@@ -81,8 +81,8 @@ func TestOwnerThatDoesNotExist(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	writeAccounts(t, h.Root)
 	r := file.New(state(&agentv1.File{Path: "/etc/f", Owner: "zookeeper", Source: &agentv1.File_Content{}}), &h)[0]
-	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "user zookeeper does not exist") {
-		t.Errorf("Check = %q, %v; want the missing user as a difference", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Diff, "user zookeeper does not exist") {
+		t.Errorf("Check = %q, %v; want the missing user as a difference", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err == nil {
 		t.Error("applied without the owner")
@@ -132,7 +132,7 @@ func TestAnUpgradeKeepsTheSpellingOfQuotes(t *testing.T) {
 		hosttest.Write(t, h, "etc/prompt", written)
 		s := state(&agentv1.File{Path: "/etc/prompt", Source: &agentv1.File_Template{Template: `{{ quote "\033\007" }}`}})
 		if d, err := file.New(s, &h)[0].Check(t.Context()); err != nil || d.Empty() != stays {
-			t.Errorf("with %s on the machine: %q, %v; want it unchanged: %v", written, d.Text, err, stays)
+			t.Errorf("with %s on the machine: %q, %v; want it unchanged: %v", written, d.Diff, err, stays)
 		}
 	}
 }

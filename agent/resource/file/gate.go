@@ -11,6 +11,8 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/render"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/text"
 )
 
@@ -27,7 +29,8 @@ type validator struct {
 	// subject is the resource that has the command.
 	subject, command string
 	render           bool
-	guards           []string
+	// guards returns the paths. Those of a service depend on the packages that are installed.
+	guards func() []string
 	// removals means that the command also runs when any file is removed, because a path that has left the manifest does not appear in
 	// guards.
 	removals bool
@@ -60,18 +63,19 @@ type gate struct {
 	tried   time.Time
 }
 
-func newGate(s *desired.State, h *host.Host, contents *render.Renderer) *gate {
+func newGate(s *desired.State, h *host.Host, contents *render.Renderer, pool *starts.Pool) *gate {
 	g := &gate{host: h, state: s, contents: contents}
 	for _, f := range s.Pool.GetFiles() {
 		if f.Validate != "" {
 			command := strings.ReplaceAll(f.Validate, "%s", text.ShellQuote(f.Path))
-			g.validators = append(g.validators, validator{subject: "file/" + f.Path, command: command, render: f.Render, guards: []string{f.Path}})
+			guards := func() []string { return []string{f.Path} }
+			g.validators = append(g.validators, validator{subject: "file/" + f.Path, command: command, render: f.Render, guards: guards})
 		}
 	}
 	for _, u := range s.Pool.GetServices() {
 		if u.Validate != "" {
 			g.validators = append(g.validators, validator{
-				subject: "service/" + u.Name, command: u.Validate, render: u.Render, guards: slices.Concat(u.RestartOn, u.ReloadOn), removals: true,
+				subject: "service/" + u.Name, command: u.Validate, render: u.Render, guards: func() []string { return pool.Inputs(u) }, removals: true,
 			})
 		}
 	}
@@ -137,7 +141,7 @@ func (g *gate) try(ctx context.Context, made []change) error {
 func (g *gate) pending(ctx context.Context) (changes []change, unrendered error) {
 	for _, f := range g.files {
 		// Treat an error as a difference, because an earlier change may fix its cause. If not, the write fails too.
-		if diff, err := f.compare(ctx); err != nil || !diff.Empty() {
+		if diff, err := f.compare(ctx); err != nil || diff != "" {
 			changes = append(changes, change{f.want.Path, f.want.Absent, f.write})
 			unrendered = cmp.Or(unrendered, f.render(ctx))
 		}
@@ -165,7 +169,8 @@ func (g *gate) pending(ctx context.Context) (changes []change, unrendered error)
 // due returns the validators that guard one of the changes, rendered, and each command once.
 func (g *gate) due(ctx context.Context, changes []change) (due []validator, err error) {
 	for _, v := range g.validators {
-		if !slices.ContainsFunc(changes, func(c change) bool { return c.removes && v.removals || slices.Contains(v.guards, c.path) }) {
+		guards := v.guards()
+		if !slices.ContainsFunc(changes, func(c change) bool { return c.removes && v.removals || slices.Contains(guards, c.path) }) {
 			continue
 		}
 		if v.render {
@@ -182,18 +187,21 @@ func (g *gate) due(ctx context.Context, changes []change) (due []validator, err 
 	return due, nil
 }
 
-// Vet returns an error if the file must not change: either its service has already failed with this change and was rolled back, or a
-// validator rejects it. A repair of drift skips the validators. It restores content that was already in effect, which invalid changes
+// vet returns an error if the file must not change: either its service has already failed with this change and was rolled back, or
+// systemd or a validator rejects it. A repair of drift skips them. It restores content that was already in effect, which invalid changes
 // to other files must not prevent.
-func (f *file) Vet(ctx context.Context) error {
+func (f *file) vet(ctx context.Context) error {
 	if err := f.pool.Refusal(f.want.Path); err != nil || f.matched {
+		return err
+	}
+	if err := systemdunit.Vet(ctx, f.host, f.Name(), &f.want); err != nil {
 		return err
 	}
 	return f.gate.pass(ctx)
 }
 
-// Vet does the same as [file.Vet] for a file that was removed from the manifest.
-func (g *unlisted) Vet(ctx context.Context) error {
+// vet does the same as [file.vet] for a file that was removed from the manifest.
+func (g *unlisted) vet(ctx context.Context) error {
 	if err := g.pool.Refusal(g.path); err != nil {
 		return err
 	}

@@ -1,33 +1,42 @@
 package file
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
-// Interrupts describes the service restart that writing the file would cause, or returns "". The agent defers such a write until the
+// interruptions returns the restarts that writing the file would cause, and the reloads of other services.
+func (f *file) interruptions(ctx context.Context) (interruption.List, error) {
+	restarts, restartsErr := f.restarts(ctx)
+	reloads, err := f.reloads(ctx)
+	return interruption.WithReloads(restarts, reloads), cmp.Or(restartsErr, err)
+}
+
+// restarts describes the service restart that writing the file would cause, if any. The agent defers such a write until the
 // servers permit the restart. A running service needs no restart if it was started with the new content.
 //
 // A file is also deferred if another file of its services is. For example, if a stopped service uses a.conf and b.conf, and b.conf
 // would restart some other service, a.conf waits too, so that the stopped service never starts with half of the change.
-func (f *file) Interrupts(ctx context.Context) (string, error) {
-	return f.interrupts(ctx, map[string]bool{})
+func (f *file) restarts(ctx context.Context) (interruption.List, error) {
+	return f.relatedRestarts(ctx, map[string]bool{})
 }
 
-func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, error) {
+func (f *file) relatedRestarts(ctx context.Context, seen map[string]bool) (interruption.List, error) {
 	seen[f.want.Path] = true
 	sum, err := f.desiredHash()
 	if err != nil || sum == "" {
-		return "", err
+		return nil, err
 	}
 	units, err := f.pool.Restarted(ctx, f.want.Path, sum)
 	if err != nil || len(units) > 0 {
-		return starts.Restart(units, f.want.Path+" changes"), err
+		return interruption.Restart(units, f.want.Path+" changes"), err
 	}
 	related, err := f.pool.RelatedFiles(f.want.Path, sum)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	for _, path := range related {
 		other := f.files[path]
@@ -35,11 +44,11 @@ func (f *file) interrupts(ctx context.Context, seen map[string]bool) (string, er
 		if other == nil || seen[path] || !other.want.Absent && other.render(ctx) != nil {
 			continue
 		}
-		if what, err := other.interrupts(ctx, seen); what != "" || err != nil {
+		if what, err := other.relatedRestarts(ctx, seen); len(what) > 0 || err != nil {
 			return what, err
 		}
 	}
-	return "", nil
+	return nil, nil
 }
 
 // desiredHash returns the hash of the path's future content, or "" if no service is restarted or reloaded when it changes.
@@ -71,16 +80,11 @@ func (f *file) recordPendingWrite(ctx context.Context) error {
 	return f.pool.Begin(ctx, f.want.Path, sum)
 }
 
-// Reloads describes, for previews, the service reload that writing the file would cause, or returns "".
-func (f *file) Reloads(ctx context.Context) (string, error) {
+// reloads describes the service reload that writing the file would cause, if any.
+func (f *file) reloads(ctx context.Context) (interruption.List, error) {
 	sum, err := f.desiredHash()
 	if err != nil || sum == "" {
-		return "", err
+		return nil, err
 	}
 	return f.pool.Reloads(ctx, f.want.Path, "")
-}
-
-// Reloads does the same as [file.Reloads] for a file that was removed from the manifest.
-func (g *unlisted) Reloads(ctx context.Context) (string, error) {
-	return g.pool.ReloadsWithout(ctx, g.path)
 }

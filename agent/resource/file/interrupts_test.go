@@ -3,10 +3,10 @@ package file_test
 import (
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -57,7 +57,7 @@ func TestFilesOfAServiceWaitTogether(t *testing.T) {
 				if _, err := r.Check(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				if got, err := r.(converge.Interrupting).Interrupts(t.Context()); got != want || err != nil {
+				if got, err := changetest.Interrupts(t.Context(), r); got != want || err != nil {
 					t.Errorf("%s interrupts %q, want %q, %v", r.Name(), got, want, err)
 				}
 			}

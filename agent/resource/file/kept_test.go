@@ -44,8 +44,8 @@ func TestOmittedModeKeepsTheOriginal(t *testing.T) {
 	if err := os.Chmod(on("etc/app.conf"), 0o666); err != nil {
 		t.Fatal(err)
 	}
-	if d, err := list[0].Check(t.Context()); err != nil || d.Text != "/etc/app.conf: mode 0666, wanted 0640" {
-		t.Errorf("Check = %q, %v; want the changed mode", d.Text, err)
+	if d, err := list[0].Check(t.Context()); err != nil || d.Diff != "/etc/app.conf: mode 0666, wanted 0640" {
+		t.Errorf("Check = %q, %v; want the changed mode", d.Diff, err)
 	}
 }
 

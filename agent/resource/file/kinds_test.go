@@ -51,7 +51,7 @@ func TestKinds(t *testing.T) {
 	for _, r := range ordered {
 		names = append(names, r.Name())
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s before: %q, %v; want a difference", r.Name(), d.Text, err)
+			t.Errorf("%s before: %q, %v; want a difference", r.Name(), d.Diff, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
@@ -62,7 +62,7 @@ func TestKinds(t *testing.T) {
 	}
 	for _, r := range list {
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s after: %q, %v; want no difference", r.Name(), d.Text, err)
+			t.Errorf("%s after: %q, %v; want no difference", r.Name(), d.Diff, err)
 		}
 	}
 	for name, want := range map[string]os.FileMode{"srv/data": 0o770 | os.ModeDir | os.ModeSticky, "srv/plain": 0o755 | os.ModeDir, "srv/data/app": 0o755 | os.ModeDir} {
@@ -73,8 +73,7 @@ func TestKinds(t *testing.T) {
 	if target, err := os.Readlink(on("current")); err != nil || target != "/srv/data/app" {
 		t.Errorf("link to %q, %v; want /srv/data/app", target, err)
 	}
-	triggered, ok := list[0].(converge.Triggered)
-	if !ok || !cmp.Equal(triggered.Triggers(), []converge.Trigger{{Kind: converge.OnFile, Name: "/srv/data/app/f"}}) {
+	if !cmp.Equal(list[0].Traits().Triggers, []converge.Trigger{{Kind: converge.OnFile, Name: "/srv/data/app/f"}}) {
 		t.Error("the file does not declare its path as a trigger")
 	}
 	for drift, spoil := range map[string]func() error{
@@ -124,7 +123,7 @@ func TestAFileComesAfterTheFileSystemThatItIsOn(t *testing.T) {
 	s := state(&agentv1.File{Path: "/data/f", Source: &agentv1.File_Content{}})
 	s.Pool.Filesystems = []*agentv1.Filesystem{{Path: "/data"}, {Path: "/other"}}
 	want := []string{"package", "group", "user", "certificate", "filesystem//data", "filesystem/owners"}
-	if diff := cmp.Diff(want, file.New(s, &h)[0].(converge.Ordered).After()); diff != "" {
+	if diff := cmp.Diff(want, file.New(s, &h)[0].Traits().After); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -170,14 +169,14 @@ func TestSecrets(t *testing.T) {
 		settle := func(when string) {
 			t.Helper()
 			d, err := r.Check(t.Context())
-			if err != nil || !strings.Contains(d.Text, "content differs (secret db revision 7)") || strings.Contains(d.Text, "hunter") {
-				t.Errorf("%s %s: %q, %v; want a difference without the secret", r.Name(), when, d.Text, err)
+			if err != nil || !strings.Contains(d.Diff, "content differs (secret db revision 7)") || strings.Contains(d.Diff, "hunter") {
+				t.Errorf("%s %s: %q, %v; want a difference without the secret", r.Name(), when, d.Diff, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("%s %s, after: %q, %v", r.Name(), when, d.Text, err)
+				t.Errorf("%s %s, after: %q, %v", r.Name(), when, d.Diff, err)
 			}
 		}
 		settle("new")
@@ -220,7 +219,7 @@ func TestContentIsAlwaysCompared(t *testing.T) {
 	if err := errors.Join(os.WriteFile(on, []byte("bbbb"), 0o644), os.Chtimes(on, past, past)); err != nil {
 		t.Fatal(err)
 	}
-	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "-bbbb") || !strings.Contains(d.Text, "+aaaa") {
-		t.Errorf("got %q, %v; want the changed content", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Diff, "-bbbb") || !strings.Contains(d.Diff, "+aaaa") {
+		t.Errorf("got %q, %v; want the changed content", d.Diff, err)
 	}
 }

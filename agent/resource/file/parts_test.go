@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/file"
@@ -32,8 +31,8 @@ func convergeOnce(t *testing.T, h *host.Host, s *desired.State) (diffs string, l
 	t.Helper()
 	for _, r := range file.New(s, h) {
 		d, err := r.Check(t.Context())
-		if diffs += d.Text; err == nil && !d.Empty() {
-			if err = r.(converge.Vetted).Vet(t.Context()); err == nil {
+		if diffs += d.Diff; err == nil && !d.Empty() {
+			if err = d.Vet(t.Context()); err == nil {
 				err = r.Apply(t.Context())
 			}
 		}

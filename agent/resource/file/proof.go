@@ -2,6 +2,7 @@ package file
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,10 +10,16 @@ import (
 	"syscall"
 
 	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/effect"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-var proofs = []prove.Proof{{Name: agentv1.Proof_FILES, Covers: []string{"file"}, Waits: true, Observe: observe, Expiries: expiries}}
+var proofs = []prove.Proof{{
+	Name: agentv1.Proof_FILES, Covers: []string{"file"}, Waits: true, Expiries: expiries, Patient: true,
+	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
+		return effect.Files(ctx, p, prove.Both(p.Resources("files", "file"), observe(p)))
+	},
+}}
 
 // observe verifies the manifest's files on disk. It compares literal content and link targets, and only the file type of everything
 // else. It does not read secrets.

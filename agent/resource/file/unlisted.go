@@ -1,6 +1,7 @@
 package file
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"path"
@@ -13,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -115,38 +117,54 @@ type unlisted struct {
 // Name implements converge.Resource.
 func (g *unlisted) Name() string { return "file/" + g.path }
 
-// After implements converge.Ordered. Removed services stop first, and a directory comes after its entries.
-func (g *unlisted) After() []string { return slices.Concat(g.after, g.gate.after()) }
-
-// Retires returns true because the file may belong to old software, which the agent does not remove after a failed fetch.
-func (g *unlisted) Retires() bool { return true }
+// Traits implements converge.Resource.
+func (g *unlisted) Traits() converge.Traits {
+	return converge.Traits{
+		// Removed services stop first, and a directory comes after its entries.
+		After:  slices.Concat(g.after, g.gate.after()),
+		Before: g.gate.before(),
+		// The file may belong to old software.
+		Retires: true,
+	}
+}
 
 // Check implements converge.Resource.
-func (g *unlisted) Check(context.Context) (converge.Diff, error) {
+func (g *unlisted) Check(context.Context) (converge.Change, error) {
 	if hasParts(g.host, g.path) {
-		return converge.Diff{Text: g.path + ": is not listed any more: the manifest's parts are taken out"}, nil
+		return g.change(g.path + ": is not listed any more: the manifest's parts are taken out"), nil
 	}
 	paths, err := g.managed.read()
 	if err != nil || !slices.Contains(paths, g.path) {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	// A directory waits until its unlisted entries are gone, whose removal may be deferred because it restarts a service.
 	if slices.ContainsFunc(paths, func(other string) bool { return below(other, g.path) }) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
 	if what := conffile.DescribeGiveBack(g.host, g.path); what != "" {
-		return converge.Diff{Text: g.path + ": is not listed any more: " + what}, nil
+		return g.change(g.path + ": is not listed any more: " + what), nil
 	}
-	return systemdunit.PendingReload(g.host, g.path), nil
+	return g.change(systemdunit.PendingReload(g.host, g.path)), nil
 }
 
-// Interrupts implements converge.Interrupting: services that were started with the file are restarted without it.
-func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
+func (g *unlisted) change(diff string) converge.Change {
+	return converge.Change{Diff: diff, Vet: g.vet, Interruptions: g.interruptions}
+}
+
+// interruptions returns the restarts that the removal would cause, and the reloads of other services.
+func (g *unlisted) interruptions(ctx context.Context) (interruption.List, error) {
+	restarts, restartsErr := g.restarts(ctx)
+	reloads, err := g.pool.ReloadsWithout(ctx, g.path)
+	return interruption.WithReloads(restarts, reloads), cmp.Or(restartsErr, err)
+}
+
+// restarts returns the restarts of the services that were started with the file.
+func (g *unlisted) restarts(ctx context.Context) (interruption.List, error) {
 	if !conffile.Exists(g.host, g.path) && !conffile.HasBackup(g.host, g.path) {
-		return "", nil // only the record changes
+		return nil, nil // only the record changes
 	}
 	units, err := g.pool.StartedWith(ctx, g.path)
-	return starts.Restart(units, g.path+" is not listed any more"), err
+	return interruption.Restart(units, g.path+" is not listed any more"), err
 }
 
 // Apply implements converge.Resource.

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/file"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -43,14 +44,14 @@ func TestWhatLeavesTheManifest(t *testing.T) {
 		for _, r := range list {
 			d, err := r.Check(t.Context())
 			if err == nil && !d.Empty() {
-				diffs = append(diffs, d.Text)
+				diffs = append(diffs, d.Diff)
 				err = r.Apply(t.Context())
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("%s after: %q, %v", r.Name(), d.Text, err)
+				t.Errorf("%s after: %q, %v", r.Name(), d.Diff, err)
 			}
 		}
 		return strings.Join(diffs, "\n")
@@ -90,7 +91,7 @@ func TestAFileThatLeavesInterruptsWhoReadIt(t *testing.T) {
 	u.Set("a.service", host.Unit{Load: "loaded", Active: "active"})
 	s.Pool.Files, s.Pool.Services = nil, []*agentv1.Service{{Name: "a.service", Running: true}, {Name: "b.service", Running: true}}
 	r := file.New(s, &h)[0]
-	if what, err := r.(converge.Interrupting).Interrupts(t.Context()); err != nil || what != "restart a.service: /etc/f is not listed any more" {
+	if what, err := changetest.Interrupts(t.Context(), r); err != nil || what != "restart a.service: /etc/f is not listed any more" {
 		t.Errorf("interrupts %q, %v; want a restart of a.service", what, err)
 	}
 }
@@ -109,11 +110,11 @@ func TestADirectoryGoesAfterWhatIsInIt(t *testing.T) {
 		gone[r.Name()] = r
 	}
 	if d, err := gone["file//etc/d"].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("directory with its file: %q, %v; want no difference", d.Text, err)
+		t.Errorf("directory with its file: %q, %v; want no difference", d.Diff, err)
 	}
 	for _, name := range []string{"file//etc/d/f", "file//etc/d"} {
-		if d, err := gone[name].Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "it is removed") {
-			t.Errorf("%s: %q, %v", name, d.Text, err)
+		if d, err := gone[name].Check(t.Context()); err != nil || !strings.HasSuffix(d.Diff, "it is removed") {
+			t.Errorf("%s: %q, %v", name, d.Diff, err)
 		}
 		if err := gone[name].Apply(t.Context()); err != nil {
 			t.Fatal(err)

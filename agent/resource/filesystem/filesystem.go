@@ -107,12 +107,13 @@ type filesystem struct {
 // Name implements converge.Resource.
 func (f *filesystem) Name() string { return "filesystem/" + f.want.Path }
 
-// After implements converge.Ordered: packages provide mkfs, and nested mounts follow their parents.
-func (f *filesystem) After() []string { return append([]string{"package", "module"}, f.after...) }
-
-// Triggers implements converge.Triggered.
-func (f *filesystem) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnUnit, Name: f.unit}, {Kind: converge.OnFile, Name: unitDir + f.unit}}
+// Traits implements converge.Resource.
+func (f *filesystem) Traits() converge.Traits {
+	return converge.Traits{
+		// Packages provide mkfs, and nested mounts follow their parents.
+		After:    append([]string{"package", "module"}, f.after...),
+		Triggers: []converge.Trigger{{Kind: converge.OnUnit, Name: f.unit}, {Kind: converge.OnFile, Name: unitDir + f.unit}},
+	}
 }
 
 // unitFile returns the mount unit (systemd.mount(5)).
@@ -158,26 +159,26 @@ func (f *filesystem) mountDiffers(uuid string) (bool, error) {
 }
 
 // Check implements converge.Resource.
-func (f *filesystem) Check(ctx context.Context) (converge.Diff, error) {
+func (f *filesystem) Check(ctx context.Context) (converge.Change, error) {
 	p, err := f.plan()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	switch {
 	case p.missing != "" && f.mayBeMissing:
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	case p.missing != "":
-		return converge.Diff{Text: p.missing}, nil
+		return f.change(p.missing), nil
 	case p.make:
-		return converge.Diff{Text: "+" + f.kind + " with label " + f.label + " on /dev/" + p.device + "\nis not mounted"}, nil
+		return f.change("+" + f.kind + " with label " + f.label + " on /dev/" + p.device + "\nis not mounted"), nil
 	}
 	file, err := f.unitFile(p.uuid)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := conffile.Check(f.host, &file)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs := []string{text}
 	if !p.mounted {
@@ -188,12 +189,16 @@ func (f *filesystem) Check(ctx context.Context) (converge.Diff, error) {
 	}
 	u, err := f.host.Units.Unit(ctx, f.unit)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if u.File != "enabled" {
 		diffs = append(diffs, f.unit+" is not enabled")
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	return f.change(textdiff.Join(diffs...)), nil
+}
+
+func (f *filesystem) change(diff string) converge.Change {
+	return converge.Change{Diff: diff, Interruptions: f.interruptions}
 }
 
 // Apply implements converge.Resource.

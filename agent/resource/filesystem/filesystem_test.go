@@ -23,7 +23,7 @@ func check(t *testing.T, r converge.Resource) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return d.Text
+	return d.Diff
 }
 
 func TestMadeAndMounted(t *testing.T) {
@@ -320,7 +320,7 @@ func TestSharedKernelOrderAndTriggers(t *testing.T) {
 	if err != nil || ordered[0].Name() != "filesystem//data" {
 		t.Errorf("order = %v, %v; want the parent mount first", ordered, err)
 	}
-	if got := ordered[0].(converge.Triggered).Triggers(); len(got) != 2 || got[0].Name != "data.mount" {
+	if got := ordered[0].Traits().Triggers; len(got) != 2 || got[0].Name != "data.mount" {
 		t.Errorf("triggers %v", got)
 	}
 	s.Machine.SharedKernel = true

@@ -50,8 +50,10 @@ func grownDisks(s *desired.State, h *host.Host, made *records) (list []*grownDis
 // Name implements converge.Resource.
 func (d *grownDisk) Name() string { return fmt.Sprint("disk/", d.number) }
 
-// After implements converge.Ordered: a file system grows while it is mounted.
-func (d *grownDisk) After() []string { return []string{"filesystem"} }
+// Traits implements converge.Resource. A file system grows while it is mounted.
+func (*grownDisk) Traits() converge.Traits {
+	return converge.Traits{After: []string{"filesystem"}}
+}
 
 // layout is a disk and what the pool has on it.
 type layout struct {
@@ -100,10 +102,10 @@ func (d *grownDisk) layout() (l layout, err error) {
 func (d *grownDisk) bytes() int64 { return int64(d.gib) << 30 }
 
 // Check implements converge.Resource. The exact size of a mounted file system cannot be read, so its record says whether it has grown.
-func (d *grownDisk) Check(context.Context) (converge.Diff, error) {
+func (d *grownDisk) Check(context.Context) (converge.Change, error) {
 	l, err := d.layout()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	var diffs []string
 	if l.size < d.bytes() {
@@ -113,7 +115,7 @@ func (d *grownDisk) Check(context.Context) (converge.Diff, error) {
 	if l.want != nil && rec.GrownGib < d.gib {
 		diffs = append(diffs, fmt.Sprintf("%s has not grown to %d GiB", l.want.Path, d.gib))
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, err
+	return converge.Change{Diff: textdiff.Join(diffs...)}, err
 }
 
 // Apply implements converge.Resource.

@@ -7,13 +7,14 @@ import (
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // interrupts returns r's description of how its change would disturb running services, or "" if it would not.
 func interrupts(t *testing.T, r converge.Resource) string {
 	t.Helper()
-	what, err := r.(converge.Interrupting).Interrupts(t.Context())
+	what, err := changetest.Interrupts(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)
 	}

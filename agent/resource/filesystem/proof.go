@@ -66,14 +66,12 @@ func observe(p *prove.Round) prove.Verdict {
 		return prove.Unprovable(expected, "the kernel does not list its mounts", "see whether /proc is mounted")
 	}
 	mounted := make(map[string][2]string) // type and device of the topmost mount, by mount point
-	readOnly := make(map[string]bool)
+	options := make(map[string][]string)
 	for line := range strings.Lines(string(content)) {
 		before, after, ok := strings.Cut(line, " - ")
 		left, right := strings.Fields(before), strings.Fields(after)
 		if ok && len(left) > 5 && len(right) > 2 {
-			// After an error, newer kernels leave ext4 flagged as writable and add emergency_ro.
-			options := strings.Split(left[5]+","+right[2], ",")
-			readOnly[unescape(left[4])] = slices.Contains(options, "ro") || slices.Contains(options, "emergency_ro")
+			options[unescape(left[4])] = strings.Split(left[5]+","+right[2], ",")
 			mounted[unescape(left[4])] = [2]string{right[0], unescape(right[1])}
 		}
 	}
@@ -86,14 +84,20 @@ func observe(p *prove.Round) prove.Verdict {
 	for _, f := range p.State.Pool.GetFilesystems() {
 		is, ok := mounted[f.Path]
 		kind := cmp.Or(f.Type, "ext4")
+		// After an error, newer kernels leave ext4 flagged as writable and add emergency_ro.
+		readOnly := slices.Contains(options[f.Path], "ro") || slices.Contains(options[f.Path], "emergency_ro")
+		missing := missingOptions(f.Options, options[f.Path])
 		switch id := ids[is[1]]; {
 		case !ok:
 			wrong = append(wrong, f.Path+" is not mounted")
 		case is[0] != kind:
 			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", f.Path, is[0], kind))
 		// During the final pass of a copy to a replacement machine, the file system is read-only on purpose.
-		case readOnly[f.Path] && !slices.Contains(f.Options, "ro") && p.State.Machine.GetCopy().GetFinal() == 0:
+		case readOnly && !slices.Contains(f.Options, "ro") && p.State.Machine.GetCopy().GetFinal() == 0:
 			return prove.Failed(expected, f.Path+" is read-only", "look for disk errors with dmesg and fsck, then mount it again")
+		case len(missing) > 0:
+			return prove.Failed(expected, f.Path+" is mounted without "+strings.Join(missing, ","),
+				"run `systemctl reload "+host.UnitForPath(f.Path, "mount")+"` on the machine; a quota needs a reboot")
 		case id == "":
 			wrong = append(wrong, fmt.Sprintf("%s is mounted from %s, which has no UUID", f.Path, is[1]))
 		case !byUUID(string(table), f.Path, id) && !mountUnit(p, f.Path, id):
@@ -101,6 +105,24 @@ func observe(p *prove.Round) prove.Verdict {
 		}
 	}
 	return prove.Mismatch(expected, wrong, prove.Repairs)
+}
+
+// shownOptions maps the options that the kernel always lists if they are in effect to the names under which it does.
+var shownOptions = map[string]string{
+	"ro": "ro", "noexec": "noexec", "nosuid": "nosuid", "nodev": "nodev", "noatime": "noatime", "nodiratime": "nodiratime", "sync": "sync",
+	"usrquota": "usrquota", "uquota": "usrquota", "grpquota": "grpquota", "gquota": "grpquota", "prjquota": "prjquota", "pquota": "prjquota",
+}
+
+// missingOptions returns the wanted options that a mount lacks. An option that a later one cancels is not wanted.
+func missingOptions(wanted, mounted []string) (missing []string) {
+	opposites := map[string][]string{"ro": {"rw"}, "sync": {"async"}, "noatime": {"relatime", "strictatime"}}
+	for i, option := range wanted {
+		cancels := func(later string) bool { return "no"+later == option || slices.Contains(opposites[option], later) }
+		if shown := shownOptions[option]; shown != "" && !slices.Contains(mounted, shown) && !slices.ContainsFunc(wanted[i+1:], cancels) {
+			missing = append(missing, option)
+		}
+	}
+	return missing
 }
 
 // uuids are the UUIDs of file systems by device, as udev links them.

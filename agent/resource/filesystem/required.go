@@ -49,12 +49,14 @@ func newRequirements(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (requirements) Name() string { return "mount/required" }
 
-// After implements converge.Ordered.
-func (requirements) After() []string { return []string{"package", "filesystem"} }
-
-// Regardless lists the dependencies whose failure does not block this resource: all of them, because the drop-ins matter most when a
-// disk is missing.
-func (r requirements) Regardless() []string { return r.After() }
+// Traits implements converge.Resource.
+func (requirements) Traits() converge.Traits {
+	return converge.Traits{
+		After: []string{"package", "filesystem"},
+		// No failure blocks the drop-ins, because they matter most when a disk is missing.
+		Regardless: []string{"package", "filesystem"},
+	}
+}
 
 // installed returns the present drop-ins by unit.
 func (r requirements) installed() (map[string]string, error) {
@@ -117,13 +119,13 @@ func (r requirements) plan(ctx context.Context) (*conffile.Set, map[string]depen
 }
 
 // Check implements converge.Resource. A daemon may begin to use a disk at any time, so a difference is not drift.
-func (r requirements) Check(ctx context.Context) (converge.Diff, error) {
+func (r requirements) Check(ctx context.Context) (converge.Change, error) {
 	dropIns, _, err := r.plan(ctx)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := dropIns.Check()
-	return converge.Diff{Text: text, Routine: true}, err
+	return converge.Change{Diff: text, Routine: true}, err
 }
 
 // Apply implements converge.Resource.
@@ -143,13 +145,10 @@ type lateRequirements struct{ requirements }
 // Name implements converge.Resource.
 func (lateRequirements) Name() string { return "mount/daemons" }
 
-// After implements converge.Ordered.
-func (lateRequirements) After() []string {
-	return []string{"filesystem", "backup", "service", "daemon"}
+// Traits implements converge.Resource.
+func (lateRequirements) Traits() converge.Traits {
+	return converge.Traits{After: []string{"filesystem", "backup", "service", "daemon"}, Regardless: []string{"service", "daemon"}}
 }
-
-// Regardless lets this resource run even if a service has failed.
-func (lateRequirements) Regardless() []string { return []string{"service", "daemon"} }
 
 // refused returns the unlisted daemons to start. None may start during a copy of the disks.
 func (l lateRequirements) refused(services map[string]dependent) []string {
@@ -162,16 +161,16 @@ func (l lateRequirements) refused(services map[string]dependent) []string {
 }
 
 // Check implements converge.Resource.
-func (l lateRequirements) Check(ctx context.Context) (converge.Diff, error) {
+func (l lateRequirements) Check(ctx context.Context) (converge.Change, error) {
 	dropIns, services, err := l.plan(ctx)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := dropIns.Check()
 	for _, unit := range l.refused(services) {
 		text = textdiff.Join(text, unit+" could not start without its file systems")
 	}
-	return converge.Diff{Text: text, Routine: true}, err
+	return converge.Change{Diff: text, Routine: true}, err
 }
 
 // Apply implements converge.Resource.

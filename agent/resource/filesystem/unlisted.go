@@ -29,8 +29,8 @@ type unlisted struct {
 // Name implements converge.Resource. The kind is separate, so that users of file systems do not wait for unmounts.
 func (l *unlisted) Name() string { return "mount/left" }
 
-// After implements converge.Ordered: unlisted services must stop using the file system first.
-func (l *unlisted) After() []string { return []string{"service"} }
+// Traits implements converge.Resource. Unlisted services must stop using the file system first.
+func (*unlisted) Traits() converge.Traits { return converge.Traits{After: []string{"service"}} }
 
 // find returns the unlisted mount units, nested ones first.
 func (l *unlisted) find() ([]string, error) {
@@ -40,12 +40,15 @@ func (l *unlisted) find() ([]string, error) {
 }
 
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Change, error) {
 	units, err := l.find()
 	if err != nil || len(units) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: textdiff.Bound("file systems that are not listed: " + strings.Join(units, ", "))}, nil
+	return converge.Change{
+		Diff:          textdiff.Bound("file systems that are not listed: " + strings.Join(units, ", ")),
+		Interruptions: l.interruptions,
+	}, nil
 }
 
 // Apply implements converge.Resource.

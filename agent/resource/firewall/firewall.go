@@ -82,34 +82,39 @@ type firewall struct {
 // Name implements converge.Resource.
 func (f *firewall) Name() string { return "firewall/nftables" }
 
-// After implements converge.Ordered. A package provides nft, and the resolver records the DNS servers that egress rules allow. In a
+// Traits implements converge.Resource.
+func (f *firewall) Traits() converge.Traits {
+	return converge.Traits{
+		After:      f.predecessors(),
+		Regardless: f.regardless(),
+		Triggers: []converge.Trigger{
+			{Kind: converge.OnFirewall, Name: "inet/" + table},
+			{Kind: converge.OnFile, Name: rulesPath},
+			{Kind: converge.OnFile, Name: unitPath},
+			{Kind: converge.OnFile, Name: sshport.NotePath},
+			{Kind: converge.OnFile, Name: sshport.ConfigPath},
+			{Kind: converge.OnFile, Name: sshport.ConfigDir},
+		},
+		Guard: f.guard,
+	}
+}
+
+// predecessors returns what comes first. A package provides nft, and the resolver records the DNS servers that egress rules allow. In a
 // drill (a test restore of a backup) the firewall cuts the machine off, so all downloads must come first.
-func (f *firewall) After() []string {
+func (f *firewall) predecessors() []string {
 	if isDrill(f.state) {
 		return []string{"package", "resolver", "archives", "download"}
 	}
 	return []string{"package", "resolver"}
 }
 
-// Regardless implements converge.Protecting. It returns the dependencies whose failure does not block the firewall, because a failed
-// package must not leave the machine open. In a drill it returns none, because the machine needs the network to retry them.
-func (f *firewall) Regardless() []string {
+// regardless returns the dependencies whose failure does not block the firewall, because a failed package must not leave the machine open.
+// In a drill it returns none, because the machine needs the network to retry them.
+func (f *firewall) regardless() []string {
 	if isDrill(f.state) {
 		return nil
 	}
-	return f.After()
-}
-
-// Triggers implements converge.Triggered.
-func (f *firewall) Triggers() []converge.Trigger {
-	return []converge.Trigger{
-		{Kind: converge.OnFirewall, Name: "inet/" + table},
-		{Kind: converge.OnFile, Name: rulesPath},
-		{Kind: converge.OnFile, Name: unitPath},
-		{Kind: converge.OnFile, Name: sshport.NotePath},
-		{Kind: converge.OnFile, Name: sshport.ConfigPath},
-		{Kind: converge.OnFile, Name: sshport.ConfigDir},
-	}
+	return f.predecessors()
 }
 
 // render regenerates the rules if their inputs have changed.
@@ -148,31 +153,31 @@ func (f *firewall) render() error {
 }
 
 // Check implements converge.Resource.
-func (f *firewall) Check(context.Context) (converge.Diff, error) {
+func (f *firewall) Check(context.Context) (converge.Change, error) {
 	if err := f.render(); err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	var diffs []string
 	for i := range f.files {
 		d, err := f.checkFile(i)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		diffs = append(diffs, d)
 	}
 	c, err := f.checkKernel()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	policies, err := f.policies().Check()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs = append(diffs, c.diff, policies)
 	if on := conffile.IsLink(f.host, wantsPath); on != f.enabled {
 		diffs = append(diffs, fmt.Sprintf("%s: enabled %v, wanted %v", unit, on, f.enabled))
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	return converge.Change{Diff: textdiff.Join(diffs...)}, nil
 }
 
 // checkFile compares one file. Its diff shows the rules although their file is private, because only operators see diffs.

@@ -14,7 +14,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
@@ -140,7 +139,7 @@ func TestDropRulesComeFirst(t *testing.T) {
 func TestMembershipDoesNotChangeFingerprint(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	guard := func(s *desired.State) string {
-		g := New(s, &h)[0].(converge.Guarded).Guard()
+		g := New(s, &h)[0].Traits().Guard()
 		if !slices.Equal(g.Inbound, []uint16{22}) {
 			t.Errorf("inbound ports = %v, want [22]", g.Inbound)
 		}
@@ -170,7 +169,7 @@ func TestTheBootCanReadTheRulesUnderDebiansSELinux(t *testing.T) {
 func TestNoUndoUntilNftIsInstalled(t *testing.T) {
 	h, c, _ := hosttest.New(t)
 	c.On("nft", func(hosttest.Call) (host.Result, error) { return host.Result{}, exec.ErrNotFound })
-	if undo, err := newFirewall(t, &h, &fakeKernel{}, state(nil)).Undo(t.Context()); err == nil || !strings.Contains(err.Error(), "nftables") {
+	if undo, err := newFirewall(t, &h, &fakeKernel{}, state(nil)).guard().Undo(t.Context()); err == nil || !strings.Contains(err.Error(), "nftables") {
 		t.Errorf("got %q, %v; want an error that names the package", undo.Commands, err)
 	}
 }
@@ -180,12 +179,12 @@ func TestUndo(t *testing.T) {
 	k := &fakeKernel{}
 	c.On("nft", k.nft)
 	f := newFirewall(t, &h, k, state([]string{"10.0.0.1"}, example...))
-	undo, err := f.Undo(t.Context())
+	undo, err := f.guard().Undo(t.Context())
 	if err != nil || len(undo.Files) != 4 || !undo.Files[0].Absent || strings.Join(undo.Commands[1], " ") != "nft delete table inet provisionr" {
 		t.Errorf("undo of the first policy: %+v, %v; want it to delete the table", undo, err)
 	}
 	checkAndApply(t, f, "missing in the kernel")
-	undo, err = f.Undo(t.Context())
+	undo, err = f.guard().Undo(t.Context())
 	if err != nil || undo.Files[0].Absent || string(undo.Files[0].Content) != f.rules.text(true) ||
 		strings.Join(undo.Commands[0], " ") != "sh -c cat "+rulesPath+" | nft -f -" {
 		t.Errorf("undo of a later policy: %+v, %v; want it to load the saved rules", undo, err)
@@ -280,14 +279,14 @@ func newFirewall(t *testing.T, h *host.Host, k *fakeKernel, s *desired.State) *f
 // checkAndApply expects a diff that contains want, applies f, and then expects no diff.
 func checkAndApply(t *testing.T, f *firewall, want string) {
 	t.Helper()
-	if d, err := f.Check(t.Context()); err != nil || d.Empty() || !strings.Contains(d.Text, want) {
-		t.Errorf("before: %q does not say %q, %v", d.Text, want, err)
+	if d, err := f.Check(t.Context()); err != nil || d.Empty() || !strings.Contains(d.Diff, want) {
+		t.Errorf("before: %q does not say %q, %v", d.Diff, want, err)
 	}
 	if err := f.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := f.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("diff after Apply = %q, %v; want none", d.Text, err)
+		t.Errorf("diff after Apply = %q, %v; want none", d.Diff, err)
 	}
 }
 

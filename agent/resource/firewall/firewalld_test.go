@@ -44,7 +44,7 @@ func TestFirewalldLeavesTheDecisionToOurTable(t *testing.T) {
 				c.change(s)
 			}
 			f := newFirewall(t, &h, k, s)
-			undo, err := f.Undo(t.Context())
+			undo, err := f.guard().Undo(t.Context())
 			undoReloads := slices.ContainsFunc(undo.Commands, func(c []string) bool { return slices.Equal(c, reloadFirewalld) })
 			if err != nil || undoReloads != c.wantInputPolicy {
 				t.Errorf("a rollback would run %q, %v; want a reload of firewalld: %v", undo.Commands, err, c.wantInputPolicy)

@@ -18,10 +18,10 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Guard implements converge.Guarded. A change of the firewall can lock the machine out, so it is rolled back unless the machine is
+// guard names what must stay reachable. A change of the firewall can lock the machine out, so it is rolled back unless the machine is
 // confirmed to be reachable. The fingerprint identifies the policy, and does not depend on pool membership.
-func (f *firewall) Guard() converge.Guard {
-	g := converge.Guard{Fingerprint: "off", Inbound: []uint16{sshport.Current(f.host)}}
+func (f *firewall) guard() converge.Guard {
+	g := converge.Guard{Fingerprint: "off", Inbound: []uint16{sshport.Current(f.host)}, Admits: f.admits, Undo: f.undo}
 	if f.enabled {
 		g.Fingerprint = "broken"
 		if f.render() == nil {
@@ -31,10 +31,10 @@ func (f *firewall) Guard() converge.Guard {
 	return g
 }
 
-// Admits implements confirm.Admitter. It reports whether the policy is meant to let source reach port. It ignores drop rules: a source
+// admits reports whether the policy is meant to let source reach port. It ignores drop rules: a source
 // that no rule allows is excluded on purpose, but a source that is both allowed and dropped may be a mistake, so the change needs
 // confirmation.
-func (f *firewall) Admits(port uint16, source netip.Addr) bool {
+func (f *firewall) admits(port uint16, source netip.Addr) bool {
 	return !f.enabled || slices.ContainsFunc(f.state.Pool.GetFirewall().GetRules(), func(r *agentv1.FirewallRule) bool {
 		covers := prove.Covers(r, uint32(port)) || (r.Name == sshRule && port == sshport.Current(f.host))
 		return !r.Drop && covers && f.isSource(r, source)
@@ -64,8 +64,8 @@ func (f *firewall) isSource(r *agentv1.FirewallRule, source netip.Addr) bool {
 	return false
 }
 
-// Undo implements converge.Guarded. It returns the steps that restore the previous policy, or that remove the table if there was none.
-func (f *firewall) Undo(ctx context.Context) (converge.Undo, error) {
+// undo returns the steps that restore the previous policy, or that remove the table if there was none.
+func (f *firewall) undo(ctx context.Context) (converge.Undo, error) {
 	// Fail early if nft is missing. Most images lack it, and the package manager may still be waiting for its lock or a mirror. The
 	// rollback would then fail too, which is treated as a lockout and keeps the firewall off long after nft is installed.
 	_, err := f.host.Commands.Run(ctx, host.Command{Path: "nft", Args: []string{"--version"}, Timeout: nftTimeout})

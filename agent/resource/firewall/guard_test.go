@@ -8,7 +8,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// Admits reports whether the rules are meant to let a source reach a TCP port. The agent uses it when it confirms that a change has not
+// admits reports whether the rules are meant to let a source reach a TCP port. The agent uses it when it confirms that a change has not
 // locked anybody out. Each case gives the rules, the port, the source and the result. 10.0.0.7 is web-1 of the pool web, and
 // 10.9.0.0/16 is the VPN.
 func TestAdmits(t *testing.T) {
@@ -41,8 +41,8 @@ func TestAdmits(t *testing.T) {
 			Pool:    &agentv1.PoolComponent{Firewall: &agentv1.Firewall{Rules: c.rules}},
 			Members: map[string][]*agentv1.Member{"web": {{Name: "web-1", Address: "10.0.0.7"}}},
 		}}
-		if got := f.Admits(c.port, netip.MustParseAddr(c.source)); got != c.want {
-			t.Errorf("%s: Admits = %v, want %v", name, got, c.want)
+		if got := f.admits(c.port, netip.MustParseAddr(c.source)); got != c.want {
+			t.Errorf("%s: admits = %v, want %v", name, got, c.want)
 		}
 	}
 }

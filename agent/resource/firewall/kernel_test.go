@@ -66,11 +66,11 @@ func TestKernel(t *testing.T) {
 	whole := New(golden(), &h)[0].(*firewall)
 	checkAndApply(t, whole, "loaded from other rules")
 	if d, err := New(golden(), &h)[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after a start of the agent: diff = %q, %v; want none", d.Text, err)
+		t.Errorf("after a start of the agent: diff = %q, %v; want none", d.Diff, err)
 	}
 	run("add rule inet foreign c accept") // not ours
 	if d, err := whole.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("after a change of another table: diff = %q, %v; want none", d.Text, err)
+		t.Errorf("after a change of another table: diff = %q, %v; want none", d.Diff, err)
 	}
 	off := state(nil)
 	off.Pool.Firewall.Enabled = false

@@ -15,9 +15,9 @@ type opening struct{ *firewall }
 func (o opening) Name() string { return sshport.Opening }
 
 // Check implements converge.Resource. Once sshd has moved, it reports no difference, because the main firewall resource repairs drift.
-func (o opening) Check(ctx context.Context) (converge.Diff, error) {
+func (o opening) Check(ctx context.Context) (converge.Change, error) {
 	if !sshport.Moving(o.state, o.host) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
 	return o.firewall.Check(ctx)
 }

@@ -1,9 +1,10 @@
 package group
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
+	"github.com/provisionr/provisionr/agent/resource/internal/logins"
 	"github.com/provisionr/provisionr/agent/resource/internal/owners"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -61,34 +63,42 @@ type group struct {
 // Name implements converge.Resource.
 func (g *group) Name() string { return "group/" + g.want.Name }
 
-// After implements converge.Ordered.
-func (g *group) After() []string { return g.after }
-
-// Regardless implements converge.Protecting. The group is created even if restoring the IDs of the file owners on kept disks fails,
-// because accounts depend on their groups, and people must be able to log in without those disks.
-func (g *group) Regardless() []string { return []string{owners.Resource} }
-
-// Triggers implements converge.Triggered.
-func (g *group) Triggers() []converge.Trigger { return resource.OnFiles("/etc/group") }
+// Traits implements converge.Resource.
+func (g *group) Traits() converge.Traits {
+	after := g.after
+	// A package may be about to create the group.
+	if db, err := g.accounts.Load(); err == nil && !g.want.Absent {
+		if _, exists := db.Group(g.want.Name); !exists {
+			after = append(slices.Clone(after), accounts.Packages)
+		}
+	}
+	return converge.Traits{
+		After: after,
+		// The group is created even if restoring the IDs of the file owners on kept disks fails, because accounts depend on their groups,
+		// and people must be able to log in without those disks.
+		Regardless: []string{owners.Resource},
+		Triggers:   resource.OnFiles("/etc/group"),
+	}
+}
 
 // Check implements converge.Resource.
-func (g *group) Check(context.Context) (converge.Diff, error) {
+func (g *group) Check(context.Context) (converge.Change, error) {
 	db, err := g.accounts.Load()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	current, exists := db.Group(g.want.Name)
 	switch {
 	case g.want.Absent && exists:
-		return converge.Diff{Text: "group exists, wanted absent"}, nil
+		return converge.Change{Diff: "group exists, wanted absent"}, nil
 	case g.want.Absent:
 	case !exists:
-		return converge.Diff{Text: "group is missing"}, nil
+		return converge.Change{Diff: "group is missing"}, nil
 	case g.want.Gid != 0 && current.GID != int(g.want.Gid):
-		return converge.Diff{}, errs.New(errs.Conflict, "cannot give group %s the number %d: it has %d", current.Name, g.want.Gid, current.GID).
+		return converge.Change{}, errs.New(errs.Conflict, "cannot give group %s the number %d: it has %d", current.Name, g.want.Gid, current.GID).
 			WithHint("existing files use the gid: change it with groupmod(8) and update those files, or remove gid from the manifest")
 	}
-	return converge.Diff{}, nil
+	return converge.Change{}, nil
 }
 
 // Apply implements converge.Resource.
@@ -99,12 +109,12 @@ func (g *group) Apply(ctx context.Context) error {
 	if g.want.Absent {
 		return g.remove(ctx, g.want.Name)
 	}
-	gid, err := owners.NewGID(g.host, g.want.Name, g.want.System, 0)
+	gid, err := owners.ClaimGID(ctx, g.host, g.want.Name, g.want.System, int(g.want.Gid), 0)
 	if err != nil {
 		return err
 	}
 	var args []string
-	if gid = cmp.Or(int(g.want.Gid), gid); gid != 0 {
+	if gid != 0 {
 		args = append(args, "--gid", strconv.Itoa(gid))
 	}
 	if g.want.System {
@@ -116,18 +126,23 @@ func (g *group) Apply(ctx context.Context) error {
 	return g.accounts.NoteGroup(g.want.Name, true)
 }
 
+// remove removes a group, keeps its GID from later ones, and ends the logins that still have it.
 func (g *group) remove(ctx context.Context, name string) error {
 	db, err := g.accounts.Load()
 	if err != nil {
 		return err
 	}
-	if now, ok := db.Group(name); ok && now.GID == 0 {
+	now, exists := db.Group(name)
+	if exists && now.GID == 0 {
 		return errs.New(errs.Invalid, "cannot remove group %s: its number is 0", now.Name).WithHint("remove it from groups")
 	}
 	if err := g.run(ctx, "groupdel", name); err != nil {
 		return fmt.Errorf("cannot remove group %s: %w", name, err)
 	}
-	return nil
+	if !exists || db.IDs().Groups.Holder(now.GID, name) != "" {
+		return nil
+	}
+	return errors.Join(g.accounts.RetireGroup(ctx, now), logins.EndWithGroup(ctx, g.host, now.GID, func(int) bool { return true }))
 }
 
 func (g *group) run(ctx context.Context, path string, args ...string) error {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/group"
@@ -28,7 +27,7 @@ func TestConverge(t *testing.T) {
 		{"already exists with the GID", "", "", &agentv1.Group{Name: "hdfs", Gid: 900}},
 		{"new", "group is missing", "groupadd yarn", &agentv1.Group{Name: "yarn"}},
 		{"new with a number", "group is missing", "groupadd --gid 950 --system yarn", &agentv1.Group{Name: "yarn", Gid: 950, System: true}},
-		{"to be removed", "group exists, wanted absent", "groupdel hdfs", &agentv1.Group{Name: "hdfs", Absent: true}},
+		{"to be removed", "group exists, wanted absent", "groupdel hdfs; groupadd --gid 900 removed-900", &agentv1.Group{Name: "hdfs", Absent: true}},
 		{"already absent", "", "", &agentv1.Group{Name: "yarn", Absent: true}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -39,20 +38,21 @@ func TestConverge(t *testing.T) {
 			}
 			commands.On("groupadd", func(call hosttest.Call) (host.Result, error) {
 				f := strings.Fields(call.Line)
-				return host.Result{}, os.WriteFile(groupFile, []byte(initialGroups+f[len(f)-1]+":x:950:\n"), 0o644)
+				now, err := os.ReadFile(groupFile)
+				return host.Result{}, errors.Join(err, os.WriteFile(groupFile, append(now, f[len(f)-1]+":x:950:\n"...), 0o644))
 			})
 			commands.On("groupdel", func(hosttest.Call) (host.Result, error) {
 				return host.Result{}, os.WriteFile(groupFile, []byte("root:x:0:\n"), 0o644)
 			})
 			r := group.New(&desired.State{Pool: &agentv1.PoolComponent{Groups: []*agentv1.Group{c.want}}}, &h)[0]
-			if d, err := r.Check(t.Context()); err != nil || d.Text != c.wantDiff {
-				t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, c.wantDiff)
+			if d, err := r.Check(t.Context()); err != nil || d.Diff != c.wantDiff {
+				t.Errorf("Check before Apply = %q, %v, want %q", d.Diff, err, c.wantDiff)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 			}
 			if got := strings.Join(commands.Lines(), "; "); got != c.wantCommands {
 				t.Errorf("ran %q, want %q", got, c.wantCommands)
@@ -85,10 +85,10 @@ func TestAnAbsentGroupComesAfterItsAccounts(t *testing.T) {
 	r := group.New(&desired.State{Pool: &agentv1.PoolComponent{
 		Groups: []*agentv1.Group{{Name: "hdfs", Absent: true}}, Users: []*agentv1.User{{Name: "ada", Absent: true}, {Name: "bob"}},
 	}}, &h)[0]
-	if ordered, ok := r.(converge.Ordered); !ok || !slices.Equal(ordered.After(), []string{"package", "filesystem/owners", "user/ada"}) {
+	if !slices.Equal(r.Traits().After, []string{"package", "filesystem/owners", "user/ada"}) {
 		t.Error("want the group ordered after package, filesystem/owners and user/ada")
 	}
-	if triggered, ok := r.(converge.Triggered); !ok || len(triggered.Triggers()) != 1 {
+	if len(r.Traits().Triggers) != 1 {
 		t.Error("want exactly one trigger")
 	}
 }

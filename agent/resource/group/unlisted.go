@@ -44,17 +44,10 @@ func newUnlisted(g group, pool *agentv1.PoolComponent) *unlisted {
 // Name implements converge.Resource.
 func (l *unlisted) Name() string { return "account/groups" }
 
-// After implements converge.Ordered: a group is removed after everything that may use it.
-func (l *unlisted) After() []string {
-	return []string{"account", "user", "file", "download", "service"}
+// Traits implements converge.Resource. A group is removed after everything that may use it.
+func (*unlisted) Traits() converge.Traits {
+	return converge.Traits{After: []string{"account", "user", "file", "download", "service"}, WaitsForAll: true}
 }
-
-// New implements converge.Newcomer. It always returns true, so that no group is removed while a resource in After is still waiting for
-// permission to interrupt a service.
-func (l *unlisted) New(context.Context) (bool, error) { return true, nil }
-
-// Triggers overrides the embedded group's method: the periodic check is enough.
-func (l *unlisted) Triggers() []converge.Trigger { return nil }
 
 // removableGroups returns the sorted names of the groups to remove. It skips a group whose GID has changed since the agent created it.
 func (l *unlisted) removableGroups() ([]string, error) {
@@ -78,20 +71,23 @@ func (l *unlisted) removableGroups() ([]string, error) {
 }
 
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Change, error) {
 	names, err := l.removableGroups()
 	if err != nil || len(names) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: "groups that are not listed any more: " + strings.Join(names, ", ")}, nil
+	return converge.Change{Diff: "groups that are not listed any more: " + strings.Join(names, ", ")}, nil
 }
 
 // Apply implements converge.Resource.
 func (l *unlisted) Apply(ctx context.Context) error {
 	names, err := l.removableGroups()
 	for _, name := range names {
-		if err := l.remove(ctx, name); err != nil {
-			return err
+		// A group that a package has taken over stays, and is only forgotten.
+		if accounts.PackageClaims(l.host, name) == "" {
+			if err := l.remove(ctx, name); err != nil {
+				return err
+			}
 		}
 		if err := l.accounts.NoteGroup(name, false); err != nil {
 			return err

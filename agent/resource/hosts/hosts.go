@@ -57,22 +57,24 @@ type hostname struct {
 
 func (r *hostname) Name() string { return "hosts/hostname" }
 
-// Triggers implements converge.Triggered. The kernel's host name raises no inotify event, so the full check covers it.
-func (r *hostname) Triggers() []converge.Trigger { return resource.OnFiles(r.file.Path) }
+// Traits implements converge.Resource. The kernel's host name raises no inotify event, so the full check covers it.
+func (r *hostname) Traits() converge.Traits {
+	return converge.Traits{Triggers: resource.OnFiles(r.file.Path)}
+}
 
-func (r *hostname) Check(context.Context) (converge.Diff, error) {
+func (r *hostname) Check(context.Context) (converge.Change, error) {
 	text, err := conffile.Check(r.host, &r.file)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	now, err := conffile.Read(r.host, kernelName, 256)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if got := string(bytes.TrimSpace(now)); got != r.name {
 		text = textdiff.Join(text, "host name is "+got+", wanted "+r.name)
 	}
-	return converge.Diff{Text: text}, nil
+	return converge.Change{Diff: text}, nil
 }
 
 func (r *hostname) Apply(context.Context) error {
@@ -111,16 +113,18 @@ type hostsFile struct {
 
 func (r *hostsFile) Name() string { return "hosts/" + hostsPath }
 
-// Triggers implements converge.Triggered.
-func (r *hostsFile) Triggers() []converge.Trigger { return resource.OnFiles(hostsPath) }
+// Traits implements converge.Resource.
+func (*hostsFile) Traits() converge.Traits {
+	return converge.Traits{Triggers: resource.OnFiles(hostsPath)}
+}
 
-func (r *hostsFile) Check(context.Context) (converge.Diff, error) {
+func (r *hostsFile) Check(context.Context) (converge.Change, error) {
 	f, err := r.desiredFile()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := conffile.Check(r.host, f)
-	return converge.Diff{Text: text}, err
+	return converge.Change{Diff: text}, err
 }
 
 func (r *hostsFile) Apply(context.Context) error {

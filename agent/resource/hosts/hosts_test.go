@@ -68,13 +68,13 @@ func TestConverge(t *testing.T) {
 	s := &desired.State{Machine: &agentv1.MachineComponent{Name: "zk-1", Fqdn: "zk-1.example.internal", Address: "10.0.0.7"}}
 	for _, r := range New(s, &h) {
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s before Apply: %q, %v, want a diff", r.Name(), d.Text, err)
+			t.Errorf("%s before Apply: %q, %v, want a diff", r.Name(), d.Diff, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Text, err)
+			t.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Diff, err)
 		}
 	}
 	if b, err := os.ReadFile(kernel); err != nil || string(b) != "zk-1" {

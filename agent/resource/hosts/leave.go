@@ -39,12 +39,15 @@ type originalName struct{ host *host.Host }
 
 func (originalName) Name() string { return "hosts/hostname" }
 
-func (r originalName) Check(context.Context) (converge.Diff, error) {
+// Traits implements converge.Resource.
+func (originalName) Traits() converge.Traits { return converge.Traits{} }
+
+func (r originalName) Check(context.Context) (converge.Change, error) {
 	now, err := conffile.ReadOptional(r.host, hostsPath, maxHosts)
 	if _, _, name := parseManagedEntry(string(now)); name == "" && !conffile.Exists(r.host, savedNamePath) {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: "the machine's own host name is restored"}, err
+	return converge.Change{Diff: "the machine's own host name is restored"}, err
 }
 
 func (r originalName) Apply(ctx context.Context) error {

@@ -65,22 +65,25 @@ type hugePages struct {
 // Name implements converge.Resource.
 func (r *hugePages) Name() string { return name }
 
+// Traits implements converge.Resource.
+func (*hugePages) Traits() converge.Traits { return converge.Traits{} }
+
 // Check implements converge.Resource.
-func (r *hugePages) Check(context.Context) (converge.Diff, error) {
+func (r *hugePages) Check(context.Context) (converge.Change, error) {
 	text, err := conffile.Check(r.host, &r.tmpfilesConfig)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	for _, path := range r.sysfsPaths {
 		modes, err := r.host.ReadFile(path)
 		if err != nil {
-			return converge.Diff{}, fmt.Errorf("cannot read the mode of transparent huge pages: %w", err)
+			return converge.Change{}, fmt.Errorf("cannot read the mode of transparent huge pages: %w", err)
 		}
 		if !bytes.Contains(modes, []byte("["+r.mode+"]")) {
 			text = textdiff.Join(text, fmt.Sprintf("%s: %s, wanted %s", path, bytes.TrimSpace(modes), r.mode))
 		}
 	}
-	return converge.Diff{Text: text}, nil
+	return converge.Change{Diff: text}, nil
 }
 
 // Apply implements converge.Resource.

@@ -14,8 +14,8 @@ func TestSetAndRemove(t *testing.T) {
 	hosttest.Write(t, h, kernelDir+"enabled", "[always] madvise never\n")
 	hosttest.Write(t, h, kernelDir+"defrag", "always madvise [never]\n")
 	r := New(&desired.State{Pool: &agentv1.PoolComponent{TransparentHugePages: "never"}}, &h)[0]
-	if diff, err := r.Check(t.Context()); err != nil || strings.Count(diff.Text, "wanted never") != 1 {
-		t.Errorf("Check = %q, %v, want exactly one mode to differ", diff.Text, err)
+	if diff, err := r.Check(t.Context()); err != nil || strings.Count(diff.Diff, "wanted never") != 1 {
+		t.Errorf("Check = %q, %v, want exactly one mode to differ", diff.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)

@@ -60,11 +60,10 @@ type locale struct {
 // Name implements converge.Resource.
 func (r *locale) Name() string { return "locale/" + r.name }
 
-// After implements converge.Ordered: a package provides the locale sources. The pool's other packages come later.
-func (r *locale) After() []string { return []string{"package/locale"} }
-
-// Triggers implements converge.Triggered.
-func (r *locale) Triggers() []converge.Trigger { return resource.OnFiles(r.path()) }
+// Traits implements converge.Resource. A package provides the locale sources. The pool's other packages come later.
+func (r *locale) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package/locale"}, Triggers: resource.OnFiles(r.path())}
+}
 
 // path returns the file that the system reads the locale from. On newer Debian releases, debianPath is a link to systemdPath.
 func (r *locale) path() string {
@@ -106,20 +105,20 @@ func withLang(h *host.Host, path, lang string) (conffile.File, error) {
 }
 
 // Check implements converge.Resource.
-func (r *locale) Check(context.Context) (converge.Diff, error) {
+func (r *locale) Check(context.Context) (converge.Change, error) {
 	files, err := r.files()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := conffile.CheckAll(r.host, files...)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	generated, err := isGenerated(r.host, r.name)
 	if err == nil && !generated {
 		text = textdiff.Join(text, "locale "+r.name+" is not generated")
 	}
-	return converge.Diff{Text: text}, err
+	return converge.Change{Diff: text}, err
 }
 
 // Apply implements converge.Resource. It generates the locale before selecting it.

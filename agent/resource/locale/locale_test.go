@@ -103,14 +103,14 @@ func TestConverge(t *testing.T) {
 				c.prepare(m)
 			}
 			r := m.resource(c.distribution, c.locale)
-			if d, err := r.Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Text, "not generated") != (c.wantCommand != "") {
-				t.Errorf("Check before Apply = %q, %v, want a diff that says whether the locale must be generated", d.Text, err)
+			if d, err := r.Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Diff, "not generated") != (c.wantCommand != "") {
+				t.Errorf("Check before Apply = %q, %v, want a diff that says whether the locale must be generated", d.Diff, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 			}
 			if got := m.read(c.wantFile); got != "LANG="+c.locale+"\n" {
 				t.Errorf("%s: %q, want LANG=%s", c.wantFile, got, c.locale)
@@ -118,7 +118,7 @@ func TestConverge(t *testing.T) {
 			if got := strings.Join(m.commands.Lines(), "; "); got != c.wantCommand {
 				t.Errorf("ran %q, want %q", got, c.wantCommand)
 			}
-			if got := r.(converge.Triggered).Triggers(); len(got) != 1 || got[0].Name != "/"+c.wantFile {
+			if got := r.Traits().Triggers; len(got) != 1 || got[0].Name != "/"+c.wantFile {
 				t.Errorf("triggers = %v, want only /%s", got, c.wantFile)
 			}
 		})
@@ -167,7 +167,7 @@ func TestOtherSettingsStay(t *testing.T) {
 		t.Errorf("got %q, want the new LANG and the old LC_TIME", got)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 }
 
@@ -175,7 +175,7 @@ func TestSettingBeforeLangIsNoDrift(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/default/locale", "LC_PAPER=C\nLANG=C.UTF-8\n")
 	if d, err := m.resource("debian", "C.UTF-8").Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("got %q, %v, want no difference", d.Text, err)
+		t.Errorf("got %q, %v, want no difference", d.Diff, err)
 	}
 }
 
@@ -193,7 +193,7 @@ func TestOriginalLangIsRestored(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("after %q: %q, %v", name, d.Text, err)
+				t.Errorf("after %q: %q, %v", name, d.Diff, err)
 			}
 			if before != "" && name != "" {
 				m.write("etc/default/locale", m.read("etc/default/locale")+"LC_PAPER=C\n") // by somebody else

@@ -20,13 +20,16 @@ type langRestorer struct{ host *host.Host }
 // Name implements converge.Resource.
 func (l *langRestorer) Name() string { return "locale/LANG" }
 
+// Traits implements converge.Resource.
+func (*langRestorer) Traits() converge.Traits { return converge.Traits{} }
+
 // Check implements converge.Resource.
-func (l *langRestorer) Check(context.Context) (converge.Diff, error) {
+func (l *langRestorer) Check(context.Context) (converge.Change, error) {
 	was, err := conffile.Remembered(l.host, savedLocalePath)
 	if err != nil || len(was) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: was[0].Path + ": no locale is listed any more: the original is restored"}, nil
+	return converge.Change{Diff: was[0].Path + ": no locale is listed any more: the original is restored"}, nil
 }
 
 // Apply implements converge.Resource.

@@ -81,23 +81,20 @@ type module struct {
 // Name implements converge.Resource.
 func (m *module) Name() string { return "module/" + m.want.Name }
 
-// After implements converge.Ordered: packages bring modules.
-func (m *module) After() []string { return []string{"package"} }
-
-// Triggers implements converge.Triggered.
-func (m *module) Triggers() []converge.Trigger {
-	return resource.OnFiles(m.files[0].Path, m.files[1].Path)
+// Traits implements converge.Resource. Packages bring modules.
+func (m *module) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package"}, Triggers: resource.OnFiles(m.files[0].Path, m.files[1].Path)}
 }
 
 // Check implements converge.Resource.
-func (m *module) Check(context.Context) (converge.Diff, error) {
+func (m *module) Check(context.Context) (converge.Change, error) {
 	text, err := conffile.CheckAll(m.host, m.files...)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	now, err := m.state()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	switch {
 	case m.want.Absent && now == idle:
@@ -105,7 +102,7 @@ func (m *module) Check(context.Context) (converge.Diff, error) {
 	case !m.want.Absent && now == unloaded:
 		text = textdiff.Join(text, "is not loaded")
 	}
-	return converge.Diff{Text: text}, nil
+	return converge.Change{Diff: text}, nil
 }
 
 // Apply implements converge.Resource.

@@ -77,13 +77,13 @@ func TestConverge(t *testing.T) {
 			m := newMachine(t)
 			r := m.resources(c.want)[0]
 			if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-				t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
+				t.Errorf("Check before Apply = %q, %v, want a diff", d.Diff, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 			}
 			if got := strings.Join(m.commands.Lines(), "; "); got != c.ran {
 				t.Errorf("ran %q, want %q", got, c.ran)
@@ -105,8 +105,8 @@ func TestUnloadedByHandIsDrift(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.write("proc/modules", "")
-	if d, err := r.Check(t.Context()); err != nil || d.Text != "is not loaded" {
-		t.Errorf("got %q, %v, want: is not loaded", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || d.Diff != "is not loaded" {
+		t.Errorf("got %q, %v, want: is not loaded", d.Diff, err)
 	}
 }
 
@@ -116,14 +116,14 @@ func TestFilesOfUnlistedModulesAreRemoved(t *testing.T) {
 	m.write("etc/modprobe.d/provisionr-old.conf", "options old\n")
 	m.write("etc/modprobe.d/mine.conf", "options x\n")
 	r := m.resources()[0]
-	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "/etc/modprobe.d/provisionr-old.conf") {
-		t.Errorf("Check before Apply = %q, %v, want the leftover file", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Diff, "/etc/modprobe.d/provisionr-old.conf") {
+		t.Errorf("Check before Apply = %q, %v, want the leftover file", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/modprobe.d/mine.conf")); err != nil {
 		t.Error(err)

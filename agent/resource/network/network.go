@@ -55,9 +55,12 @@ type network struct {
 // Name implements converge.Resource.
 func (n *network) Name() string { return "network/own" }
 
-// Triggers implements converge.Triggered.
-func (n *network) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnNetwork}, {Kind: converge.OnFile, Name: recordPath}}
+// Traits implements converge.Resource.
+func (n *network) Traits() converge.Traits {
+	return converge.Traits{
+		Triggers: []converge.Trigger{{Kind: converge.OnNetwork}, {Kind: converge.OnFile, Name: recordPath}},
+		Guard:    n.guard,
+	}
 }
 
 // situation combines the interface's current state, the stored record of the agent's additions, the desired file for the network
@@ -148,16 +151,16 @@ func (n *network) facts(l rtnl.Link) (facts, error) {
 }
 
 // Check implements converge.Resource.
-func (n *network) Check(context.Context) (converge.Diff, error) {
+func (n *network) Check(context.Context) (converge.Change, error) {
 	s, err := n.readSituation()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs := []string{s.change.text(s.now)}
 	if s.file != nil {
 		d, err := conffile.Check(n.host, s.file)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		diffs = append(diffs, d)
 	}
@@ -169,7 +172,7 @@ func (n *network) Check(context.Context) (converge.Diff, error) {
 	if len(strings.Join(diffs, "")) == 0 && !s.recordIsCurrent(n.want) {
 		diffs = append(diffs, "the additions to the interface are not recorded")
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	return converge.Change{Diff: textdiff.Join(diffs...), Interruptions: n.interruptions}, nil
 }
 
 // hasStaleFile reports whether a file is left from another manager.
@@ -253,15 +256,15 @@ func (n *network) Apply(context.Context) error {
 	return writeRecord(n.host, s.recordAfter(n.want))
 }
 
-// Guard describes the connectivity to confirm after Apply, because a wrong route or MTU can cut the machine off. The agent undoes the
+// guard describes the connectivity to confirm after Apply, because a wrong route or MTU can cut the machine off. The agent undoes the
 // change unless the SSH port stays reachable.
-func (n *network) Guard() converge.Guard {
+func (n *network) guard() converge.Guard {
 	fingerprint := fmt.Sprintf("mtu %d addresses %v routes %v", n.want.MTU, n.want.Addresses, n.want.Routes)
-	return converge.Guard{Fingerprint: fingerprint, Inbound: []uint16{sshport.Current(n.host)}}
+	return converge.Guard{Fingerprint: fingerprint, Inbound: []uint16{sshport.Current(n.host)}, Undo: n.undo}
 }
 
-// Undo returns the files and commands that would restore the current state. It is called before Apply, and changes nothing.
-func (n *network) Undo(context.Context) (converge.Undo, error) {
+// undo returns the files and commands that would restore the current state. It is called before Apply, and changes nothing.
+func (n *network) undo(context.Context) (converge.Undo, error) {
 	s, err := n.readSituation()
 	if err != nil {
 		return converge.Undo{}, err

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
@@ -29,18 +28,18 @@ func mustConverge(t *testing.T, h *host.Host, n *agentv1.Networking, want ...str
 	r := New(state(n), h)[0]
 	d, err := r.Check(t.Context())
 	if err != nil || d.Empty() {
-		t.Fatalf("Check before Apply = %q, %v, want a diff", d.Text, err)
+		t.Fatalf("Check before Apply = %q, %v, want a diff", d.Diff, err)
 	}
 	for _, w := range want {
-		if !strings.Contains(d.Text, w) {
-			t.Errorf("diff does not say %q:\n%s", w, d.Text)
+		if !strings.Contains(d.Diff, w) {
+			t.Errorf("diff does not say %q:\n%s", w, d.Diff)
 		}
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 }
 
@@ -77,8 +76,8 @@ func TestKernel(t *testing.T) {
 		{To: "10.9.0.0/16", Via: "10.0.0.9"}, {To: "10.8.0.0/16", Via: "192.0.2.1", Metric: 5}, {To: "fd09::/64", Via: "fd00::1"},
 	}}
 	before := sh(t, "ip address show; ip route show; ip -6 route show")
-	guarded := New(state(full), &h)[0].(converge.Guarded)
-	undo, err := guarded.Undo(t.Context())
+	guarded := New(state(full), &h)[0]
+	undo, err := guarded.Traits().Guard().Undo(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -53,7 +53,7 @@ func validate(s *desired.State, v *desired.Validator) {
 
 // New returns the time resource. It chooses the daemon at each check, because packages are installed first.
 func New(s *desired.State, h *host.Host) []converge.Resource {
-	c := &clock{host: h, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools(), manifestFiles: s.Pool.GetFiles()}
+	c := &clock{host: h, servers: s.Machine.GetNtpServers(), pools: s.Machine.GetNtpPools(), pool: s.Pool}
 	c.wanted, c.unwanted = listed(s.Pool.GetPackages(), "chrony")
 	c.ownSources = slices.ContainsFunc(s.Pool.GetFiles(), func(f *agentv1.File) bool {
 		return !f.GetAbsent() && path.Dir(f.Path) == debianChrony.sources
@@ -69,18 +69,19 @@ type clock struct {
 	wanted, unwanted bool
 	// ownSources means that the manifest has files in sources.d, so that directory stays enabled.
 	ownSources bool
-	// manifestFiles are the manifest's files.
-	manifestFiles []*agentv1.File
+	// pool has the manifest's files.
+	pool *agentv1.PoolComponent
 }
 
 // Name implements converge.Resource.
 func (c *clock) Name() string { return "ntp/clock" }
 
-// After implements converge.Ordered: the package brings the files that are changed here; servers may be names.
-func (c *clock) After() []string { return []string{"package", "resolver"} }
+// Traits implements converge.Resource. The package brings the files that are changed here; servers may be names.
+func (c *clock) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package", "resolver"}, Triggers: c.triggers()}
+}
 
-// Triggers implements converge.Triggered.
-func (c *clock) Triggers() []converge.Trigger {
+func (c *clock) triggers() []converge.Trigger {
 	var all []converge.Trigger
 	for _, d := range []daemon{debianChrony, fedoraChrony, timesyncd} {
 		all = append(all, converge.Trigger{Kind: converge.OnUnit, Name: d.unit}, converge.Trigger{Kind: converge.OnFile, Name: d.ownPath})
@@ -142,6 +143,9 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 	if c.ownSources {
 		d.sources = ""
 	}
+	if resource.GivesWhole(c.pool, d.mainPath) {
+		return conffile.NewSet(c.host, "ntp", files...), true, nil
+	}
 	if c.manifestHasFile(d.mainPath) {
 		d.include = "" // The file's own resource would remove the line again.
 	}
@@ -161,7 +165,7 @@ func (c *clock) files(d daemon) (*conffile.Set, bool, error) {
 
 // formerSources returns the servers of the daemon that chrony has replaced, unless the manifest has its own files for chrony.
 func (c *clock) formerSources() string {
-	if slices.ContainsFunc(c.manifestFiles, func(f *agentv1.File) bool { return strings.HasPrefix(f.Path, "/etc/chrony") }) {
+	if slices.ContainsFunc(c.pool.GetFiles(), func(f *agentv1.File) bool { return strings.HasPrefix(f.Path, "/etc/chrony") }) {
 		return ""
 	}
 	return formertime.Load(c.host).Sources
@@ -169,7 +173,7 @@ func (c *clock) formerSources() string {
 
 // manifestHasFile reports whether the manifest has a file at a path.
 func (c *clock) manifestHasFile(name string) bool {
-	return slices.ContainsFunc(c.manifestFiles, func(f *agentv1.File) bool { return f.Path == name })
+	return slices.ContainsFunc(c.pool.GetFiles(), func(f *agentv1.File) bool { return f.Path == name })
 }
 
 // imagePrefers reports whether the image configures a preferred source in a file that the agent leaves active. Cloud images do this for
@@ -232,24 +236,24 @@ func (c *clock) writtenWithoutPrefer(d daemon) bool {
 }
 
 // Check implements converge.Resource.
-func (c *clock) Check(ctx context.Context) (converge.Diff, error) {
+func (c *clock) Check(ctx context.Context) (converge.Change, error) {
 	d, u, err := c.daemon(ctx)
 	// The zero daemon means that there is no time daemon to manage.
 	if err != nil || d == (daemon{}) {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	set, runs, err := c.files(d)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diff, err := set.Check()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if !runs {
-		return converge.Diff{Text: diff}, nil
+		return converge.Change{Diff: diff}, nil
 	}
-	return converge.Diff{Text: textdiff.Join(diff, unitDiff(d.unit, u))}, nil
+	return converge.Change{Diff: textdiff.Join(diff, unitDiff(d.unit, u))}, nil
 }
 
 func unitDiff(unit string, u host.Unit) string {

@@ -173,7 +173,7 @@ func TestOurSourcesOutrankThoseThatTheImagePrefers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("beside %s, an upgrade from 0.2.0 changes %q, %v", c.file, d.Text, err)
+			t.Errorf("beside %s, an upgrade from 0.2.0 changes %q, %v", c.file, d.Diff, err)
 		}
 	}
 }
@@ -200,13 +200,13 @@ func mustConverge(t *testing.T, h *host.Host, servers ...string) {
 	t.Helper()
 	r := New(&desired.State{Machine: &agentv1.MachineComponent{NtpServers: servers}, Pool: &agentv1.PoolComponent{}}, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 }
 

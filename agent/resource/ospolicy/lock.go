@@ -26,5 +26,7 @@ func newLockedUpgrades(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (*lockedUpgrades) Name() string { return "ospolicy/package-lock" }
 
-// After implements converge.Ordered. The file needs no package, and must not wait until the locked packages are installed.
-func (*lockedUpgrades) After() []string { return nil }
+// Traits implements converge.Resource. The file needs no package, and must not wait until the locked packages are installed.
+func (l *lockedUpgrades) Traits() converge.Traits {
+	return converge.Traits{Triggers: l.triggers()}
+}

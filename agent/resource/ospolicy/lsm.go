@@ -44,11 +44,10 @@ type selinux struct {
 // Name implements converge.Resource.
 func (s *selinux) Name() string { return "ospolicy/selinux" }
 
-// After implements converge.Ordered.
-func (s *selinux) After() []string { return []string{"package"} }
-
-// Triggers implements converge.Triggered.
-func (s *selinux) Triggers() []converge.Trigger { return resource.OnFiles(selinuxConf) }
+// Traits implements converge.Resource.
+func (*selinux) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package"}, Triggers: resource.OnFiles(selinuxConf)}
+}
 
 // read returns the running mode, the configured mode and the configuration's text.
 func (s *selinux) read() (running, configured, text string, err error) {
@@ -79,10 +78,10 @@ func (s *selinux) read() (running, configured, text string, err error) {
 }
 
 // Check implements converge.Resource.
-func (s *selinux) Check(context.Context) (converge.Diff, error) {
+func (s *selinux) Check(context.Context) (converge.Change, error) {
 	running, configured, _, err := s.read()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	var lines []string
 	if configured != s.mode {
@@ -92,7 +91,7 @@ func (s *selinux) Check(context.Context) (converge.Diff, error) {
 	if running != s.mode && running != "disabled" && s.mode != "disabled" {
 		lines = append(lines, "-running "+running, "+running "+s.mode)
 	}
-	return converge.Diff{Text: strings.Join(lines, "\n")}, nil
+	return converge.Change{Diff: strings.Join(lines, "\n")}, nil
 }
 
 // Apply implements converge.Resource.
@@ -137,11 +136,10 @@ type apparmor struct {
 // Name implements converge.Resource.
 func (a *apparmor) Name() string { return "ospolicy/apparmor" }
 
-// After implements converge.Ordered.
-func (a *apparmor) After() []string { return []string{"package"} }
-
-// Triggers implements converge.Triggered.
-func (a *apparmor) Triggers() []converge.Trigger { return resource.OnFiles(apparmorGrub) }
+// Traits implements converge.Resource.
+func (*apparmor) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package"}, Triggers: resource.OnFiles(apparmorGrub)}
+}
 
 func (a *apparmor) file() *conffile.File {
 	if a.unlisted {
@@ -166,20 +164,20 @@ func (a *apparmor) running() (bool, error) {
 }
 
 // Check implements converge.Resource. Once the boot loader is configured, there is no difference; RebootRequired reports the rest.
-func (a *apparmor) Check(context.Context) (converge.Diff, error) {
+func (a *apparmor) Check(context.Context) (converge.Change, error) {
 	running, err := a.running()
 	// A managed file with the opposite setting takes effect at the next boot.
 	configured := conffile.Exists(a.host, apparmorGrub)
 	needsNoFile := running == a.enabled || a.unlisted
 	if err != nil || (needsNoFile && !configured) {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if !conffile.Exists(a.host, "/etc/default/grub") && !configured {
-		return converge.Diff{}, errs.New(errs.Unsupported, "cannot change AppArmor: the machine's boot loader is not GRUB").
+		return converge.Change{}, errs.New(errs.Unsupported, "cannot change AppArmor: the machine's boot loader is not GRUB").
 			WithHint("give the kernel apparmor=%s in the image", map[bool]string{true: "1", false: "0"}[a.enabled])
 	}
 	text, err := conffile.Check(a.host, a.file())
-	return converge.Diff{Text: text}, err
+	return converge.Change{Diff: text}, err
 }
 
 // Apply implements converge.Resource.

@@ -139,11 +139,12 @@ func dnfAutomatic(mode string) []byte {
 // Name implements converge.Resource.
 func (u *upgrades) Name() string { return "ospolicy/upgrades" }
 
-// After implements converge.Ordered: the package provides the timer and the default configuration.
-func (u *upgrades) After() []string { return []string{"package"} }
+// Traits implements converge.Resource. The package provides the timer and the default configuration.
+func (u *upgrades) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package"}, Triggers: u.triggers()}
+}
 
-// Triggers implements converge.Triggered.
-func (u *upgrades) Triggers() []converge.Trigger {
+func (u *upgrades) triggers() []converge.Trigger {
 	list := []converge.Trigger{{Kind: converge.OnFile, Name: u.file.Path}}
 	if u.timer != "" {
 		list = append(list, converge.Trigger{Kind: converge.OnUnit, Name: u.timer})
@@ -152,14 +153,14 @@ func (u *upgrades) Triggers() []converge.Trigger {
 }
 
 // Check implements converge.Resource.
-func (u *upgrades) Check(ctx context.Context) (converge.Diff, error) {
+func (u *upgrades) Check(ctx context.Context) (converge.Change, error) {
 	text, err := u.checkFile()
 	if err != nil || u.timer == "" {
-		return converge.Diff{Text: text}, err
+		return converge.Change{Diff: text}, err
 	}
 	unit, err := u.host.Units.Unit(ctx, u.timer)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	running := unit.Active == "active" && unit.File == "enabled"
 	nothingToStop := !u.enabled && unit.Load == "not-found"
@@ -167,7 +168,7 @@ func (u *upgrades) Check(ctx context.Context) (converge.Diff, error) {
 		wanted := map[bool]string{true: "active, enabled", false: "inactive, disabled"}[u.enabled]
 		text = textdiff.Join(text, u.timer+":\n-"+unit.Active+", "+unit.File+"\n+"+wanted)
 	}
-	return converge.Diff{Text: text}, nil
+	return converge.Change{Diff: text}, nil
 }
 
 // Apply implements converge.Resource.

@@ -40,12 +40,12 @@ func mustConverge(t *testing.T, h *host.Host, m *agentv1.MachineComponent, p *ag
 		if d.Empty() {
 			continue
 		}
-		found = append(found, d.Text)
+		found = append(found, d.Diff)
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+			t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 		}
 	}
 	return strings.Join(found, "\n")

@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/linux"
 	"github.com/provisionr/provisionr/internal/machine/distro"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
 const (
@@ -96,30 +97,31 @@ func (p *pendingUpgrades) releaseFlags() []string {
 // Name implements converge.Resource. Readiness checks ignore "upgrade" resources, so a pending upgrade does not make a machine unready.
 func (p *pendingUpgrades) Name() string { return "upgrade/packages" }
 
-// After implements converge.Ordered.
-func (p *pendingUpgrades) After() []string {
-	return []string{"ospolicy/upgrades", "upgrade/pins", "package"}
+// Traits implements converge.Resource.
+func (*pendingUpgrades) Traits() converge.Traits {
+	return converge.Traits{
+		After: []string{"ospolicy/upgrades", "upgrade/pins", "package"},
+		// An unavailable package must not block security updates.
+		Regardless: []string{"package"},
+		Triggers:   resource.OnFiles(queryOutputPath),
+	}
 }
 
-// Regardless lets this resource run even if the package resource fails, because an unavailable package must not block security updates.
-func (p *pendingUpgrades) Regardless() []string { return []string{"package"} }
-
-// Triggers implements converge.Triggered.
-func (p *pendingUpgrades) Triggers() []converge.Trigger { return resource.OnFiles(queryOutputPath) }
-
 // Check implements converge.Resource.
-func (p *pendingUpgrades) Check(ctx context.Context) (converge.Diff, error) {
+func (p *pendingUpgrades) Check(ctx context.Context) (converge.Change, error) {
 	if !conffile.Exists(p.host, p.conf) || !conffile.Exists(p.host, p.query[0]) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
 	due, err := p.due()
 	if err == nil && due {
 		err = p.startQuery(ctx)
 	}
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: p.describe()}, nil
+	// Any upgrade may restart services.
+	pending := p.pending()
+	return converge.Change{Diff: pending.String(), Interruptions: func(context.Context) (interruption.List, error) { return pending, nil }}, nil
 }
 
 // due reports whether a query should run. A new machine waits for minQueryInterval first.
@@ -158,27 +160,24 @@ func (p *pendingUpgrades) startQuery(ctx context.Context) error {
 	return err
 }
 
-// describe describes the pending upgrades, or returns "".
-func (p *pendingUpgrades) describe() string {
+// pending returns the pending upgrades, if any, as one interruption.
+func (p *pendingUpgrades) pending() interruption.List {
 	answer, err := conffile.Read(p.host, queryOutputPath, maxQueryOutput)
 	if err != nil {
-		return "" // there is none yet
+		return nil // there is none yet
 	}
 	names := p.names(string(answer))
 	switch n := len(names); {
 	case n == 0:
-		return ""
+		return nil
 	case n == 1:
-		return "upgrade " + names[0]
+		return interruption.Upgrade("upgrade "+names[0], "")
 	case n > maxNamed:
-		return fmt.Sprintf("upgrade %d packages: %s and others", n, strings.Join(names[:maxNamed], ", "))
+		return interruption.Upgrade(fmt.Sprintf("upgrade %d packages", n), strings.Join(names[:maxNamed], ", ")+" and others")
 	default:
-		return fmt.Sprintf("upgrade %d packages: %s", n, strings.Join(names, ", "))
+		return interruption.Upgrade(fmt.Sprintf("upgrade %d packages", n), strings.Join(names, ", "))
 	}
 }
-
-// Interrupts reports all pending upgrades as an interruption, because any upgrade may restart services.
-func (p *pendingUpgrades) Interrupts(context.Context) (string, error) { return p.describe(), nil }
 
 // Apply installs the upgrades. Unless the package manager was busy, it then clears the query's output, so that skipped and failed
 // upgrades wait for the next query instead of repeatedly requesting an interruption.

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/ospolicy"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -108,9 +109,9 @@ func TestUpgradesTakeTheirTurn(t *testing.T) {
 			}
 			write(t, &h, queryOutput, test.queryOutput)
 			d, err := r.Check(t.Context())
-			what, err2 := r.(converge.Interrupting).Interrupts(t.Context())
-			if err != nil || err2 != nil || d.Text != test.wantDiff || what != test.wantDiff {
-				t.Errorf("pending: %q, %v; interrupts %q, %v", d.Text, err, what, err2)
+			what, err2 := changetest.Interrupts(t.Context(), r)
+			if err != nil || err2 != nil || d.Diff != test.wantDiff || what != test.wantDiff {
+				t.Errorf("pending: %q, %v; interrupts %q, %v", d.Diff, err, what, err2)
 			}
 			if err := r.Apply(t.Context()); !errs.Is(err, errs.Unavailable) {
 				t.Errorf("Apply while locked = %v, want Unavailable", err)

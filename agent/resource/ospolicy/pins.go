@@ -42,13 +42,15 @@ func newPins(s *desired.State, h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (p *pins) Name() string { return "upgrade/pins" }
 
-// Triggers implements converge.Triggered.
-func (p *pins) Triggers() []converge.Trigger { return resource.OnFiles(packager.PinnedPath) }
+// Traits implements converge.Resource.
+func (*pins) Traits() converge.Traits {
+	return converge.Traits{Triggers: resource.OnFiles(packager.PinnedPath)}
+}
 
 // Check implements converge.Resource.
-func (p *pins) Check(context.Context) (converge.Diff, error) {
+func (p *pins) Check(context.Context) (converge.Change, error) {
 	diff, err := conffile.Check(p.host, &p.file)
-	return converge.Diff{Text: diff}, err
+	return converge.Change{Diff: diff}, err
 }
 
 // Apply implements converge.Resource.

@@ -1,16 +1,18 @@
 package ospolicy
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/effect"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_OSPOLICY, Covers: []string{"ospolicy"}, Observe: observe,
+	Name: agentv1.Proof_OSPOLICY, Covers: []string{"ospolicy"}, Judge: judge, Patient: true,
 	Wanted: func(s *desired.State) bool {
 		// The servers implement the reboot settings.
 		o := s.Pool.GetOsPolicy()
@@ -18,8 +20,16 @@ var proofs = []prove.Proof{{
 	},
 }}
 
-// observe checks that SELinux and AppArmor are running in the desired modes. The upgrade policy needs no check here, because its
-// resource compares the configuration files.
+func judge(ctx context.Context, p *prove.Round) prove.Verdict {
+	v := prove.Both(p.Resources("ospolicy", "ospolicy"), observe(p))
+	if p.State.Pool.GetOsPolicy().GetUnattendedUpgrades() == "" {
+		return v
+	}
+	// Otherwise apt's own timer installs upgrades, on all machines within the same hour, whatever the policy says.
+	return effect.AptSetting(ctx, p, v, "APT::Periodic::Unattended-Upgrade", "0")
+}
+
+// observe checks that SELinux and AppArmor are running in the desired modes.
 func observe(p *prove.Round) prove.Verdict {
 	policy := p.State.Pool.GetOsPolicy()
 	if policy.GetSelinux() == "" && policy.GetApparmor() == "" {

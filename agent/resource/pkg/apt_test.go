@@ -163,8 +163,8 @@ func TestHoldAndRepository(t *testing.T) {
 	}}
 	// The repository has the installed version, so only the apt hold is added.
 	r := New(s, &m.host)[0]
-	if d, err := r.Check(t.Context()); err != nil || d.Text != "nano 7.2-1: not known to come from repository own\n+nano held" {
-		t.Errorf("Check = %q, %v, want an unknown origin and a missing apt hold", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || d.Diff != "nano 7.2-1: not known to come from repository own\n+nano held" {
+		t.Errorf("Check = %q, %v, want an unknown origin and a missing apt hold", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
@@ -174,12 +174,12 @@ func TestHoldAndRepository(t *testing.T) {
 	}
 	// A restarted agent remembers the origin, and releases only its own apt holds.
 	if d, err := New(s, &m.host)[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check = %q, %v, want no diff", d.Diff, err)
 	}
 	s.Pool.Packages[0].Hold = false
 	r = New(s, &m.host)[0]
-	if d, err := r.Check(t.Context()); err != nil || d.Text != "-nano held" {
-		t.Errorf("Check = %q, %v, want -nano held", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || d.Diff != "-nano held" {
+		t.Errorf("Check = %q, %v, want -nano held", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)

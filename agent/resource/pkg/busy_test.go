@@ -20,8 +20,8 @@ func TestRunningDpkgIsNotInterrupted(t *testing.T) {
 	_, free := lockInOtherProcess(t, m.path(packager.FrontendLock))
 	defer free()
 	synctest.Test(t, func(t *testing.T) {
-		if d, err := m.resource("nano").Check(t.Context()); err != nil || !strings.HasPrefix(d.Text, "another program") {
-			t.Errorf("during a long transaction: %q, %v, want a diff about the other program", d.Text, err)
+		if d, err := m.resource("nano").Check(t.Context()); err != nil || !strings.HasPrefix(d.Diff, "another program") {
+			t.Errorf("during a long transaction: %q, %v, want a diff about the other program", d.Diff, err)
 		}
 		// The other program finishes after a second, while Check is waiting.
 		time.AfterFunc(time.Second, func() {
@@ -30,7 +30,7 @@ func TestRunningDpkgIsNotInterrupted(t *testing.T) {
 			}
 		})
 		if d, err := m.resource("nano").Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("during a short transaction: %q, %v, want no diff", d.Text, err)
+			t.Errorf("during a short transaction: %q, %v, want no diff", d.Diff, err)
 		}
 	})
 }

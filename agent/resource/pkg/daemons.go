@@ -11,19 +11,21 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 )
 
 // daemons is the resource that starts the units of newly installed packages, as the next boot would. The agent's policy-rc.d blocked
 // them during the installation. Services that the pool lists are left to their own resources.
 type daemons struct {
 	host   *host.Host
+	pool   *starts.Pool
 	listed []string
 	// awaitsData is set while the machine is receiving a copy of its data from another machine. No daemon is started meanwhile.
 	awaitsData bool
 }
 
 func newDaemons(s *desired.State, h *host.Host) *daemons {
-	d := &daemons{host: h, awaitsData: s.Machine.GetCopy().GetReceives()}
+	d := &daemons{host: h, pool: starts.Of(s, h), awaitsData: s.Machine.GetCopy().GetReceives()}
 	for _, service := range s.Pool.GetServices() {
 		d.listed = append(d.listed, unitName(service.Name))
 	}
@@ -42,16 +44,18 @@ func unitName(name string) string {
 // Name implements converge.Resource.
 func (d *daemons) Name() string { return "daemon/packages" }
 
-// After implements converge.Ordered: daemons start after their configuration and the firewall.
-func (d *daemons) After() []string {
-	return []string{
-		"package", "download", "file", "group", "user", "sysctl", "module", "timezone", "locale", "filesystem",
-		"network", "firewall", "vpn", "hosts", "resolver", "ntp", "sshd", "service",
+// Traits implements converge.Resource.
+func (*daemons) Traits() converge.Traits {
+	return converge.Traits{
+		// Daemons start after their configuration and the firewall.
+		After: []string{
+			"package", "download", "file", "group", "user", "sysctl", "module", "timezone", "locale", "filesystem",
+			"network", "firewall", "vpn", "hosts", "resolver", "ntp", "sshd", "service",
+		},
+		// A failed service must not block unrelated daemons.
+		Regardless: []string{"service"},
 	}
 }
-
-// Regardless lets this resource run even if a service resource fails, so that the failure does not block unrelated daemons.
-func (d *daemons) Regardless() []string { return []string{"service"} }
 
 // waiting returns the blocked units that the pool does not list.
 func (d *daemons) waiting() ([]string, error) {
@@ -63,12 +67,12 @@ func (d *daemons) waiting() ([]string, error) {
 }
 
 // Check implements converge.Resource.
-func (d *daemons) Check(context.Context) (converge.Diff, error) {
+func (d *daemons) Check(context.Context) (converge.Change, error) {
 	names, err := d.waiting()
 	if err != nil || len(names) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: "installed, and not started yet: " + strings.Join(names, ", ")}, nil
+	return converge.Change{Diff: "installed, and not started yet: " + strings.Join(names, ", ")}, nil
 }
 
 // Apply implements converge.Resource. A daemon that fails to start is reported only once, since the manifest does not list it.
@@ -91,5 +95,5 @@ func (d *daemons) Apply(ctx context.Context) error {
 		}
 		failed = append(failed, err)
 	}
-	return errors.Join(failed...)
+	return errors.Join(append(failed, d.pool.RecordUnlisted(ctx))...)
 }

@@ -20,6 +20,8 @@
 //     A pure addition does not.
 //   - In a baked image the units of new packages are not enabled, so that they do not start at its first boot either (image.go).
 //   - A listed package whose programs or libraries were edited or removed is installed again in the machine's turn (reinstall.go).
+//   - Answers to debconf are stored before a package is installed. A changed answer reconfigures it in the machine's turn (answers.go).
+//   - Only listed packages are removed. The proof fails while another package has the programs of an absent one (absent.go).
 //   - Every command has a timeout, which kills its process group.
 //
 // [Updates] is not a resource. It reports which updates are pending, and which packages are older than a version (inventory.go).

@@ -80,15 +80,15 @@ func TestHoldsOutliveChanges(t *testing.T) {
 	h.Commands = commands
 	expect("killed", "needed 1 hold", "own 1 install", "theirs 1 install")
 	next := wanted("1", "1")
-	if d, err := next.Check(t.Context()); err != nil || !strings.Contains(d.Text, "released the holds on needed, own, theirs") {
-		t.Errorf("Check = %q, %v, want a diff about the released apt holds", d.Text, err)
+	if d, err := next.Check(t.Context()); err != nil || !strings.Contains(d.Diff, "released the holds on needed, own, theirs") {
+		t.Errorf("Check = %q, %v, want a diff about the released apt holds", d.Diff, err)
 	}
 	if err := next.Apply(t.Context()); err != nil {
 		t.Error(err)
 	}
 	expect("started again", "needed 1 hold", "own 1 hold", "theirs 1 hold")
 	if d, err := next.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check = %q, %v, want no diff", d.Diff, err)
 	}
 }
 

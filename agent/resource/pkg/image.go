@@ -45,12 +45,15 @@ func newImageUnits(h *host.Host) []converge.Resource {
 // Name implements converge.Resource.
 func (imageUnits) Name() string { return "package/image" }
 
+// Traits implements converge.Resource.
+func (imageUnits) Traits() converge.Traits { return converge.Traits{} }
+
 // Check implements converge.Resource.
-func (u imageUnits) Check(context.Context) (converge.Diff, error) {
+func (u imageUnits) Check(context.Context) (converge.Change, error) {
 	if !conffile.Exists(u.host, deferredUnitsPath) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
-	return converge.Diff{Text: "the units of the image's packages are not enabled yet"}, nil
+	return converge.Change{Diff: "the units of the image's packages are not enabled yet"}, nil
 }
 
 // Apply implements converge.Resource.

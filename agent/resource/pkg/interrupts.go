@@ -9,54 +9,55 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
-// Interrupts describes the packages that Apply would replace or remove while services are running, or returns "". Such a change may
-// restart or stop the services, so the agent defers it until the servers permit an interruption.
-func (p *packages) Interrupts(ctx context.Context) (string, error) {
+// interruptions describes the packages that Apply would replace or remove while services are running, if any. Such a change may restart or
+// stop the services, so the agent defers it until the servers permit an interruption.
+func (p *packages) interruptions(ctx context.Context) (interruption.List, error) {
 	return p.interrupts(ctx, wholeChange)
 }
 
-// interrupts describes the services that a package change would interrupt, or returns "". part selects the portion of the change to
+// interrupts describes the services that a package change would interrupt, if any. part selects the portion of the change to
 // consider.
-func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (string, error) {
-	running, err := p.pool.Running(ctx)
-	if err != nil || running == "" {
-		return "", err
+func (p *packages) interrupts(ctx context.Context, part func(*change) *change) (interruption.List, error) {
+	_, serves, err := p.pool.Serving(ctx)
+	if err != nil || !serves {
+		return nil, err
 	}
 	c, err := p.compare(ctx)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	c = part(c)
 	if err := p.chooseVersions(ctx, c); errs.Is(err, errs.NotFound) || errs.Is(err, errs.Invalid) {
-		return "", nil // Apply fails as well, before it changes anything, and says why.
+		return nil, nil // Apply fails as well, before it changes anything, and says why.
 	} else if err != nil {
-		return "", err
+		return nil, err
 	}
 	// If nothing is replaced directly, look for indirect interruptions: first the removal of unneeded dependencies, then the side
 	// effects of installing new packages.
 	if len(c.replaced()) == 0 {
 		if err := p.removeUnneeded(ctx, c); err != nil {
-			return "", err
+			return nil, err
 		}
 	}
 	replaced := c.replaced()
 	if len(replaced) == 0 && len(c.install) > 0 {
 		// Apply reports a package that cannot be installed.
 		if replaced, err = p.manager.sideEffects(ctx, c); errs.Is(err, errs.NotFound) || errs.Is(err, errs.Conflict) {
-			return "", nil
+			return nil, nil
 		}
 	}
 	if err != nil || len(replaced) == 0 {
-		return "", err
+		return nil, err
 	}
-	return p.pool.DescribeInterruption(ctx, "change packages", strings.Join(replaced, ", "))
+	return p.pool.Disturb(ctx, "change packages", strings.Join(replaced, ", "))
 }
 
-// ApplyRest applies the harmless part of a deferred change: it repairs interrupted transactions, and installs new packages if that
-// changes no installed package. With dnf it does nothing, because dnf's side effects are not known in advance.
-func (p *packages) ApplyRest(ctx context.Context) error {
+// applyRest applies the harmless part of a deferred change: it repairs interrupted transactions, and installs new packages if that changes
+// no installed package. With dnf it does nothing, because dnf's side effects are not known in advance.
+func (p *packages) applyRest(ctx context.Context) error {
 	if _, ok := p.manager.(*dnf); ok {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -42,10 +43,10 @@ func TestNothingThatIsThereChangesWithoutATurn(t *testing.T) {
 		{"a removal", "lib is removed", "db 1 lib 1 tool 1", []*agentv1.Package{{Name: "lib", Absent: true}}},
 	} {
 		r := wanted(c.want...)
-		if err := r.ApplyRest(t.Context()); err != nil {
+		if err := r.applyRest(t.Context()); err != nil {
 			t.Errorf("%s: %v", c.name, err)
 		}
-		if got, err := r.Interrupts(t.Context()); err != nil || !strings.HasSuffix(got, ": "+c.wantInterruption) {
+		if got, err := changetest.Interrupts(t.Context(), r); err != nil || !strings.HasSuffix(got, ": "+c.wantInterruption) {
 			t.Errorf("%s interrupts %q, want %q, %v", c.name, got, c.wantInterruption, err)
 		}
 		listing := run(t, "chroot", h.Root, "dpkg-query", "-W", "-f", "${Package} ${Version} ")

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -52,7 +53,7 @@ func TestWhatPackagesInterrupt(t *testing.T) {
 		m.fakeSimulation(c.simulation)
 		r := m.resource()
 		r.want = c.want
-		if got, err := r.Interrupts(t.Context()); got != c.wantInterruption || err != nil {
+		if got, err := changetest.Interrupts(t.Context(), r); got != c.wantInterruption || err != nil {
 			t.Errorf("%s: %q, %v, want %q", c.name, got, err, c.wantInterruption)
 		}
 		if slices.ContainsFunc(m.commands.Lines(), func(line string) bool { return !strings.Contains(line, "--simulate") }) {
@@ -70,15 +71,15 @@ func TestApplyRestInstallsOnlyPureAdditions(t *testing.T) {
 		installed := m.fakeSimulation(simulation)
 		r := m.resource()
 		r.want = want
-		if err := r.ApplyRest(t.Context()); err != nil || *installed != installs {
+		if err := r.applyRest(t.Context()); err != nil || *installed != installs {
 			t.Errorf("installed %q, want %q, %v", *installed, installs, err)
 		}
 		d, err := r.Check(t.Context())
-		if diff := cmp.Diff(installs == "", strings.Contains(d.Text, "+vim")); diff != "" || !strings.Contains(d.Text, "-chrony") || err != nil {
-			t.Errorf("Check = %q, %v, want the changes that were not applied", d.Text, err)
+		if diff := cmp.Diff(installs == "", strings.Contains(d.Diff, "+vim")); diff != "" || !strings.Contains(d.Diff, "-chrony") || err != nil {
+			t.Errorf("Check = %q, %v, want the changes that were not applied", d.Diff, err)
 		}
 		before := len(m.commands.Lines())
-		if err := r.ApplyRest(t.Context()); err != nil || installs != "" && len(m.commands.Lines()) != before {
+		if err := r.applyRest(t.Context()); err != nil || installs != "" && len(m.commands.Lines()) != before {
 			t.Errorf("second ApplyRest ran %q, %v, want no further commands", m.commands.Lines()[before:], err)
 		}
 	}

@@ -1,6 +1,9 @@
 package pkg
 
 import (
+	"maps"
+	"slices"
+
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource"
 )
@@ -19,6 +22,7 @@ func validate(s *desired.State, v *desired.Validator) {
 	for _, p := range s.Pool.Packages {
 		v.Each("package", desired.Name("+.-"), p.Name)
 		v.Optional("version of package "+p.Name, desired.Name(".+:~-"), p.Version)
+		v.Each("question of package "+p.Name, desired.Name("+._:/-"), slices.Collect(maps.Keys(p.Debconf))...)
 		v.Optional("repository of package "+p.Name, desired.Name("-_."), p.Repository)
 	}
 }

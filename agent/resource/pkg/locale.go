@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/machine/implied"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
 // allLocales are packages that contain every locale. A pool may list one instead of the locale package that the agent would add.
@@ -30,8 +31,8 @@ func newLocalePackages(s *desired.State, all *packages) []converge.Resource {
 // Name implements converge.Resource.
 func (localePackages) Name() string { return "package/locale" }
 
-// After implements converge.Ordered.
-func (localePackages) After() []string { return prerequisites }
+// Traits implements converge.Resource.
+func (localePackages) Traits() converge.Traits { return converge.Traits{After: prerequisites} }
 
 // part reduces a change to the missing implied and locale packages. Version changes and apt holds are left to the main package
 // resource.
@@ -52,20 +53,20 @@ func (l localePackages) part(c *change) *change {
 }
 
 // Check implements converge.Resource.
-func (l localePackages) Check(ctx context.Context) (converge.Diff, error) {
+func (l localePackages) Check(ctx context.Context) (converge.Change, error) {
 	c, err := l.all.compare(ctx)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	var lines []string
 	for _, t := range l.part(c).install {
 		lines = append(lines, "+"+describePackage(t.name, t.version, t.repository))
 	}
-	return converge.Diff{Text: strings.Join(lines, "\n")}, nil
+	return converge.Change{Diff: strings.Join(lines, "\n"), Vet: l.all.vet, Interruptions: l.interruptions}, nil
 }
 
-// Interrupts describes the installed packages that Apply would replace or remove while services are running, or returns "".
-func (l localePackages) Interrupts(ctx context.Context) (string, error) {
+// interruptions describes the installed packages that Apply would replace or remove while services are running, if any.
+func (l localePackages) interruptions(ctx context.Context) (interruption.List, error) {
 	return l.all.interrupts(ctx, l.part)
 }
 

@@ -17,8 +17,8 @@ func TestLocaleIsInstalledAheadOfThePoolsPackages(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, statusPath, statusFile)
 	pool := &agentv1.PoolComponent{Locale: "de_DE.UTF-8", Packages: []*agentv1.Package{{Name: "postgresql"}}}
-	if d, err := New(&desired.State{Pool: pool}, &h)[2].Check(t.Context()); err != nil || d.Text != "+locales" {
-		t.Errorf("got %q, %v, want +locales", d.Text, err)
+	if d, err := New(&desired.State{Pool: pool}, &h)[2].Check(t.Context()); err != nil || d.Diff != "+locales" {
+		t.Errorf("got %q, %v, want +locales", d.Diff, err)
 	}
 	for _, pool.Locale = range []string{"", "C.UTF-8"} {
 		if got := len(New(&desired.State{Pool: pool}, &h)); got != 3 {

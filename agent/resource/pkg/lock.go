@@ -74,16 +74,13 @@ func (p *packages) useLock(lock *agentv1.PackageLock) {
 	}
 }
 
-// Vet implements converge.Vetted. It blocks all package changes until the servers have resolved the lock.
-func (p *packages) Vet(context.Context) error {
+// vet blocks all package changes until the servers have resolved the lock.
+func (p *packages) vet(context.Context) error {
 	if p.lockPending {
 		return converge.LockPending{FirstBoot: conffile.Exists(p.host, cloudinit.FirstBootPath)}
 	}
 	return nil
 }
-
-// Vet blocks the installation of the locale's packages until the servers have resolved the lock.
-func (l localePackages) Vet(ctx context.Context) error { return l.all.Vet(ctx) }
 
 // diffLock adds to c the operations that bring dependencies and the image's packages to their locked versions. The caller has already
 // handled the wanted and unwanted packages.

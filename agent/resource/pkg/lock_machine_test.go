@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/packager"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -121,11 +122,11 @@ func TestLockedVersionsReturnOnlyInATurn(t *testing.T) {
 	m.run("dpkg", "-i", debPath("app_2"), debPath("lib_2"), debPath("extra_1"))
 	s := m.pool("app tool", "app_1 lib_1 tool_1")
 	r := newPackages(s, &m.host, defaultLimits)
-	if err := r.ApplyRest(t.Context()); err != nil {
+	if err := r.applyRest(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	m.expectInstalled("app_2 extra_1 lib_2 tool_1")
-	if got, err := r.Interrupts(t.Context()); err != nil || !strings.HasSuffix(got, "app 2 to 1, lib 2 to 1") {
+	if got, err := changetest.Interrupts(t.Context(), r); err != nil || !strings.HasSuffix(got, "app 2 to 1, lib 2 to 1") {
 		t.Errorf("Interrupts = %q, %v, want the downgrades of app and lib", got, err)
 	}
 	m.apply(s)

@@ -131,13 +131,13 @@ func apply(t *testing.T, h *host.Host, s *desired.State) {
 	t.Helper()
 	r := New(s, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Fatalf("Check before Apply = %q, %v, want a diff", d.Text, err)
+		t.Fatalf("Check before Apply = %q, %v, want a diff", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Fatalf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Fatalf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 }
 

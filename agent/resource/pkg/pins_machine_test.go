@@ -96,8 +96,8 @@ func TestPreviewNamesAllThatAptWouldDo(t *testing.T) {
 	s := pinnedPool("app=1")
 	s.Consequences = true
 	const want = "+app 1\nbecause of dependencies and conflicts:\n-base 3\n+base 1\n+lib 1\n-modern 1"
-	if d, err := New(s, &l.host)[0].Check(t.Context()); err != nil || d.Text != want {
-		t.Errorf("got %q, %v, want %q", d.Text, err, want)
+	if d, err := New(s, &l.host)[0].Check(t.Context()); err != nil || d.Diff != want {
+		t.Errorf("got %q, %v, want %q", d.Diff, err, want)
 	}
 	l.expect("base=3 modern=1")
 	apply(t, &l.host, s)
@@ -143,8 +143,8 @@ func TestPinWithDnf(t *testing.T) {
 	}
 	next := fedora(&agentv1.Package{Name: "app", Version: "2.0"})
 	next.Consequences = true
-	if diff, err := New(next, h)[0].Check(t.Context()); err != nil || !strings.HasSuffix(diff.Text, "-lib 1.0-1\n+lib 2.0-1") {
-		t.Errorf("the preview is %q, %v, want the upgrade of lib", diff.Text, err)
+	if diff, err := New(next, h)[0].Check(t.Context()); err != nil || !strings.HasSuffix(diff.Diff, "-lib 1.0-1\n+lib 2.0-1") {
+		t.Errorf("the preview is %q, %v, want the upgrade of lib", diff.Diff, err)
 	}
 	for version, want := range map[string]string{"1.0": "", "0.9": "version 0.9 of app is in no repository"} {
 		if got, err := InstallObstacle(t.Context(), next, h, []*agentv1.Package{{Name: "app", Version: version}}); got != want || err != nil {

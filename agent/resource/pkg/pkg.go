@@ -53,10 +53,11 @@ type manager interface {
 }
 
 // New returns the resource that manages all packages, followed by the auxiliary resources that start the packages' daemons, install the
-// locale's packages first, enable the units of a prebuilt image, and reinstall damaged packages.
+// locale's packages first, enable the units of a prebuilt image, reinstall damaged packages, and reconfigure packages.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	all := newPackages(s, localized(h, s.Pool.GetLocale()), defaultLimits)
-	return slices.Concat([]converge.Resource{all, newDaemons(s, h)}, newLocalePackages(s, all), newImageUnits(h), newReinstaller(s, all))
+	return slices.Concat([]converge.Resource{all, newDaemons(s, h)}, newLocalePackages(s, all), newImageUnits(h), newReinstaller(s, all),
+		newAnswers(s, all))
 }
 
 func newPackages(s *desired.State, h *host.Host, l limits) *packages {
@@ -105,6 +106,8 @@ type packages struct {
 	repositories map[string]*agentv1.Repository
 	locale       string
 	listsChrony  bool
+	// answers are stored before each transaction, for the packages that it may install.
+	answers []*answers
 	// lock is the pool's package lock (its pinned package versions). It is nil if there is none, or if the servers have not resolved it
 	// yet, in which case lockPending is set.
 	lock        *packageLock
@@ -118,26 +121,34 @@ type packages struct {
 // Name implements converge.Resource.
 func (p *packages) Name() string { return "package/all" }
 
+// Traits implements converge.Resource.
+func (p *packages) Traits() converge.Traits {
+	return converge.Traits{
+		// Maintainer scripts create data under the locale, as PostgreSQL's do.
+		After:       append(slices.Clone(prerequisites), "locale/"+p.locale),
+		Triggers:    p.manager.triggers(),
+		FetchFailed: p.fetchFailed,
+	}
+}
+
 // prerequisites are the resources that come before every transaction: sources must be reachable, and maintainer scripts need the host
 // name.
 var prerequisites = []string{"proxy", "repository", "resolver", "hosts/hostname"}
 
-// After implements converge.Ordered. Maintainer scripts create data under the locale, as PostgreSQL's do.
-func (p *packages) After() []string { return append(slices.Clone(prerequisites), "locale/"+p.locale) }
-
-// Triggers implements converge.Triggered.
-func (p *packages) Triggers() []converge.Trigger { return p.manager.triggers() }
-
 // Check implements converge.Resource.
-func (p *packages) Check(ctx context.Context) (converge.Diff, error) {
+func (p *packages) Check(ctx context.Context) (converge.Change, error) {
 	c, err := p.compareWhenIdle(ctx)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if p.showsConsequences {
 		c.lines = append(c.lines, p.consequences(ctx, c)...)
 	}
-	return converge.Diff{Text: textdiff.Bound(strings.Join(c.lines, "\n"))}, nil
+	c.lines = append(c.lines, p.foreseeCarriers(c)...)
+	return converge.Change{
+		Diff: textdiff.Bound(strings.Join(c.lines, "\n")),
+		Vet:  p.vet, ApplyRest: p.applyRest, Interruptions: p.interruptions,
+	}, nil
 }
 
 func (p *packages) compare(ctx context.Context) (*change, error) {
@@ -165,9 +176,9 @@ func (p *packages) Apply(ctx context.Context) error {
 	return p.apply(ctx, wholeChange)
 }
 
-// FetchFailed reports whether an error of Apply left the installed software untouched. Package managers download everything before they
+// fetchFailed reports whether an error of Apply left the installed software untouched. Package managers download everything before they
 // install, so a failure is treated as a download failure if nothing is half installed and the disk is not full.
-func (p *packages) FetchFailed(ctx context.Context, failure error) bool {
+func (p *packages) fetchFailed(ctx context.Context, failure error) bool {
 	c, err := p.compare(ctx)
 	return err == nil && !c.repair && !errs.Is(failure, errs.Exhausted)
 }
@@ -194,6 +205,12 @@ func (p *packages) inTransaction(ctx context.Context, work func() error) (err er
 }
 
 func (p *packages) applyPart(ctx context.Context, part func(*change) *change) error {
+	// This precedes a repair, because the earlier answers may be why a package could not be configured.
+	for _, a := range p.answers {
+		if err := a.preseed(ctx); err != nil {
+			return err
+		}
+	}
 	c, err := p.compare(ctx)
 	if err != nil {
 		return err
@@ -211,6 +228,9 @@ func (p *packages) applyPart(ctx context.Context, part func(*change) *change) er
 		return err
 	}
 	if err := p.recordTimeDaemon(ctx, c); err != nil {
+		return err
+	}
+	if err := p.recordRemovals(c.remove); err != nil {
 		return err
 	}
 	if p.lock != nil {

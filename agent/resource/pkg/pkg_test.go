@@ -193,14 +193,14 @@ func (m *machine) commandsRun() []string {
 func TestOneTransaction(t *testing.T) {
 	m := newMachine(t)
 	r := m.resource("vim", "curl", "nano")
-	if d, err := r.Check(t.Context()); err != nil || d.Text != "+vim\n+curl" {
-		t.Fatalf("Check before Apply = %q, %v, want +vim and +curl", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || d.Diff != "+vim\n+curl" {
+		t.Fatalf("Check before Apply = %q, %v, want +vim and +curl", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 	if diff := cmp.Diff([]string{"install vim curl"}, m.commandsRun()); diff != "" {
 		t.Error(diff)
@@ -307,14 +307,14 @@ func TestAfterACrash(t *testing.T) {
 	})
 	r := m.resource("nano")
 	d, err := r.Check(t.Context())
-	if err != nil || !strings.Contains(d.Text, "dpkg was interrupted") || !strings.Contains(d.Text, "services cannot start") {
-		t.Errorf("Check before Apply = %q, %v, want the interruption and the stale policy", d.Text, err)
+	if err != nil || !strings.Contains(d.Diff, "dpkg was interrupted") || !strings.Contains(d.Diff, "services cannot start") {
+		t.Errorf("Check before Apply = %q, %v, want the interruption and the stale policy", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 	if diff := cmp.Diff([]string{"--configure -a"}, m.commandsRun()); diff != "" {
 		t.Error(diff)

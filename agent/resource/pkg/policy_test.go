@@ -90,8 +90,8 @@ func TestDaemons(t *testing.T) {
 		hosttest.Write(t, h, deniedDir+"/"+name, "")
 	}
 	d := newDaemons(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: "own"}}}}, &h)
-	if diff, err := d.Check(t.Context()); err != nil || diff.Text != "installed, and not started yet: off.service, old8.2, part.service, web.service" {
-		t.Errorf("Check = %q, %v, want all units but own.service", diff.Text, err)
+	if diff, err := d.Check(t.Context()); err != nil || diff.Diff != "installed, and not started yet: off.service, old8.2, part.service, web.service" {
+		t.Errorf("Check = %q, %v, want all units but own.service", diff.Diff, err)
 	}
 	if err := d.Apply(t.Context()); err != nil {
 		t.Fatal(err)
@@ -102,6 +102,6 @@ func TestDaemons(t *testing.T) {
 		}
 	}
 	if diff, err := d.Check(t.Context()); err != nil || !diff.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", diff.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", diff.Diff, err)
 	}
 }

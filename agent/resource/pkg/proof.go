@@ -17,7 +17,11 @@ import (
 var proofs = []prove.Proof{{
 	Name: agentv1.Proof_PACKAGES, Covers: []string{"package", "reinstall"}, Waits: true,
 	Judge: func(_ context.Context, p *prove.Round) prove.Verdict {
-		return p.UnlessFailing("proxy", adviseUnrepaired(p.Host, prove.Both(p.Resources("packages", "package", "reinstall"), observe(p))))
+		seen := observe(p)
+		for _, further := range []func(*prove.Round) prove.Verdict{observeAbsent, observeAnswers} {
+			seen = prove.Both(seen, further(p))
+		}
+		return p.UnlessFailing("proxy", adviseUnrepaired(p.Host, prove.Both(p.Resources("packages", "package", "reinstall"), seen)))
 	},
 }}
 

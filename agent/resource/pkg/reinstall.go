@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/text"
 )
 
@@ -45,15 +46,18 @@ func newReinstaller(s *desired.State, all *packages) []converge.Resource {
 // Name implements converge.Resource.
 func (r *reinstaller) Name() string { return "reinstall/packages" }
 
-// After implements converge.Ordered.
-func (r *reinstaller) After() []string { return []string{"package"} }
+// Traits implements converge.Resource.
+func (r *reinstaller) Traits() converge.Traits {
+	return converge.Traits{
+		After: []string{"package"},
+		// Only dpkg's database is watched. The packages' own files are too many, so the periodic full check finds changes to them.
+		Triggers: r.apt.triggers(),
+		Baseline: r.baseline,
+	}
+}
 
-// Triggers requests a check when dpkg's database changes. The packages' own files are too many to watch, so changes to them are found
-// by the agent's periodic full check.
-func (r *reinstaller) Triggers() []converge.Trigger { return r.apt.triggers() }
-
-// Baseline makes later comparisons save their results. The agent calls it before it applies a desired state, but a preview does not.
-func (r *reinstaller) Baseline() error {
+// baseline makes later comparisons save their results. The agent calls it before it applies a desired state, but a preview does not.
+func (r *reinstaller) baseline() error {
 	r.watch.Save()
 	return nil
 }
@@ -72,7 +76,7 @@ func (r *reinstaller) damage(ctx context.Context) ([]shipped.Damage, error) {
 }
 
 // Check implements converge.Resource.
-func (r *reinstaller) Check(ctx context.Context) (converge.Diff, error) {
+func (r *reinstaller) Check(ctx context.Context) (converge.Change, error) {
 	damage, damageErr := r.damage(ctx)
 	left, err := r.ownDiversions()
 	var lines []string
@@ -82,7 +86,10 @@ func (r *reinstaller) Check(ctx context.Context) (converge.Diff, error) {
 	if len(left) > 0 {
 		lines = append(lines, "a reinstallation was interrupted")
 	}
-	return converge.Diff{Text: textdiff.Bound(strings.Join(lines, "\n"))}, errors.Join(damageErr, err)
+	return converge.Change{
+		Diff: textdiff.Bound(strings.Join(lines, "\n")),
+		Vet:  r.vet, Interruptions: r.interruptions,
+	}, errors.Join(damageErr, err)
 }
 
 // reinstallation returns the change that installs the damaged packages again, whether or not they are held.
@@ -97,9 +104,9 @@ func reinstallation(damage []shipped.Damage) *change {
 	return c
 }
 
-// Vet implements converge.Vetted. It fails early if the packages are unavailable, so that the machine does not request permission to
+// vet fails early if the packages are unavailable, so that the machine does not request permission to
 // interrupt its services in vain.
-func (r *reinstaller) Vet(ctx context.Context) error {
+func (r *reinstaller) vet(ctx context.Context) error {
 	damage, err := r.damage(ctx)
 	if err != nil || len(damage) == 0 {
 		return err
@@ -123,14 +130,13 @@ func (r *reinstaller) checkAvailable(ctx context.Context, damage []shipped.Damag
 		WithHint("give the package a version that is on offer, or keep the change with `dpkg-divert --no-rename %s`", damage[0].Path)
 }
 
-// Interrupts describes the reinstallation if services are running, because a package's scripts may restart them. Otherwise it returns
-// "".
-func (r *reinstaller) Interrupts(ctx context.Context) (string, error) {
+// interruptions describes the reinstallation if services are running, because a package's scripts may restart them.
+func (r *reinstaller) interruptions(ctx context.Context) (interruption.List, error) {
 	damage, err := r.damage(ctx)
 	if err != nil || len(damage) == 0 {
-		return "", err
+		return nil, err
 	}
-	return r.all.pool.DescribeInterruption(ctx, "reinstall "+text.Few(reinstallation(damage).heldToChange), damage[0].String())
+	return r.all.pool.Disturb(ctx, "reinstall "+text.Few(reinstallation(damage).heldToChange), damage[0].String())
 }
 
 // Apply reinstalls the damaged packages. Other modified files of those packages, such as files that the manifest manages, must not be

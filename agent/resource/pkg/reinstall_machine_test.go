@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -55,14 +56,14 @@ func (m *watchedApp) startAgent(wantDiff string) {
 
 func (m *watchedApp) expectDiff(want string) {
 	m.t.Helper()
-	if d, err := m.Check(m.t.Context()); err != nil || d.Text != want {
-		m.t.Fatalf("got %q, %v; want %q", d.Text, err, want)
+	if d, err := m.Check(m.t.Context()); err != nil || d.Diff != want {
+		m.t.Fatalf("got %q, %v; want %q", d.Diff, err, want)
 	}
 }
 
 func (m *watchedApp) mustRepair() {
 	m.t.Helper()
-	if err := m.Vet(m.t.Context()); err != nil {
+	if err := m.vet(m.t.Context()); err != nil {
 		m.t.Fatal(err)
 	}
 	if err := m.Apply(m.t.Context()); err != nil {
@@ -87,7 +88,7 @@ func TestReinstallRestoresTheSameVersionInATurn(t *testing.T) {
 	// Edit main without changing its size or mtime, only touch the file named command, and delete /opt/app.
 	m.sh("apt-get update; cp -p main /was; printf 'changed ' >main; touch -r /was main command; rm /opt/app")
 	m.startAgent("/lib/app/main of app was edited\n/opt/app of app was removed")
-	if what, err := m.Interrupts(t.Context()); err != nil || !strings.HasPrefix(what, "reinstall app under") {
+	if what, err := changetest.Interrupts(t.Context(), m); err != nil || !strings.HasPrefix(what, "reinstall app under") {
 		t.Errorf("interrupts %q, %v, want a reinstallation of app", what, err)
 	}
 	m.mustRepair()
@@ -143,7 +144,7 @@ func TestReinstallNamesAWithdrawnVersion(t *testing.T) {
 	m := newWatchedApp(t)
 	m.startAgent("")
 	m.sh("rm main; : >/etc/apt/sources.list")
-	if err := m.Vet(t.Context()); !errs.Is(err, errs.NotFound) || !strings.Contains(err.Error(), "no repository offers version 1") {
+	if err := m.vet(t.Context()); !errs.Is(err, errs.NotFound) || !strings.Contains(err.Error(), "no repository offers version 1") {
 		t.Errorf("Vet = %v, want NotFound for version 1", err)
 	}
 }

@@ -45,14 +45,14 @@ func TestPowerCutJournal(t *testing.T) {
 		m.commands.Answer("dpkg", "")
 		m.commands.Answer("apt-get", "")
 		r := m.resource("nano")
-		if d, err := r.Check(t.Context()); err != nil || d.Text != "a package transaction was interrupted" {
-			t.Errorf("%s: Check before Apply = %q, %v, want an interrupted transaction", note, d.Text, err)
+		if d, err := r.Check(t.Context()); err != nil || d.Diff != "a package transaction was interrupted" {
+			t.Errorf("%s: Check before Apply = %q, %v, want an interrupted transaction", note, d.Diff, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: Check after Apply = %q, %v, want no diff", note, d.Text, err)
+			t.Errorf("%s: Check after Apply = %q, %v, want no diff", note, d.Diff, err)
 		}
 		if got := strings.Join(m.commandsRun(), "; "); got != want {
 			t.Errorf("%s: ran %q, want %q", note, got, want)
@@ -185,7 +185,7 @@ func TestTorn(t *testing.T) {
 			t.Errorf("%s: ran %q, want a rollback: %t", c.name, got, c.rolledBack)
 		}
 		if d, err := m.resource("vim").Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: Check after Apply = %q, %v, want no diff", c.name, d.Text, err)
+			t.Errorf("%s: Check after Apply = %q, %v, want no diff", c.name, d.Diff, err)
 		}
 	}
 }

@@ -43,6 +43,7 @@ func validate(s *desired.State, v *desired.Validator) {
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	m := s.Machine
 	p := &proxy{host: h, url: m.GetHttpProxy(), dnf: distro.UsesDnf(m.GetOs().GetDistribution())}
+	p.editsDnf = p.dnf && !resource.GivesWhole(s.Pool, dnfPath)
 	noProxy, vars := fetch.NoProxy(m), fetch.Environment(m)
 	forAllPrograms := len(vars) > 0
 	p.set = conffile.NewSet(h, "proxy",
@@ -106,38 +107,42 @@ type proxy struct {
 	host *host.Host
 	url  string
 	dnf  bool
-	set  *conffile.Set
+	// editsDnf is false if the pool has its own dnf.conf.
+	editsDnf bool
+	set      *conffile.Set
 }
 
 // Name implements converge.Resource.
 func (p *proxy) Name() string { return "proxy/http" }
 
-// Triggers implements converge.Triggered.
-func (p *proxy) Triggers() []converge.Trigger {
+// Traits implements converge.Resource.
+func (p *proxy) Traits() converge.Traits { return converge.Traits{Triggers: p.triggers()} }
+
+func (p *proxy) triggers() []converge.Trigger {
 	list := resource.OnFiles(aptPath, userPath, profilePath, systemPath)
-	if p.dnf {
+	if p.editsDnf {
 		list = append(list, converge.Trigger{Kind: converge.OnFile, Name: dnfPath})
 	}
 	return list
 }
 
 // Check implements converge.Resource.
-func (p *proxy) Check(context.Context) (converge.Diff, error) {
+func (p *proxy) Check(context.Context) (converge.Change, error) {
 	text, err := p.set.Check()
-	if err != nil || !p.dnf {
-		return converge.Diff{Text: text}, err
+	if err != nil || !p.editsDnf {
+		return converge.Change{Diff: text}, err
 	}
 	current, want, err := p.dnfConf()
 	if err == nil && current != want {
 		text = strings.TrimPrefix(text+"\n"+dnfPath+": the proxy differs\n+proxy="+fetch.Redacted(p.url), "\n")
 	}
-	return converge.Diff{Text: text}, err
+	return converge.Change{Diff: text}, err
 }
 
 // Apply implements converge.Resource. systemd rereads its default environment on reload.
 func (p *proxy) Apply(ctx context.Context) error {
 	err := p.set.Apply(func() error { return p.host.Units.DaemonReload(ctx) })
-	if err != nil || !p.dnf {
+	if err != nil || !p.editsDnf {
 		return err
 	}
 	current, want, err := p.dnfConf()

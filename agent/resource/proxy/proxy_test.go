@@ -55,13 +55,13 @@ func TestConverge(t *testing.T) {
 	} {
 		r := proxy.New(&desired.State{Machine: c.machine}, &h)[0]
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s: Check before Apply = %q, %v, want a diff", c.name, d.Text, err)
+			t.Errorf("%s: Check before Apply = %q, %v, want a diff", c.name, d.Diff, err)
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: Check after Apply = %q, %v, want no diff", c.name, d.Text, err)
+			t.Errorf("%s: Check after Apply = %q, %v, want no diff", c.name, d.Diff, err)
 		}
 		for name, want := range c.wantContent {
 			if got := read(name); !strings.Contains(got, want) {
@@ -84,8 +84,8 @@ func TestAPasswordIsNotShown(t *testing.T) {
 	for _, distribution := range []string{"debian", "fedora"} {
 		m := &agentv1.MachineComponent{HttpProxy: "http://me:hunter2@10.0.0.1:3142", ProxyEnvironment: true, Os: &agentv1.OperatingSystem{Distribution: distribution}}
 		d, err := proxy.New(&desired.State{Machine: m}, &h)[0].Check(t.Context())
-		if err != nil || d.Empty() || strings.Contains(d.Text, "hunter2") || !strings.Contains(d.Text, "me:xxxxx@10.0.0.1") {
-			t.Errorf("%s: %q, %v, want a diff with the password redacted", distribution, d.Text, err)
+		if err != nil || d.Empty() || strings.Contains(d.Diff, "hunter2") || !strings.Contains(d.Diff, "me:xxxxx@10.0.0.1") {
+			t.Errorf("%s: %q, %v, want a diff with the password redacted", distribution, d.Diff, err)
 		}
 	}
 }

@@ -43,13 +43,15 @@ func newListUpdater(s *desired.State, h *host.Host) *listUpdater {
 // Name implements converge.Resource.
 func (a *listUpdater) Name() string { return "archives/apt" }
 
-// After implements converge.Ordered: the package resource may have fetched all lists already.
-func (a *listUpdater) After() []string { return []string{"proxy", "repository", "package"} }
+// Traits implements converge.Resource. The package resource may have fetched all lists already.
+func (*listUpdater) Traits() converge.Traits {
+	return converge.Traits{After: []string{"proxy", "repository", "package"}}
+}
 
 // Check implements converge.Resource.
-func (a *listUpdater) Check(context.Context) (converge.Diff, error) {
+func (a *listUpdater) Check(context.Context) (converge.Change, error) {
 	why, _, err := a.updateReason()
-	return converge.Diff{Text: why, Routine: why == rereadDue || why == retryDue}, err
+	return converge.Change{Diff: why, Routine: why == rereadDue || why == retryDue}, err
 }
 
 // updateReason returns why an update is needed, or "", and the result of the last update. In that result, Refusal is set if apt

@@ -39,8 +39,15 @@ type backgroundListUpdater struct {
 	next time.Time
 }
 
-// Baseline enables the background updates. The agent calls it before it applies a desired state, but a preview does not.
-func (a *backgroundListUpdater) Baseline() error {
+// Traits implements converge.Resource.
+func (a *backgroundListUpdater) Traits() converge.Traits {
+	traits := a.listUpdater.Traits()
+	traits.Baseline = a.baseline
+	return traits
+}
+
+// baseline enables the background updates. The agent calls it before it applies a desired state, but a preview does not.
+func (a *backgroundListUpdater) baseline() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.next = time.Now()
@@ -48,11 +55,11 @@ func (a *backgroundListUpdater) Baseline() error {
 }
 
 // Check implements converge.Resource. It starts an update if one is due, and never finds a difference.
-func (a *backgroundListUpdater) Check(ctx context.Context) (converge.Diff, error) {
+func (a *backgroundListUpdater) Check(ctx context.Context) (converge.Change, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.next.IsZero() || time.Now().Before(a.next) || conffile.Exists(a.host, cloudinit.FirstBootPath) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
 	why, _, err := a.updateReason()
 	if why != "" && !a.machineIsNew() {
@@ -60,7 +67,7 @@ func (a *backgroundListUpdater) Check(ctx context.Context) (converge.Diff, error
 		// The timeout ends the update, which records its own failure for the proof.
 		go func() { _ = packager.Update(context.WithoutCancel(ctx), a.host, trialTimeout) }()
 	}
-	return converge.Diff{}, err
+	return converge.Change{}, err
 }
 
 // machineIsNew reports whether the machine got its ID, at its first boot, less than startupTime ago.

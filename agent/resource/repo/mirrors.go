@@ -15,6 +15,8 @@ import (
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/pkgconf"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 const (
@@ -33,6 +35,8 @@ type savedSource struct {
 type mirrors struct {
 	host   *host.Host
 	layout layout
+	// pool is needed for its own sources, which stay as it gives them.
+	pool *agentv1.PoolComponent
 	// prefixes maps URI prefixes to their replacements.
 	prefixes map[string]string
 }
@@ -40,17 +44,19 @@ type mirrors struct {
 // Name implements converge.Resource.
 func (m *mirrors) Name() string { return "proxy/mirrors" }
 
-// Triggers implements converge.Triggered.
-func (m *mirrors) Triggers() []converge.Trigger { return resource.OnFiles(m.layout.sources, aptList) }
+// Traits implements converge.Resource.
+func (m *mirrors) Traits() converge.Traits {
+	return converge.Traits{Triggers: resource.OnFiles(m.layout.sources, aptList)}
+}
 
 // Check implements converge.Resource.
-func (m *mirrors) Check(context.Context) (converge.Diff, error) {
+func (m *mirrors) Check(context.Context) (converge.Change, error) {
 	edits, _, err := m.plan()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := conffile.CheckAll(m.host, edits...)
-	return converge.Diff{Text: text}, err
+	return converge.Change{Diff: text}, err
 }
 
 // Apply implements converge.Resource. It saves the originals first. It changes nothing if apt would reject the result, as when two
@@ -96,14 +102,14 @@ func (m *mirrors) plan() ([]file, map[string]savedSource, error) {
 			return nil, nil, err
 		}
 		current := string(content)
-		if strings.HasPrefix(current, header) || len(current) > maxFile {
+		if strings.HasPrefix(current, header) || len(current) > maxFile || resource.GivesWhole(m.pool, path) {
 			continue
 		}
 		original := current
 		if old, ok := was[path]; ok && old.Written == digest(current) {
 			original = old.Original
 		}
-		want := m.rewrite(original)
+		want := m.rewrite(original, m.listedLines(path)...)
 		if want != original {
 			originals[path] = savedSource{original, digest(want)}
 		}
@@ -150,12 +156,22 @@ func (m *mirrors) files() ([]string, error) {
 	return paths, nil
 }
 
-// rewrite replaces URI prefixes in all lines except comments.
-func (m *mirrors) rewrite(text string) string {
+// listedLines returns the lines that the pool's files add to a source.
+func (m *mirrors) listedLines(path string) (lines []string) {
+	for _, f := range m.pool.GetFiles() {
+		if f.Path == path && f.GetParts() != nil {
+			lines = append(lines, strings.Split(pkgconf.Text(f), "\n")...)
+		}
+	}
+	return lines
+}
+
+// rewrite replaces URI prefixes in all lines except comments and the kept ones.
+func (m *mirrors) rewrite(text string, kept ...string) string {
 	keys := slices.SortedFunc(maps.Keys(m.prefixes), func(a, b string) int { return len(b) - len(a) })
 	var b strings.Builder
 	for line := range strings.Lines(text) {
-		if strings.HasPrefix(strings.TrimSpace(line), "#") {
+		if strings.HasPrefix(strings.TrimSpace(line), "#") || slices.Contains(kept, strings.TrimSuffix(line, "\n")) {
 			b.WriteString(line)
 			continue
 		}

@@ -60,7 +60,7 @@ func onlyMirrors(s *desired.State, h *host.Host) []converge.Resource {
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	l := layoutOf(s)
 	client, err := fetch.New(s.Machine)
-	m := &mirrors{host: h, layout: l, prefixes: s.Machine.GetPackageMirrors()}
+	m := &mirrors{host: h, pool: s.Pool, layout: l, prefixes: s.Machine.GetPackageMirrors()}
 	r := &sources{host: h, layout: l, repos: s.Pool.GetRepositories(), mirrors: m, client: client, clientErr: err, keys: make(map[string][]byte)}
 	list := []converge.Resource{r, m}
 	r.locked = s.Pool.GetPackageLock().GetId() != ""
@@ -117,18 +117,20 @@ func (w *wantedRepo) files() []conffile.File {
 // Name implements converge.Resource.
 func (r *sources) Name() string { return "repository/" + r.layout.name }
 
-// After implements converge.Ordered: keys are fetched by name, and perhaps through a proxy.
-func (r *sources) After() []string { return []string{"proxy", "resolver"} }
-
-// Triggers implements converge.Triggered.
-func (r *sources) Triggers() []converge.Trigger {
-	return resource.OnFiles(r.layout.sources, r.layout.keys)
+// Traits implements converge.Resource.
+func (r *sources) Traits() converge.Traits {
+	return converge.Traits{
+		// Keys are fetched by name, and perhaps through a proxy.
+		After:       []string{"proxy", "resolver"},
+		Triggers:    resource.OnFiles(r.layout.sources, r.layout.keys),
+		FetchFailed: r.fetchFailed,
+	}
 }
 
 // Check implements converge.Resource.
-func (r *sources) Check(context.Context) (converge.Diff, error) {
+func (r *sources) Check(context.Context) (converge.Change, error) {
 	if err := r.refresh(); err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	var lines []string
 	for _, repo := range r.repos {
@@ -142,7 +144,7 @@ func (r *sources) Check(context.Context) (converge.Diff, error) {
 		}
 	}
 	text, err := conffile.CheckAll(r.host, r.files...)
-	return converge.Diff{Text: textdiff.Join(append(lines, text)...)}, err
+	return converge.Change{Diff: textdiff.Join(append(lines, text)...)}, err
 }
 
 // Apply implements converge.Resource. An unavailable key or archive blocks only its own repository. After a change, the package resource
@@ -173,9 +175,9 @@ func (r *sources) Apply(ctx context.Context) error {
 	return errors.Join(append(failed, r.installReadable(ctx))...)
 }
 
-// FetchFailed reports whether an error of Apply is a download failure, which leaves the installed software usable. A conflict with
-// another source is not, because removing that file may fix it.
-func (r *sources) FetchFailed(_ context.Context, err error) bool { return !errs.Is(err, errs.Conflict) }
+// fetchFailed reports whether an error of Apply is a download failure, which leaves the installed software usable. A conflict with another
+// source is not, because removing that file may fix it.
+func (r *sources) fetchFailed(_ context.Context, err error) bool { return !errs.Is(err, errs.Conflict) }
 
 // keyPath returns the path of a key. apt infers from the extension whether it is armoured (sources.list(5), Signed-By).
 func (r *sources) keyPath(name string, key []byte) string {

@@ -55,7 +55,7 @@ func (b *aptMachine) apply(repos ...*agentv1.Repository) error {
 			return err
 		}
 		if d, err := r.Check(b.Context()); err != nil || !d.Empty() {
-			b.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Text, err)
+			b.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Diff, err)
 		}
 	}
 	return nil
@@ -176,7 +176,7 @@ func TestArchivesAreProven(t *testing.T) {
 	}
 	all := repo.New(&desired.State{Machine: &agentv1.MachineComponent{},
 		Pool: &agentv1.PoolComponent{Repositories: []*agentv1.Repository{repository("more", b.archive.Key, "contrib")}}}, &b.Host)
-	if d, err := all[2].Check(t.Context()); err != nil || !strings.Contains(d.Text, "gone") {
-		t.Errorf("Check = %q, %v, want the missing suite", d.Text, err)
+	if d, err := all[2].Check(t.Context()); err != nil || !strings.Contains(d.Diff, "gone") {
+		t.Errorf("Check = %q, %v, want the missing suite", d.Diff, err)
 	}
 }

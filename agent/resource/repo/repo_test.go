@@ -35,13 +35,13 @@ func converge(t *testing.T, h *host.Host, repos ...*agentv1.Repository) {
 	fakePackageManagers(h)
 	r := repo.New(s, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 }
 
@@ -151,7 +151,7 @@ func TestKeyByURL(t *testing.T) {
 	key = []byte("-----BEGIN PGP PUBLIC KEY BLOCK----- evil")
 	s := &desired.State{Machine: &agentv1.MachineComponent{}, Pool: &agentv1.PoolComponent{Repositories: []*agentv1.Repository{r}}}
 	if d, err := repo.New(s, &h)[0].Check(t.Context()); err != nil || !d.Empty() || served != 1 {
-		t.Errorf("%q, %v, served %d times, want no diff and 1 request", d.Text, err, served)
+		t.Errorf("%q, %v, served %d times, want no diff and 1 request", d.Diff, err, served)
 	}
 	r.Name = "b"
 	if err := repo.New(s, &h)[0].Apply(t.Context()); !errs.Is(err, errs.Denied) {
@@ -205,7 +205,7 @@ func TestMetadataWithoutASignature(t *testing.T) {
 			t.Errorf("%s: got %q, want %q", dnfError, got, want)
 		}
 		if d, err := repo.New(s, &h)[0].Check(t.Context()); err != nil || d.Empty() != (want != "") {
-			t.Errorf("%s: after: %q, %v", dnfError, d.Text, err)
+			t.Errorf("%s: after: %q, %v", dnfError, d.Diff, err)
 		}
 	}
 }
@@ -295,14 +295,14 @@ func TestMirrors(t *testing.T) {
 		}
 		r := repo.New(&desired.State{Machine: &agentv1.MachineComponent{PackageMirrors: step.mirrors}, Pool: &agentv1.PoolComponent{}}, &h)[1]
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("%s: Check before Apply = %q, %v, want a diff", step.name, d.Text, err)
+			t.Errorf("%s: Check before Apply = %q, %v, want a diff", step.name, d.Diff, err)
 		}
 		for range 2 {
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("%s: Check after Apply = %q, %v, want no diff", step.name, d.Text, err)
+				t.Errorf("%s: Check after Apply = %q, %v, want no diff", step.name, d.Diff, err)
 			}
 		}
 		if st, err := os.Stat(filepath.Join(h.Root, "etc/apt/sources.list.d/debian.sources")); err != nil || st.Mode() != 0o640 {
@@ -321,8 +321,8 @@ func TestMirrorDiffHidesPrivateSources(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &desired.State{Machine: &agentv1.MachineComponent{PackageMirrors: map[string]string{"http://a.example": "http://m.example"}}}
-	if d, err := repo.New(s, &h)[1].Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Text, "hunter2") {
-		t.Errorf("Check = %q, %v, want a diff without the password", d.Text, err)
+	if d, err := repo.New(s, &h)[1].Check(t.Context()); err != nil || d.Empty() || strings.Contains(d.Diff, "hunter2") {
+		t.Errorf("Check = %q, %v, want a diff without the password", d.Diff, err)
 	}
 }
 

@@ -8,28 +8,41 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/internal/text"
 )
 
-// earlierSettings returns the concatenated configuration files that systemd-resolved reads before the agent's drop-in
-// (resolved.conf(5), "Configuration Directories and Precedence"). It returns "" if any file is unreadable, so that the agent does not
-// replace a list of DNS servers that it knows only in part.
-func (r *resolver) earlierSettings() (settings string) {
-	byName := map[string]string{"": "/etc/systemd/resolved.conf"}
+// settingsFiles returns the configuration files of systemd-resolved, in the order in which it reads them (resolved.conf(5), "Configuration
+// Directories and Precedence"). The first may not exist.
+func (r *resolver) settingsFiles() ([]string, error) {
+	byName := map[string]string{}
 	for _, top := range []string{"/usr/lib", "/usr/local/lib", "/run", "/etc"} {
 		dir := top + "/systemd/resolved.conf.d"
 		names, err := conffile.List(r.host, dir, "*.conf")
 		if err != nil {
-			return ""
+			return nil, err
 		}
 		for _, name := range names {
-			if name < path.Base(dropInPath) {
-				byName[name] = dir + "/" + name
-			}
+			byName[name] = dir + "/" + name
 		}
 	}
+	files := []string{"/etc/systemd/resolved.conf"}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		part, err := r.read(byName[name])
+		files = append(files, byName[name])
+	}
+	return files, nil
+}
+
+// earlierSettings returns the concatenated configuration files that systemd-resolved reads before the agent's drop-in. It returns "" if
+// any file is unreadable, so that the agent does not replace a list of DNS servers that it knows only in part.
+func (r *resolver) earlierSettings() (settings string) {
+	files, err := r.settingsFiles()
+	if err != nil {
+		return ""
+	}
+	for i, name := range files {
+		if i > 0 && path.Base(name) >= path.Base(dropInPath) {
+			break
+		}
+		part, err := r.read(name)
 		if err != nil {
 			return ""
 		}
@@ -43,23 +56,10 @@ func (r *resolver) earlierSettings() (settings string) {
 // stub listed after them. The result is nil if the stub cannot query them as resolved does: over TLS, at another port or through one
 // interface.
 func serversToReplace(settings string) (servers []netip.Addr) {
-	var words []string
-	encrypted := false
-	for line := range strings.Lines(settings) {
-		key, value, _ := strings.Cut(line, "=")
-		switch key, value = strings.TrimSpace(key), strings.TrimSpace(value); {
-		case key == "DNSOverTLS":
-			encrypted, _ = text.Truth(value)
-		case key == "DNS" && value == "":
-			words = nil
-		case key == "DNS":
-			words = append(words, strings.Fields(value)...)
-		}
-	}
-	for _, word := range words {
+	for _, word := range listSetting(settings, "DNS") {
 		address, _, _ := strings.Cut(word, "#") // the name for TLS
 		server, err := netip.ParseAddr(address)
-		if err != nil || encrypted {
+		if err != nil || isEncrypted(settings) {
 			return nil
 		}
 		if server != stub && !isResolvedAddress(server) {

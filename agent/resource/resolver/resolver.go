@@ -16,7 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
 // UpstreamsPath lists the DNS servers that the machine used before, one address a line.
@@ -39,12 +39,7 @@ const (
 )
 
 // Kind registers the package with the agent.
-var Kind = resource.Kind{Name: "resolver", BeforeServices: true, New: New, Adopt: adopt, Losses: losses, Leave: leave, Proofs: []prove.Proof{{
-	Name: agentv1.Proof_RESOLVER, Covers: []string{"resolver"}, Waits: true,
-	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
-		return p.UnlessFailing("resolver", p.Agreement(ctx, p.State))
-	},
-}}}
+var Kind = resource.Kind{Name: "resolver", BeforeServices: true, New: New, Adopt: adopt, Losses: losses, Leave: leave, Proofs: []prove.Proof{proof}}
 
 // New returns the resolver resource, unless the cluster has no zones.
 func New(s *desired.State, h *host.Host) []converge.Resource {
@@ -66,8 +61,10 @@ type resolver struct {
 // Name implements converge.Resource.
 func (r *resolver) Name() string { return "resolver/system" }
 
-// Triggers implements converge.Triggered.
-func (r *resolver) Triggers() []converge.Trigger {
+// Traits implements converge.Resource.
+func (r *resolver) Traits() converge.Traits { return converge.Traits{Triggers: r.triggers()} }
+
+func (r *resolver) triggers() []converge.Trigger {
 	all := resource.OnFiles(confPath, uplinkPath, dropInPath, UpstreamsPath, managerConf, headPath, settingsPath)
 	for _, name := range append([]string{resolvedUnit, RelaySocket}, wildcardServers...) {
 		all = append(all, converge.Trigger{Kind: converge.OnUnit, Name: name})
@@ -145,14 +142,14 @@ func (r *resolver) runResolvconf(ctx context.Context) error {
 }
 
 // Check implements converge.Resource.
-func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
+func (r *resolver) Check(ctx context.Context) (converge.Change, error) {
 	p, err := r.plan(ctx)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	var diffs []string
 	if v, err := r.findRival(ctx); err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	} else if v != nil {
 		diffs = append(diffs, v.String())
 	}
@@ -162,14 +159,14 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 		}
 		d, err := conffile.Check(r.host, f)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		diffs = append(diffs, d)
 	}
 	if p.settings != nil {
 		d, err := p.settings.Check()
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		diffs = append(diffs, d)
 	}
@@ -177,21 +174,24 @@ func (r *resolver) Check(ctx context.Context) (converge.Diff, error) {
 		diffs = append(diffs, confPath+": bypasses systemd-resolved, wanted a link to "+stubLink)
 	}
 	relay, err := r.checkRelay(ctx)
-	return converge.Diff{Text: textdiff.Join(append(diffs, p.stale, relay)...)}, err
+	return converge.Change{
+		Diff:      textdiff.Join(append(diffs, p.stale, relay)...),
+		ApplyRest: r.applyRest, Interruptions: r.interruptions,
+	}, err
 }
 
-// Interrupts describes the restart of systemd-resolved that a new zone needs, or returns "". The agent defers that restart until the
-// servers permit an interruption. The initial setup and repairs are not deferred.
-func (r *resolver) Interrupts(ctx context.Context) (string, error) {
+// interruptions describes the restart of systemd-resolved that a new zone needs, if any. The agent defers that restart until the servers
+// permit an interruption. The initial setup and repairs are not deferred.
+func (r *resolver) interruptions(ctx context.Context) (interruption.List, error) {
 	p, err := r.plan(ctx)
 	if err != nil || p.neededZone == "" {
-		return "", err
+		return nil, err
 	}
-	return "restart " + resolvedUnit + ": this machine now uses the zone " + p.neededZone, nil
+	return interruption.Restart([]string{resolvedUnit}, "this machine now uses the zone "+p.neededZone), nil
 }
 
-// ApplyRest applies everything except the restart that Interrupts reports.
-func (r *resolver) ApplyRest(ctx context.Context) error { return r.apply(ctx, false) }
+// applyRest applies everything except the restart that interruptions reports.
+func (r *resolver) applyRest(ctx context.Context) error { return r.apply(ctx, false) }
 
 // Apply implements converge.Resource.
 func (r *resolver) Apply(ctx context.Context) error { return r.apply(ctx, true) }
@@ -253,7 +253,8 @@ func (r *resolver) readFacts(ctx context.Context) (facts, error) {
 		if err != nil {
 			return facts{}, err
 		}
-		*runs = u.Runs()
+		// Otherwise a restart would make the agent take resolv.conf away from the program for good.
+		*runs = u.Runs() || u.Changing()
 	}
 	if f.resolvedRuns {
 		f.displaced = serversToReplace(r.earlierSettings())

@@ -101,13 +101,13 @@ func mustConverge(t *testing.T, h *host.Host) {
 	s := &desired.State{Machine: &agentv1.MachineComponent{Zones: []string{"example.internal", "0.0.10.in-addr.arpa"}}}
 	r := New(s, h)[0]
 	if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 }
 
@@ -139,6 +139,19 @@ func TestConvergeResolved(t *testing.T) {
 	}
 	if got := u.Log(); !slices.Equal(got, []string{"reload-or-restart " + resolvedUnit}) {
 		t.Errorf("units: %v, want one reload of systemd-resolved", got)
+	}
+}
+
+func TestResolvedKeepsResolvConfWhileItRestarts(t *testing.T) {
+	for _, state := range []string{"deactivating", "activating"} {
+		h, _, _ := newHost(t, state)
+		if err := os.Symlink(stubLink, filepath.Join(h.Root, confPath)); err != nil {
+			t.Fatal(err)
+		}
+		mustConverge(t, h)
+		if got, err := os.Readlink(filepath.Join(h.Root, confPath)); got != stubLink {
+			t.Errorf("%s: link to %q, %v, want %q", state, got, err, stubLink)
+		}
 	}
 }
 

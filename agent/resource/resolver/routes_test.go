@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -66,10 +67,10 @@ func TestZoneInUseIsRoutedInTheMachinesTurn(t *testing.T) {
 	for zone, peer := range map[string]string{"1.0.10.in-addr.arpa": "10.0.1.3", "lab.corp.example": "10.0.0.3"} {
 		h, units := routedMachine(t)
 		r := withZones(h, peer, zone)
-		if err := r.ApplyRest(t.Context()); err != nil || converged(t, r) || len(units.Log()) > 0 {
+		if err := r.applyRest(t.Context()); err != nil || converged(t, r) || len(units.Log()) > 0 {
 			t.Errorf("%s, before the turn: %v, units %v; want it to wait", zone, err, units.Log())
 		}
-		if what, err := r.Interrupts(t.Context()); err != nil || !strings.Contains(what, zone) {
+		if what, err := changetest.Interrupts(t.Context(), r); err != nil || !strings.Contains(what, zone) {
 			t.Errorf("%s: interrupts %q, %v", zone, what, err)
 		}
 		if err := r.Apply(t.Context()); err != nil || !converged(t, r) || !slices.Equal(units.Log(), []string{"reload-or-restart " + resolvedUnit}) {

@@ -48,7 +48,9 @@ func (r *rig) fakeCommandWrites(program, file, content string) {
 // turn (permission to interrupt services).
 func (r *rig) expectRestartInTurn(jobs string) {
 	r.t.Helper()
-	restarts := func(o converge.Outcome) bool { return strings.HasPrefix(o.Interrupts, "restart web.service") }
+	restarts := func(o converge.Outcome) bool {
+		return strings.HasPrefix(o.Interruptions.String(), "restart web.service")
+	}
 	if run, err := converge.Check(r.t.Context(), r.resources()); err != nil || !slices.ContainsFunc(run.Outcomes, restarts) {
 		r.t.Errorf("the preview names no restart: %+v, %v", run, err)
 	}
@@ -99,7 +101,7 @@ func TestGroupsRestartInATurnButTheirRepairDoesNot(t *testing.T) {
 	r.expectRestartInTurn("restart web")
 }
 
-// The service started an hour ago, so /etc/site is reported only if it was written since then.
+// The service started an hour ago, so /etc/localtime is reported only if it was written since then.
 func TestProofNamesSettingsThatARunningServiceLacks(t *testing.T) {
 	r := newWebRig(t)
 	run := r.convergeExpectingJobs("")
@@ -107,15 +109,15 @@ func TestProofNamesSettingsThatARunningServiceLacks(t *testing.T) {
 		Prover: &prove.Prover{Config: prove.Config{Host: &r.host}}, State: &desired.State{Pool: r.pool},
 		Run: func() (*converge.Run, error) { return run, nil },
 	}
-	r.editUnit("web.service", func(d *host.Detail) {
-		d.Sub, d.Since, d.Files = "running", time.Now().Add(-time.Hour), []string{"/etc/site", "/etc/port"}
-	})
+	r.pool.Timezone = "UTC"
+	hosttest.Write(t, r.host, "/etc/localtime", "")
+	r.editUnit("web.service", func(d *host.Detail) { d.Sub, d.Since = "running", time.Now().Add(-time.Hour) })
 	for age, lacks := range map[time.Duration]bool{time.Minute: true, 2 * time.Hour: false} {
-		if err := os.Chtimes(r.host.Root+"/etc/site", time.Time{}, time.Now().Add(-age)); err != nil {
+		if err := os.Chtimes(r.host.Root+"/etc/localtime", time.Time{}, time.Now().Add(-age)); err != nil {
 			t.Fatal(err)
 		}
-		if v := service.Kind(nil).Proofs[0].Judge(t.Context(), round); strings.Contains(v.Found, "web.service (/etc/site)") != lacks {
-			t.Errorf("written %s ago: got %q, want /etc/site reported: %t", age, v.Found, lacks)
+		if v := service.Kind(nil).Proofs[0].Judge(t.Context(), round); strings.Contains(v.Found, "web.service (/etc/localtime)") != lacks {
+			t.Errorf("written %s ago: got %q, want /etc/localtime reported: %t", age, v.Found, lacks)
 		}
 	}
 }

@@ -19,7 +19,8 @@ const (
 	// After a reload, the confirm command is retried every confirmPause, for up to confirmWithin.
 	confirmWithin = 15 * time.Second
 	confirmPause  = 500 * time.Millisecond
-	// unconfirmedDir has a file for each unit whose last reload was not confirmed. It contains the unit's invocation ID at that time.
+	// unconfirmedDir has a file for each unit whose last reload was not confirmed. It contains the unit's invocation ID at that time
+	// and, on a second line, the doubt that calls for a restart. Agents before 0.6.0 did not look for signs, and wrote no doubt.
 	unconfirmedDir = conffile.StateDir + "/unconfirmed/"
 )
 
@@ -66,10 +67,30 @@ func (s *service) reloadFailure(f *converge.Failure, output, result string) erro
 
 // unconfirmed reports whether nothing has confirmed a unit's last reload, and it has not been started since.
 func unconfirmed(ctx context.Context, h *host.Host, unit string) bool {
-	run, err := h.ReadFile(unconfirmedDir + unit)
+	_, is := doubtAboutReload(ctx, h, unit)
+	return is
+}
+
+func doubtAboutReload(ctx context.Context, h *host.Host, unit string) (doubt string, unconfirmed bool) {
+	note, err := h.ReadFile(unconfirmedDir + unit)
 	if err != nil {
-		return false
+		return "", false
 	}
-	d, err := h.Units.Inspect(ctx, unit)
-	return err == nil && d.Invocation == string(run)
+	run, doubt, _ := strings.Cut(string(note), "\n")
+	if d, err := h.Units.Inspect(ctx, unit); err != nil || d.Invocation != run {
+		return "", false
+	}
+	return doubt, true
+}
+
+// unconfirmedReload returns why the unit must be restarted after its last reload, or "". A confirm command that was added meanwhile
+// decides instead, after another reload.
+func (s *service) unconfirmedReload(ctx context.Context) string {
+	if s.want.Confirm != "" || s.fellBack {
+		return ""
+	}
+	if doubt, _ := doubtAboutReload(ctx, s.host, s.want.Name); doubt != "" {
+		return "its reload is not confirmed: " + doubt
+	}
+	return ""
 }

@@ -56,7 +56,7 @@ func (s steps) has(step steps) bool { return s&step != 0 }
 //	serving, outdated, suspect files     reload, restart  the reload tests whether the files are still rejected
 //	outdated                             restart          a restart also loads the reloadOn files
 //	needs a reload, but has no daemon    restart          the new files may fix it
-//	needs a reload                       reload           a restart is never used instead
+//	needs a reload                       reload           if nothing confirms it, the unit is outdated
 //	daemon gone, but a part is serving   refrain          a restart would stop that part
 //	daemon gone, restarts did not help   refrain          it may never have a daemon, and stopping may undo its work
 //	daemon gone                          restart          systemd does not start a unit that it considers active

@@ -2,13 +2,17 @@
 // init scripts are treated as units.
 //
 // Services are applied last, after their packages, files, accounts, names, time and firewall. A unit is restarted when the
-// content of its unit files or restartOn files differs from what it was started with. The hashes are stored on disk, so a
-// change made while the agent was down counts, and rewriting identical content does not. A unit is also restarted when its
-// executable or one of its libraries has been replaced, for example by a package upgrade. Units that it wraps (its parts)
+// content of its inputs differs from what it was started with: its unit files, its restartOn files, and those that package inputs
+// derives. That includes running daemons that the pool does not list. The hashes are stored on disk, so a change made while the
+// agent was down counts, and rewriting identical content does not. A listed unit is also restarted when an executable or a
+// library of any of its processes has been replaced, for example by a package upgrade. Units that it wraps (its parts)
 // are started too if they are down. Package vitals finds them, diagnoses a failed start, and monitors a unit that systemd is (re)starting.
 //
-// A unit is reloaded when its reloadOn files have changed or were rewritten, unless it is restarted anyway. It is never restarted
-// instead. Units start, restart and reload in the order of their After= and Before=; [decide] says which of these is due.
+// A unit is reloaded when its reloadOn files have changed or were rewritten, unless it is restarted anyway. If it has no confirm
+// command, and a [witness] sees no sign of the reload, a restart follows in the machine's turn.
+//
+// Unit files are written only if systemd ignores none of their lines. Units start, restart and reload in the order of their After= and
+// Before=; [decide] says which of these is due.
 //
 // If a working unit fails after a change to its files, the previous files are restored. The change is reported as rejected, and is not
 // tried again until the pool changes or an operator requests a retry.

@@ -81,6 +81,7 @@ func TestAnEditThatNoRunningProcessHasLoadedRestartsNothing(t *testing.T) {
 	for name, steps := range map[string]func(*rig){
 		"edited after the start": func(r *rig) {
 			r.startByHand("web.service", "before")
+			r.check()
 			r.edit("etc/port")
 		},
 		"undone and restarted by hand": func(r *rig) {
@@ -93,7 +94,7 @@ func TestAnEditThatNoRunningProcessHasLoadedRestartsNothing(t *testing.T) {
 		"rewritten by the program during the agent's restart": func(r *rig) {
 			r.edit("etc/port")
 			r.startByHand("web.service", "agent")
-			if err := starts.ClearEdits(&r.host, "web.service"); err != nil {
+			if err := starts.ClearEdits(r.t.Context(), &r.host, "web.service"); err != nil {
 				r.t.Fatal(err)
 			}
 		},

@@ -22,17 +22,19 @@ import (
 // Prune deletes the rollback copies of files that no service needs any more. Call it only when the machine has converged.
 func Prune(h *host.Host) error { return starts.PruneTrials(h) }
 
-// withTrial returns a copy of the service with its trial loaded. A trial is the stored rollback record of the latest change to the
-// unit's files. For example, before nginx.conf changes, the working ("accepted") version is saved in the trial. If nginx then fails to
-// start or reload, fallBack restores that version and marks the change as rejected.
+// withTrial returns a copy of the service with its derived inputs and its trial. A trial is the stored rollback record of the latest change
+// to the unit's files. For example, before nginx.conf changes, the working ("accepted") version is saved in the trial. If nginx then fails
+// to start or reload, fallBack restores that version and marks the change as rejected.
 //
 // While the change stays rejected, the copy has fellBack set, and watches the files that the unit had before the change.
 func (s *service) withTrial() (*service, error) {
 	trial, err := starts.TrialOf(s.host, s.want.Name)
 	effective := *s
 	effective.trial, effective.fellBack = trial, s.pool.StillRejected(trial)
+	effective.derived = slices.DeleteFunc(s.pool.Derived(s.want), func(path string) bool { return slices.Contains(s.watched, path) })
+	effective.watched = slices.Concat(s.watched, effective.derived)
 	if effective.fellBack {
-		effective.want, effective.watched = proto.CloneOf(s.want), slices.Sorted(maps.Keys(trial.Started))
+		effective.want, effective.watched, effective.derived = proto.CloneOf(s.want), slices.Sorted(maps.Keys(trial.Started)), nil
 		effective.want.ReloadOn, effective.want.Confirm = slices.Sorted(maps.Keys(trial.Loaded)), ""
 	}
 	return &effective, err

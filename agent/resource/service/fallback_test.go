@@ -207,9 +207,10 @@ func TestReloadThatIsNotConfirmedIsTakenBack(t *testing.T) {
 	})
 }
 
-func TestProofSaysThatNothingConfirmsAReload(t *testing.T) {
+func TestProofSaysThatNothingConfirmedTheReloadOfAnEarlierAgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newWebRig(t)
+		r.restartsForbidden = false
 		r.commands.Answer("sh", "")
 		noted := func(run *converge.Run) bool {
 			round := &prove.Round{
@@ -219,8 +220,9 @@ func TestProofSaysThatNothingConfirmsAReload(t *testing.T) {
 			return strings.Contains(service.Kind(nil).Proofs[0].Judge(t.Context(), round).Remedy, "`confirm`")
 		}
 		got := []bool{noted(r.convergeExpectingJobs(""))}
-		r.setFiles("/etc/site", "b", "/etc/port", "80")
-		got = append(got, noted(r.convergeExpectingJobs("reload web")))
+		d, _ := r.units.Inspect(t.Context(), "web.service")
+		hosttest.Write(t, r.host, "/var/lib/provisionr-agent/unconfirmed/web.service", d.Invocation)
+		got = append(got, noted(r.convergeExpectingJobs("")))
 		r.pool.Services[0].Confirm = "ask"
 		if got = append(got, noted(r.convergeExpectingJobs("reload web"))); !slices.Equal(got, []bool{false, true, false}) {
 			t.Errorf("advice after a start, a reload and a confirmed reload = %v, want false, true, false", got)
@@ -246,7 +248,7 @@ func (e autoRestartingUnits) Inspect(ctx context.Context, name string) (host.Det
 	d, err := e.Units.Inspect(ctx, name)
 	if d.Active == "failed" && e.validate() == nil {
 		next := d
-		next.Active, next.Sub, next.Invocation = "active", "running", "by systemd"
+		next.Active, next.Sub, next.Invocation, next.Since = "active", "running", "by systemd", time.Now()
 		e.SetDetail(name, next)
 	}
 	return d, err

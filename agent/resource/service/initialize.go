@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -29,10 +31,18 @@ func (s *service) addStartup(state *desired.State) []converge.Resource {
 	}
 	// Data that is created once per pool is created by the first machine, which has no predecessor.
 	if want := s.want.Initialize; want != nil && (want.PerMachine || once.Predecessor(state) == nil) {
-		s.startup = append(s.startup, &initializer{service: s, want: want, servers: state.Initializations,
+		s.startup = append(s.startup, &initializer{service: s, want: want, servers: state.Initializations, version: initializerVersion(state, s.want.Name),
 			after: s.appendStartup(slices.Clone(s.prerequisites))})
 	}
 	return s.startup
+}
+
+// initializerVersion identifies a unit's initialize command by its text before rendering. Its variables may describe the present, such as
+// the primary to copy, and a failover must not be refused.
+func initializerVersion(state *desired.State, unit string) once.Version {
+	i := slices.IndexFunc(state.Pool.Services, func(s *agentv1.Service) bool { return s.Name == unit })
+	written := state.Pool.Services[i].Initialize
+	return once.Version{Guard: starts.Sum([]byte(written.Creates)), Work: starts.Sum(fmt.Appendf(nil, "%q", written.Command))}
 }
 
 // appendStartup appends the names of the startup resources.
@@ -57,6 +67,7 @@ func (s *service) startupPending(ctx context.Context) bool {
 type initializer struct {
 	service *service
 	want    *agentv1.Initializer
+	version once.Version
 	servers desired.Initializations
 	after   []string
 }
@@ -64,25 +75,45 @@ type initializer struct {
 // Name implements converge.Resource.
 func (r *initializer) Name() string { return "startup/" + r.service.want.Name + "/initialize" }
 
-// After implements converge.Ordered.
-func (r *initializer) After() []string { return r.after }
-
-// New always reports true, which makes the agent defer the initializer while any resource before it is deferred. Otherwise a path could
-// look empty only because its file system is waiting to be mounted.
-func (r *initializer) New(context.Context) (bool, error) { return true, nil }
+// Traits implements converge.Resource.
+func (r *initializer) Traits() converge.Traits {
+	return converge.Traits{
+		After: r.after,
+		// A path may look empty only because its file system is waiting to be mounted.
+		WaitsForAll: true,
+		Baseline: func() error {
+			_, err := r.history().Accept(r.version, r.acceptsEdits())
+			return err
+		},
+	}
+}
 
 // Check implements converge.Resource.
-func (r *initializer) Check(context.Context) (converge.Diff, error) {
+func (r *initializer) Check(context.Context) (converge.Change, error) {
 	switch hasData, note, err := r.inspect(); {
 	case err != nil:
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	case !hasData:
-		return converge.Diff{Text: r.want.Creates + " has no data: " + r.want.Command[0] + " creates it"}, nil
+		return converge.Change{Diff: r.want.Creates + " has no data: " + r.want.Command[0] + " creates it"}, nil
 	// The data exists, but Apply has yet to record that.
 	case note != r.completedText():
-		return converge.Diff{Text: r.want.Creates + " has data, which is kept"}, nil
+		return converge.Change{Diff: r.want.Creates + " has data, which is kept"}, nil
 	}
-	return converge.Diff{}, nil
+	if edited, err := r.history().Edited(r.version); err != nil || !edited || r.acceptsEdits() {
+		return converge.Change{}, err
+	}
+	cause := "it was edited after it created the data in " + r.want.Creates
+	return converge.Change{Diff: cause, Vet: func(context.Context) error {
+		return once.RefuseEdit(r.Name(), cause, "it never runs on data; set onEdit: keep to accept the data as it is, or undo the edit")
+	}}, nil
+}
+
+// acceptsEdits reports whether data from another version of the command is as desired. Data that is created once for the pool always is,
+// because no other machine runs the command.
+func (r *initializer) acceptsEdits() bool { return r.want.KeepsResult || !r.want.PerMachine }
+
+func (r *initializer) history() once.History {
+	return once.History{Host: r.service.host, Path: r.progressFile().Path + ".versions"}
 }
 
 // Apply implements converge.Resource.
@@ -134,7 +165,7 @@ func (r *initializer) create(ctx context.Context) error {
 	case !hasData:
 		return r.misplacedError()
 	}
-	return r.progressFile().Remove()
+	return errors.Join(r.history().Done(r.version), r.progressFile().Remove())
 }
 
 func (r *initializer) misplacedError() error {

@@ -9,19 +9,28 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
-// Interrupts describes the stop or restart that Apply would cause, such as "restart web.service: changed since its start:
-// /etc/web.conf", or returns "". The agent defers such a change until the servers permit it. A service that has never run reports the
-// pending stops and restarts of other services instead, so that it waits for them, since it may need their ports.
-func (s *service) Interrupts(ctx context.Context) (string, error) {
+// interruptions returns the restarts that Apply would cause, or else the reloads.
+func (s *service) interruptions(ctx context.Context) (interruption.List, error) {
+	if restarts, err := s.restarts(ctx); err != nil || len(restarts) > 0 {
+		return restarts, err
+	}
+	return s.reloads(ctx)
+}
+
+// restarts describes the stop or restart that Apply would cause, such as "restart web.service: changed since its start: /etc/web.conf", if
+// any. The agent defers such a change until the servers permit it. A service that has never run reports the pending stops and restarts of
+// other services instead, so that it waits for them, since it may need their ports.
+func (s *service) restarts(ctx context.Context) (interruption.List, error) {
 	fresh, err := s.New(ctx)
 	if err != nil || !fresh {
 		return s.ownInterruption(ctx)
 	}
-	what, err := s.peers.unlisted.Interrupts(ctx)
+	what, err := s.peers.unlisted.interruptions(ctx)
 	for _, other := range s.peers.services {
-		if what != "" || err != nil {
+		if len(what) > 0 || err != nil {
 			break
 		}
 		what, err = other.ownInterruption(ctx)
@@ -41,7 +50,7 @@ type peers struct {
 func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 	for _, other := range p.services {
 		unwritten := other.want.Content != nil && !conffile.Exists(other.host, contentPath(other.want.Name))
-		if !unwritten || other.renderErr != nil || other.startupPending(ctx) {
+		if !unwritten || other.renderErr != nil || other.startupPending(ctx) || other.vetUnitFiles(ctx) != nil {
 			continue
 		}
 		u, err := other.host.Units.Unit(ctx, other.want.Name)
@@ -60,42 +69,42 @@ func (p *peers) writeMissing(ctx context.Context) (wrote bool, err error) {
 }
 
 // ownInterruption describes the pending stop or restart of this service, or of a template's instances.
-func (s *service) ownInterruption(ctx context.Context) (string, error) {
+func (s *service) ownInterruption(ctx context.Context) (interruption.List, error) {
 	if s.renderErr != nil {
-		return "", nil
+		return nil, nil
 	}
 	if host.IsTemplate(s.want.Name) {
 		for _, other := range s.peers.services {
 			if templateOf(other.want.Name) == s.want.Name {
-				if what, err := other.ownInterruption(ctx); what != "" || err != nil {
+				if what, err := other.ownInterruption(ctx); len(what) > 0 || err != nil {
 					return what, err
 				}
 			}
 		}
-		return "", nil
+		return nil, nil
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	// Starting a unit interrupts nothing, except for a socket whose service is running: that service must be restarted.
 	if err == nil && !u.Runs() && s.want.Running {
 		activatedService, err := s.socketService(ctx)
 		if err != nil || activatedService == "" {
-			return "", err
+			return nil, err
 		}
-		return starts.Restart([]string{activatedService}, s.want.Name+" starts before it"), nil
+		return interruption.Restart([]string{activatedService}, s.want.Name+" starts before it"), nil
 	}
 	// A stopped unit has nothing to interrupt, and neither has a timer or path unit (!Serves).
 	if err != nil || !u.Runs() || !starts.Serves(s.want.Name) {
-		return "", err
+		return nil, err
 	}
 	if !s.want.Running {
 		// An idle unit, such as a oneshot at work, is left to finish.
 		if s.idle(u) {
-			return "", nil
+			return nil, nil
 		}
-		return "stop " + s.want.Name + ": the manifest lists it as stopped", nil
+		return interruption.Stop([]string{s.want.Name}, "the manifest lists it as stopped"), nil
 	}
 	if s, err = s.withTrial(); err != nil {
-		return "", err
+		return nil, err
 	}
 	current, _, lookErr := s.assess(ctx, u)
 	why, whyErr := s.outdatedAfter(ctx, u)
@@ -103,9 +112,9 @@ func (s *service) ownInterruption(ctx context.Context) (string, error) {
 	current.turn, err = s.starts.Begun(s.want.Name, s.watched)
 	current.outdated = why != ""
 	if err := errors.Join(lookErr, whyErr, err); err != nil || !decide(current).has(awaitTurn) {
-		return "", err
+		return nil, err
 	}
-	return starts.Restart([]string{s.want.Name}, why), nil
+	return interruption.Restart([]string{s.want.Name}, why), nil
 }
 
 // outdatedAfter returns why the unit will need a restart once its own unit files have been written, or "".
@@ -125,14 +134,14 @@ func (s *service) outdatedAfter(ctx context.Context, u host.Unit) (string, error
 	if why, err := s.runsWithEdit(ctx); err != nil || why != "" {
 		return why, err
 	}
-	replacedFile, err := s.code.Replaced(ctx, u)
+	replacedFile, err := s.replacedCode(ctx, u)
 	if err != nil || replacedFile == "" {
 		return "", err
 	}
 	return replacedFile + " was replaced", nil
 }
 
-// New implements converge.Newcomer: a unit is new if it is not running and the agent has never started it.
+// New implements converge.Service: a unit is new if it is not running and the agent has never started it.
 func (s *service) New(ctx context.Context) (bool, error) {
 	known, err := s.starts.Known(s.want.Name)
 	if err != nil || known || !s.want.Running {
@@ -162,17 +171,17 @@ func (s *service) hashAfter() (map[string]string, error) {
 	return now, nil
 }
 
-// Interrupts names the running units that Apply would stop because they have left the manifest, or returns "".
-func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
+// interruptions names the running units that Apply would stop because they have left the manifest, if any.
+func (l *unlisted) interruptions(ctx context.Context) (interruption.List, error) {
 	found, err := l.find()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	var stop []string
 	for _, unit := range found.instances {
 		u, err := l.host.Units.Unit(ctx, unit)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		if !stopped(u) {
 			stop = append(stop, unit)
@@ -181,14 +190,11 @@ func (l *unlisted) Interrupts(ctx context.Context) (string, error) {
 	for _, unit := range found.units {
 		stops, err := systemdunit.Stops(ctx, l.host, unit)
 		if err != nil {
-			return "", err
+			return nil, err
 		}
 		if stops && starts.Serves(unit) {
 			stop = append(stop, unit)
 		}
 	}
-	if len(stop) == 0 {
-		return "", nil
-	}
-	return "stop " + strings.Join(stop, ", ") + ": no longer listed", nil
+	return interruption.Stop(stop, "no longer listed"), nil
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/service"
+	"github.com/provisionr/provisionr/e2e/support/changetest"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 func interrupts(t *testing.T, r converge.Resource) string {
 	t.Helper()
-	what, err := r.(converge.Interrupting).Interrupts(t.Context())
+	what, err := changetest.Interrupts(t.Context(), r)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,40 +10,42 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/linux"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // adviseUnappliedSettings adds advice to v, the result of checking the pool's services, about settings that are not in effect and that
 // the agent will not fix with a restart. It names the running units that started before a file that they depend on was written, such as
-// /etc/localtime. It also names the units whose account has limits in limits.d, which systemd does not apply to services.
+// /etc/localtime.
 func adviseUnappliedSettings(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdict {
-	var stale, unlimited []string
-	listed := map[string]bool{}
-	for _, f := range p.State.Pool.GetFiles() {
-		// A file that is only created if missing does not get its content from the manifest afterwards.
-		listed[f.Path] = !f.IfMissing
-	}
+	v = advisePendingRestarts(ctx, p, v)
+	var stale []string
 	for _, want := range p.State.Pool.GetServices() {
 		for unit, d := range runningUnits(ctx, p.Host, want) {
-			// Keep the unit's files that the manifest manages but that do not trigger a restart.
-			read := slices.DeleteFunc(slices.Clone(d.Files), func(file string) bool {
-				return !listed[file] || slices.Contains(want.RestartOn, file)
-			})
-			if files := writtenSince(p.Host, d.Since, append(read, inheritedSettingPaths(p.State.Pool)...)); len(files) > 0 {
+			if files := writtenSince(p.Host, d.Since, inheritedSettingPaths(p.State.Pool)); len(files) > 0 {
 				stale = append(stale, unit+" ("+strings.Join(files, ", ")+")")
-			}
-			hasLimits := listed["/etc/security/limits.d/provisionr-"+d.User+".conf"]
-			if hasLimits && !strings.Contains(want.GetContent()+want.GetOverride(), "\nLimit") {
-				unlimited = append(unlimited, unit)
 			}
 		}
 	}
 	slices.Sort(stale)
-	slices.Sort(unlimited)
-	const restart = "run `systemctl restart UNIT` on the machine, or name the pool's files in restartOn"
-	return v.Advising("running without settings that were written since their start", slices.Compact(stale), restart).
-		Advising("running without their account's limits", slices.Compact(unlimited), "give the unit an override with its User= line")
+	return v.Advising("running without settings that were written since their start", slices.Compact(stale), restartInTurn(p, "UNIT"))
+}
+
+// advisePendingRestarts adds to v the services that were older than their files when the agent was upgraded.
+func advisePendingRestarts(ctx context.Context, p *prove.Round, v prove.Verdict) prove.Verdict {
+	files, _ := starts.OlderThanTheirFiles(ctx, p.Host) // The proof already reports an unresponsive systemd.
+	for _, unit := range slices.Sorted(maps.Keys(files)) {
+		v = v.Advising("restart pending, older than its files", []string{unit + " (" + text.Few(files[unit]) + ")"}, restartInTurn(p, unit))
+	}
+	return v
+}
+
+// restartInTurn says how to restart a unit on one of the pool's machines after the other.
+func restartInTurn(p *prove.Round, unit string) string {
+	return "run `provisionr workflow install rolling-restart`, then `provisionr workflow run rolling-restart -p pool=" +
+		p.State.Machine.GetPool() + " -p service=" + unit + "`"
 }
 
 // inheritedSettingPaths returns the paths of the system-wide settings that every service inherits at its start. systemd's defaults

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/service"
@@ -37,7 +36,7 @@ func TestAOneshotRunsOnceForEachContent(t *testing.T) {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: Check = %q, %v, want no diff", content, d.Text, err)
+			t.Errorf("%s: Check = %q, %v, want no diff", content, d.Diff, err)
 		}
 	}
 	if got := strings.Join(u.Log(), ", "); got != "start "+unit+", restart "+unit {
@@ -52,10 +51,10 @@ func TestWhatATimerStartsIsNotInterrupted(t *testing.T) {
 		{Name: "backup.daily.timer", Running: true, Enabled: true}, {Name: "backup.daily.service"},
 	}}}, &h)
 	if d, err := list[2].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("the service: Check = %q, %v, want no diff", d.Text, err)
+		t.Errorf("the service: Check = %q, %v, want no diff", d.Diff, err)
 	}
 	// The timer needs the service's unit.
-	if ordered, ok := list[1].(converge.Ordered); !ok || !slices.Contains(ordered.After(), "service/backup.daily.service") {
+	if !slices.Contains(list[1].Traits().After, "service/backup.daily.service") {
 		t.Error("the timer does not wait for its service")
 	}
 }

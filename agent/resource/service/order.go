@@ -2,7 +2,6 @@ package service
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 
@@ -34,11 +33,8 @@ func (s *service) followCommands(commands []*agentv1.Command) {
 	}
 }
 
-// Baseline records the state of the unit's files and program before a desired state is applied, so that later changes can be detected.
-func (s *service) Baseline() error { return errors.Join(s.starts.Baseline(s.want), s.code.Baseline()) }
-
-// Follows implements converge.Following. It returns the listed services that systemd's After= and Before= put before this one.
-func (s *service) Follows(ctx context.Context) ([]string, error) {
+// follows returns the listed services that systemd's After= and Before= put before this one.
+func (s *service) follows(ctx context.Context) ([]string, error) {
 	if !s.want.Running || len(s.peers.services) == 1 {
 		return nil, nil
 	}
@@ -62,13 +58,12 @@ func (s *service) Follows(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// Regardless returns the kinds of resources that come before the service, but whose failure must not keep it from starting.
-// Reinstallations and upgrades come first because they replace code, so that the service restarts in the same interruption.
-func (s *service) Regardless() []string { return []string{"reinstall", "upgrade"} }
+// replaceCode are the kinds of resources that come before a service, but whose failure must not keep it from starting. They come first
+// because they replace code, so that the service restarts in the same interruption.
+var replaceCode = []string{"reinstall", "upgrade"}
 
-// After implements converge.Ordered.
-func (s *service) After() []string {
-	after := s.appendStartup(slices.Concat(s.prerequisites, s.Regardless()))
+func (s *service) predecessors() []string {
+	after := s.appendStartup(slices.Concat(s.prerequisites, replaceCode))
 	// systemd starts no timer or path whose service is missing, and no socket whose service is already running.
 	switch base, ending := splitName(s.want.Name); ending {
 	case "timer", "path":

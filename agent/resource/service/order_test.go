@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -55,7 +54,7 @@ func TestServiceComesAfterCommands(t *testing.T) {
 	r := newRig(t, &agentv1.Service{Name: "app.service"})
 	db := []string{"db.service"}
 	r.pool.Commands = []*agentv1.Command{{Name: "early"}, {Name: "late", After: db}, {Name: "named", After: db, Before: []string{"app.service"}}}
-	after := r.resources()[1].(converge.Ordered).After()
+	after := r.resources()[1].Traits().After
 	for name, want := range map[string]bool{"command/early": true, "command/late": false, "command/named": true} {
 		if got := slices.Contains(after, name); got != want {
 			t.Errorf("after %s: got %v, want %v", name, got, want)

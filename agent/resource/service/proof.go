@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/effect"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -68,9 +69,12 @@ func judge(ctx context.Context, p *prove.Round) prove.Verdict {
 		v.Found = "running, but nothing confirms that the last reload took effect: " + strings.Join(reloaded, ", ")
 		v.Remedy = "give the service a `confirm` command that asks the program, or name the files in restartOn"
 	}
+	v = effect.Services(ctx, p, v)
+	v = failIfAnswering(ctx, p, v)
+	v = failObjections(ctx, p, monitor, v)
 	// StillServes tells the servers that the proof has failed although every service is up.
 	v.StillServes = allUp && v.State == agentv1.ProofState_PROOF_STATE_FAILED
-	return adviseUnappliedSettings(ctx, p, v)
+	return adviseUnappliedSettings(ctx, p, failIgnoredLines(p, v))
 }
 
 // steadilyUp reports whether a unit and its parts have been up for long enough to be considered stable. It ignores a failed job of a

@@ -3,6 +3,7 @@ package service
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -60,16 +62,16 @@ func (s *service) changedSinceLoad() (map[string]string, error) {
 	return now, err
 }
 
-// Reloads describes the reload that Apply would perform, for display in a preview, or returns "".
-func (s *service) Reloads(ctx context.Context) (string, error) {
+// reloads describes the reload that Apply would perform, if any.
+func (s *service) reloads(ctx context.Context) (interruption.List, error) {
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	if err != nil || !u.Runs() || !s.want.Running {
-		return "", err
+		return nil, err
 	}
 	if due, err := s.pendingReload(ctx, u); err != nil || due == "" {
-		return "", err
+		return nil, err
 	}
-	return starts.Reload([]string{s.want.Name}, "it has yet to read its files"), nil
+	return interruption.Reload([]string{s.want.Name}, "its reloadOn files are new or have changed"), nil
 }
 
 // canReload reports whether the unit supports reloading or has no reloadOn files. It returns true after an error, which the reload
@@ -90,7 +92,8 @@ func (s *service) cannotReload() error {
 	}
 }
 
-// reload reloads the unit. It records the unit's files as loaded on success, and as the suspected cause on failure.
+// reload reloads the unit. It records the unit's files as loaded on success, and as the suspected cause on failure. If nothing confirms
+// the reload, a restart becomes due, and the error wraps [converge.ErrPending] so that the run asks for the machine's turn.
 func (s *service) reload(ctx context.Context) error {
 	files, hashErr := starts.Hash(s.host, s.want.ReloadOn)
 	changedFiles, unreadErr := s.changedSinceLoad()
@@ -98,10 +101,10 @@ func (s *service) reload(ctx context.Context) error {
 	if err := errors.Join(hashErr, unreadErr, err); err != nil {
 		return err
 	}
-	err = s.reloadAndConfirm(ctx, d)
+	doubt, err := s.reloadAndConfirm(ctx, d, slices.Sorted(maps.Keys(changedFiles)))
 	switch {
-	// The unit was reloaded with its restored files after a rollback, so there is no new change to blame or to confirm.
-	case s.fellBack:
+	// The unit was reloaded with its restored files after a rollback, so there is no new change to blame.
+	case err != nil && s.fellBack:
 	// Blame the changed files, or all reloadOn files if none has changed.
 	case err != nil:
 		s.trial.Suspects = changedFiles
@@ -110,29 +113,47 @@ func (s *service) reload(ctx context.Context) error {
 		}
 		err = errors.Join(err, s.saveTrial())
 	default:
-		// Without a confirm command, record that nothing has verified this reload. With one, remove that record.
-		note := conffile.File{Path: unconfirmedDir + s.want.Name, Content: []byte(d.Invocation), Absent: s.want.Confirm != ""}
-		err = conffile.Apply(s.host, &note)
+		err = conffile.Apply(s.host, &conffile.File{
+			Path: unconfirmedDir + s.want.Name, Content: []byte(d.Invocation + "\n" + doubt), Mode: 0o600, Absent: doubt == "",
+		})
 	}
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.forgetRestarts(files), starts.PutLoaded(s.host, s.want.Name, files), s.recordFilesLoaded())
+	if doubt != "" {
+		s.trial.Given = time.Time{} // The trial begins anew with the restart, however long that has to wait.
+	}
+	if err := errors.Join(s.forgetRestarts(files), starts.PutLoaded(s.host, s.want.Name, files), s.recordFilesLoaded()); err != nil || doubt == "" {
+		return err
+	}
+	return fmt.Errorf("%w to restart %s: %s", converge.ErrPending, s.want.Name, s.unconfirmedReload(ctx))
 }
 
-// reloadAndConfirm reloads the unit and the units to which it propagates reloads, and then runs the service's confirm command, if any.
-func (s *service) reloadAndConfirm(ctx context.Context, d host.Detail) error {
+// reloadAndConfirm reloads the unit and the units to which it propagates reloads. It then runs the service's confirm command. Without
+// one, it looks for signs that the changed files are in effect, and returns its doubt if there are none.
+func (s *service) reloadAndConfirm(ctx context.Context, d host.Detail, changed []string) (doubt string, err error) {
+	var w *witness
+	// Restored files are those that the unit has worked with, and no reason to stop it.
+	if s.want.Confirm == "" && !s.fellBack && len(changed) > 0 && d.Runs() {
+		if w, err = s.newWitness(ctx, d, changed); err != nil {
+			return "", err
+		}
+		defer w.opens.Close()
+	}
 	asked, before := time.Now(), s.host.Processes(d.Group)
 	// systemd reloads the parts of a wrapper such as postgresql.service itself, but neither waits for them nor tells how they fared.
 	for _, unit := range append([]string{s.want.Name}, d.ReloadsToo...) {
 		if err := s.reloadUnit(ctx, unit); err != nil {
-			return err
+			return "", err
 		}
 	}
-	if s.want.Confirm == "" || !d.Runs() {
-		return nil
+	switch {
+	case w != nil:
+		return w.doubt(ctx), ctx.Err()
+	case s.want.Confirm != "" && d.Runs():
+		return "", s.confirm(ctx, d, asked, before)
 	}
-	return s.confirm(ctx, d, asked, before)
+	return "", nil
 }
 
 func (s *service) reloadUnit(ctx context.Context, unit string) error {

@@ -110,7 +110,24 @@ func TestPreviewNamesTheReload(t *testing.T) {
 	r := newWebRig(t)
 	r.setFiles("/etc/site", "b", "/etc/port", "80")
 	run, err := converge.Check(t.Context(), r.resources())
-	if want := "reload web.service: /etc/site changes"; err != nil || run.Outcomes[0].Interrupts != want {
+	if want := "reload web.service: /etc/site changes"; err != nil || run.Outcomes[0].Interruptions.String() != want {
 		t.Errorf("got %+v, %v, want %s", run.Outcomes[0], err, want)
+	}
+}
+
+func TestUnconfirmedReloadIsFollowedByARestartInTurn(t *testing.T) {
+	r := newWebRig(t)
+	r.deaf = true
+	r.setFiles("/etc/site", "b", "/etc/port", "80")
+	const want = "restart web.service: its reload is not confirmed: it did not open /etc/site"
+	for _, jobs := range []string{"reload web", ""} {
+		if err := r.convergeExpectingJobs(jobs).Err(); !errors.Is(err, converge.ErrTurn) || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want to wait for: %s", err, want)
+		}
+	}
+	r.restartsForbidden = false
+	r.convergeExpectingJobs("restart web")
+	if err := r.convergeExpectingJobs("").Err(); err != nil {
+		t.Error(err)
 	}
 }

@@ -3,6 +3,7 @@ package service_test
 import (
 	"context"
 	"log/slog"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -28,6 +29,8 @@ type rig struct {
 	pool     *agentv1.PoolComponent
 	// restartsForbidden means that the servers have not given the machine its turn, the permission to interrupt services.
 	restartsForbidden bool
+	// deaf means that the services ignore a reload.
+	deaf bool
 	// retries counts an operator's requests to retry a change that was rolled back.
 	retries uint32
 	// fetches means that the runs also apply the downloads.
@@ -40,11 +43,28 @@ type rig struct {
 func newRig(t *testing.T, services ...*agentv1.Service) *rig {
 	r := &rig{t: t, pool: &agentv1.PoolComponent{Services: services}}
 	r.host, r.commands, r.units = hosttest.New(t)
+	r.host.Units = reloadingUnits{r.units, r}
 	for _, s := range services {
 		s.Running = true
 		r.editUnit(s.Name, func(d *host.Detail) { d.Load, d.CanReload = "loaded", true })
 	}
 	return r
+}
+
+// reloadingUnits are units whose reload reads /etc and the pool's files.
+type reloadingUnits struct {
+	*hosttest.Units
+	rig *rig
+}
+
+func (u reloadingUnits) Reload(ctx context.Context, unit string) error {
+	if r := u.rig; !r.deaf {
+		os.ReadDir(r.host.Root + "/etc")
+		for _, f := range r.pool.Files {
+			r.host.ReadFile(f.Path)
+		}
+	}
+	return u.Units.Reload(ctx, unit)
 }
 
 func (r *rig) editUnit(unit string, change func(*host.Detail)) {

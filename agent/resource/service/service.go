@@ -24,7 +24,7 @@ func Kind(others []resource.Kind) resource.Kind {
 	// A service that was started with a certificate is restarted after its removal.
 	prerequisites := append(resource.BeforeServices(others), "old-certificate")
 	build := func(s *desired.State, h *host.Host) []converge.Resource { return New(s, h, prerequisites...) }
-	return resource.Kind{Name: "service", Field: "services", New: build, Validate: validate, Proofs: proofs}
+	return resource.Kind{Name: "service", Field: "services", New: build, Adopt: starts.NoteUpgrade, Validate: validate, Proofs: proofs}
 }
 
 func validate(s *desired.State, v *desired.Validator) {
@@ -43,7 +43,7 @@ func validate(s *desired.State, v *desired.Validator) {
 // Prerequisites are the kinds of resources that are in place before a service is initialized or started.
 func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Resource {
 	record, triggered := starts.New(h), make(map[string]bool)
-	cleanup := &unlisted{host: h, starts: record, listed: make(map[string]bool)}
+	cleanup := &unlisted{host: h, starts: record, listed: make(map[string]bool), unitFiles: unitFilesOf(s.Pool)}
 	monitor, pool := s.Monitor(h), starts.Of(s, h)
 	list, others := []converge.Resource{cleanup}, &peers{unlisted: cleanup}
 	for _, want := range s.Pool.GetServices() {
@@ -67,10 +67,13 @@ func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Res
 	}
 	for _, want := range services {
 		cleanup.listed[want.Name] = true
+	}
+	for _, want := range slices.Concat(services, pool.Unlisted()) {
 		svc := &service{
 			host: h, want: want, starts: record, vitals: monitor, triggered: triggered[want.Name], peers: others, listed: files,
 			units: []*agentv1.Service{want}, prerequisites: prerequisites, machine: s.Machine, pool: pool, downloads: downloads,
-			renderErr: cmp.Or(broken[want.Name], broken[templateOf(want.Name)]), code: starts.CodeOf(h, want.Name),
+			renderErr: cmp.Or(broken[want.Name], broken[templateOf(want.Name)]), code: starts.CodeOf(h, want.Name, slices.Collect(maps.Keys(downloads))),
+			unlisted: !cleanup.listed[want.Name], audits: s.Pool.GetAudit(), observer: &observer{},
 		}
 		if of := templates[templateOf(want.Name)]; of != nil {
 			svc.units = append(svc.units, of)
@@ -97,8 +100,13 @@ type service struct {
 	machine *agentv1.MachineComponent
 	// vitals monitors whether units are healthy, and diagnoses their failures.
 	vitals *vitals.Monitor
-	// watched lists the files whose change restarts the unit.
-	watched []string
+	// watched lists the files whose change restarts the unit. [service.withTrial] adds those in derived, which the manifest does not list.
+	watched, derived []string
+	observer         *observer
+	// unlisted means that the unit reads the pool's files without being among its services. It is only restarted when they change.
+	unlisted bool
+	// audits means that the machine is only compared with the desired state.
+	audits bool
 	// triggered means that a listed timer, path or socket activates this unit.
 	triggered bool
 	peers     *peers
@@ -121,8 +129,19 @@ type service struct {
 // Name implements converge.Resource.
 func (s *service) Name() string { return "service/" + s.want.Name }
 
-// Triggers implements converge.Triggered. Files in restartOn are watched and repaired by their own resources.
-func (s *service) Triggers() []converge.Trigger {
+// Traits implements converge.Resource.
+func (s *service) Traits() converge.Traits {
+	return converge.Traits{
+		After:      s.predecessors(),
+		Regardless: replaceCode,
+		Triggers:   s.triggers(),
+		Service:    s,
+		Baseline:   s.baseline,
+	}
+}
+
+// triggers returns what is watched for drift. Files in restartOn are watched and repaired by their own resources.
+func (s *service) triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnUnit, Name: s.want.Name}}
 	if s.want.Content != nil {
 		triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: contentPath(s.want.Name)})
@@ -134,44 +153,47 @@ func (s *service) Triggers() []converge.Trigger {
 }
 
 // Check implements converge.Resource.
-func (s *service) Check(ctx context.Context) (converge.Diff, error) {
+func (s *service) Check(ctx context.Context) (converge.Change, error) {
 	s, err := s.withTrial()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	set, err := s.files()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := set.Check()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	u, err := s.host.Units.Unit(ctx, s.want.Name)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
+	}
+	if s.leftAlone(u) {
+		return converge.Change{}, s.forgetIfStopped(u)
 	}
 	up, err := s.up(u)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs := append([]string{text}, s.compare(u, up)...)
 	if s.want.Running && up {
 		// This cannot wait for Apply. In a hold, the operator may undo an edit before anything is applied.
-		if err := s.pool.NoteEdits(ctx, s.want.Name, slices.Concat(s.watched, s.want.ReloadOn)); err != nil {
-			return converge.Diff{}, err
+		if err := s.observe(ctx); err != nil {
+			return converge.Change{}, err
 		}
 		restartReason, err := s.outdated(ctx, u)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		reloadReason, err := s.pendingReload(ctx, u)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		down, err := s.vitals.Down(ctx, s.want.Name)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		diffs = append(diffs, cmp.Or(restartReason, reloadReason))
 		for _, unit := range down {
@@ -179,11 +201,14 @@ func (s *service) Check(ctx context.Context) (converge.Diff, error) {
 		}
 	}
 	// A unit in a crash loop just after its files changed is reported as differing, so that Apply rolls the files back.
-	loops := s.vitals.Loops(s.want.Name)
+	loops := s.loops(ctx)
 	if s.fellBack || (loops && s.onTrial()) {
 		diffs = append(diffs, "rejects its new files")
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...), Futile: loops}, nil
+	return converge.Change{
+		Diff: textdiff.Join(diffs...), Futile: loops,
+		Opponent: s.opponent, Follows: s.follows, Vet: s.vet, Interruptions: s.interruptions,
+	}, nil
 }
 
 // outdated says why a unit that runs must be restarted, or "".
@@ -194,7 +219,7 @@ func (s *service) outdated(ctx context.Context, u host.Unit) (string, error) {
 	if conffile.Exists(s.host, s.survivorsPath()) {
 		return "its last restart replaced no process", nil
 	}
-	now, err := starts.Hash(s.host, s.watched)
+	now, err := s.pool.Hash(s.watched)
 	if err != nil {
 		return "", err
 	}
@@ -208,20 +233,29 @@ func (s *service) outdated(ctx context.Context, u host.Unit) (string, error) {
 	if why, err := s.runsWithEdit(ctx); err != nil || why != "" {
 		return why, err
 	}
-	gone, err := s.code.Replaced(ctx, u)
+	gone, err := s.replacedCode(ctx, u)
 	if err != nil || gone == "" {
 		return "", err
 	}
 	return "replaced since the unit started: " + gone, nil
 }
 
-// runsWithEdit gives the reason for a restart if the unit has loaded an edit that is no longer in its files, and otherwise "".
+// replacedCode returns a replaced file that a listed unit runs, or "".
+func (s *service) replacedCode(ctx context.Context, u host.Unit) (string, error) {
+	if s.unlisted {
+		return "", nil
+	}
+	return s.code.Replaced(ctx, u)
+}
+
+// runsWithEdit gives the reason for a restart if the unit has loaded an edit that is no longer in its files, or may not have loaded what
+// is in them. Otherwise it returns "".
 func (s *service) runsWithEdit(ctx context.Context) (string, error) {
 	file, err := starts.RunningEdit(ctx, s.host, s.want.Name)
 	if err != nil || file == "" {
-		return "", err
+		return s.unconfirmedReload(ctx), err
 	}
-	return "it has loaded an edited " + file, nil
+	return "it may have loaded an edited " + file, nil
 }
 
 // changed returns the files whose content, by hash, is not what the unit was started with.
@@ -234,6 +268,10 @@ func (s *service) changed(now map[string]string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A service that has left the manifest loses its drop-in only at its next start.
+	if s.unlisted {
+		own = nil
+	}
 	own = append(own, dropped...)
 	// A command that has never run here is no reason for a restart.
 	now = maps.Clone(now)
@@ -241,7 +279,7 @@ func (s *service) changed(now map[string]string) ([]string, error) {
 	return s.starts.Changed(s.want.Name, now, own...)
 }
 
-// droppedFiles returns the former restartOn files that have left the manifest and changed since the unit started.
+// droppedFiles returns the former inputs that have left the manifest and changed since the unit started.
 func (s *service) droppedFiles(now map[string]string, own []string) ([]string, error) {
 	known, err := s.starts.Units()
 	if err != nil {
@@ -292,7 +330,7 @@ func (s *service) compare(u host.Unit, up bool) []string {
 	if s.want.Enabled && !startsAtBoot(u) && !masked(u) {
 		diffs = append(diffs, "is "+u.File+", wanted enabled")
 	}
-	if !s.want.Enabled && canDisable(u) {
+	if s.mustDisable(u) {
 		diffs = append(diffs, "is "+u.File+", wanted not enabled")
 	}
 	return diffs
@@ -328,11 +366,18 @@ func startsAtBoot(u host.Unit) bool {
 	return slices.Contains([]string{"enabled", "static", "alias", "indirect", "generated", "transient"}, u.File)
 }
 
+func (s *service) mustDisable(u host.Unit) bool {
+	return !s.want.Enabled && !s.unlisted && canDisable(u)
+}
+
 func canDisable(u host.Unit) bool { return u.File == "enabled" || u.File == "enabled-runtime" }
 
 // Apply implements converge.Resource. The runner calls it only if the machine may interrupt its services, or if nothing would be
 // interrupted.
 func (s *service) Apply(ctx context.Context) error {
+	if err := s.resumeIfRefused(ctx); err != nil {
+		return err
+	}
 	s.rollBackActivatedService(ctx)
 	return s.apply(ctx, true)
 }
@@ -409,7 +454,7 @@ func (s *service) setState(ctx context.Context, mayInterrupt bool) error {
 	switch {
 	case s.want.Enabled && !startsAtBoot(u) && !missing(u):
 		err = s.host.Units.Enable(ctx, s.want.Name)
-	case !s.want.Enabled && canDisable(u):
+	case s.mustDisable(u):
 		err = s.host.Units.Disable(ctx, s.want.Name)
 	}
 	if err != nil || !s.want.Running {

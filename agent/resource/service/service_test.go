@@ -54,8 +54,8 @@ func TestConverge(t *testing.T) {
 			h, _, u := hosttest.New(t)
 			u.Set(unit, c.unit)
 			r := resource(&h, &agentv1.Service{Name: unit, Running: c.running, Enabled: c.enabled})
-			if d, err := r.Check(t.Context()); err != nil || d.Text != c.diff {
-				t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, c.diff)
+			if d, err := r.Check(t.Context()); err != nil || d.Diff != c.diff {
+				t.Errorf("Check before Apply = %q, %v, want %q", d.Diff, err, c.diff)
 			}
 			if c.diff == "" {
 				return
@@ -64,7 +64,7 @@ func TestConverge(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 			}
 			if got := u.Log(); !slices.Equal(got, c.log) {
 				t.Errorf("units: %q, want %q", got, c.log)
@@ -90,13 +90,13 @@ func TestRestartsWhenAFileChanged(t *testing.T) {
 		r := resource(&h, want) // as after a restart of the agent
 		d, err := r.Check(t.Context())
 		if err != nil || d.Empty() != (action == "") {
-			t.Errorf("Check before Apply = %q, %v, want a diff: %t", d.Text, err, action != "")
+			t.Errorf("Check before Apply = %q, %v, want a diff: %t", d.Diff, err, action != "")
 		}
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+			t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 		}
 		if got := strings.Join(u.Log()[before:], ", "); got != action {
 			t.Errorf("units: %q, want %q", got, action)
@@ -128,8 +128,8 @@ func TestRestartsWhenAFileChanged(t *testing.T) {
 func TestUnitThatDoesNotExist(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	r := resource(&h, &agentv1.Service{Name: unit, Running: true})
-	if d, err := r.Check(t.Context()); err != nil || d.Text != "unit does not exist" {
-		t.Errorf("check: %q, %v, want: unit does not exist", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || d.Diff != "unit does not exist" {
+		t.Errorf("check: %q, %v, want: unit does not exist", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.NotFound) || errs.HintOf(err) == "" {
 		t.Errorf("apply: %v, want NotFound with a hint", err)

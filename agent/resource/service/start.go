@@ -29,6 +29,9 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 	if err := s.daemonReloadIfNeeded(ctx, filesChanged); err != nil {
 		return err
 	}
+	if err := s.selfTest(ctx); err != nil {
+		return err
+	}
 	all := maps.Clone(now)
 	maps.Copy(all, loading)
 	// If an earlier restart left the old processes running, an operator or a reboot may have replaced them since.
@@ -68,8 +71,8 @@ func (s *service) start(ctx context.Context, u host.Unit, todo steps, filesChang
 		loading = nil // The reload stays due, and keeps failing.
 	}
 	// Record it even if a part has failed, so that retries do not restart the parts that work.
-	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading), starts.ClearEdits(s.host, s.want.Name),
-		s.code.Started(), s.recordFilesLoaded())
+	return errors.Join(s.starts.Put(s.want.Name, now), starts.PutLoaded(s.host, s.want.Name, loading),
+		starts.ClearEdits(ctx, s.host, s.want.Name), s.code.Started(), s.recordFilesLoaded())
 }
 
 // daemonReloadIfNeeded runs daemon-reload if needed, so that systemd sees the unit as it would at boot. A wrapper such as postgresql.service only

@@ -67,7 +67,7 @@ func TestWhatSystemdIsStillStartingIsNoFailedStep(t *testing.T) {
 			t.Errorf("%s: got %v, want no error", sub, err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("%s: got %q, %v, want no difference", sub, d.Text, err)
+			t.Errorf("%s: got %q, %v, want no difference", sub, d.Diff, err)
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestFailedPartFailsTheStartAndIsRetriedAlone(t *testing.T) {
 	r := resource(&h, &agentv1.Service{Name: unit, Running: true})
 	for range 2 {
 		if d, err := r.Check(t.Context()); err != nil || d.Empty() {
-			t.Errorf("got %q, %v, want a difference", d.Text, err)
+			t.Errorf("got %q, %v, want a difference", d.Diff, err)
 		}
 		if f, ok := errors.AsType[*converge.Failure](r.Apply(t.Context())); !ok || f.Kind != agentv1.FailureKind_FAILURE_KIND_UNIT {
 			t.Errorf("got %v, want a failed unit", f)

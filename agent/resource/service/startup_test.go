@@ -81,7 +81,7 @@ func TestInitialize(t *testing.T) {
 				t.Fatalf("%d runs and %v, want %d and %q", runs, err, c.wantRuns, c.wantErr)
 			}
 			if diff, err := r.Check(t.Context()); err != nil || diff.Empty() != (c.wantErr == "") || diff.Empty() && !servers.completed {
-				t.Errorf("afterwards: %q, %v, recorded: %t", diff.Text, err, servers.completed)
+				t.Errorf("afterwards: %q, %v, recorded: %t", diff.Diff, err, servers.completed)
 			}
 		})
 	}
@@ -120,7 +120,7 @@ func TestWaitFor(t *testing.T) {
 			r := startupResources(&h, c.index, nil, &agentv1.Service{WaitFor: []*agentv1.Dependency{{Pool: c.pool, Port: c.port}}})[0]
 			diff, err := r.Check(t.Context())
 			if err != nil || diff.Empty() == c.waits || c.waits && !errors.Is(r.Apply(t.Context()), converge.ErrPending) {
-				t.Errorf("Check = %q, %v, want it to wait: %t", diff.Text, err, c.waits)
+				t.Errorf("Check = %q, %v, want it to wait: %t", diff.Diff, err, c.waits)
 			}
 		})
 	}
@@ -137,7 +137,7 @@ func TestNoOtherUnitBypassesInitialization(t *testing.T) {
 			Initialize: &agentv1.Initializer{Command: []string{"format"}, Creates: "/data", PerMachine: true}},
 	}}}, &h)
 	web, socket, initialize := list[1], list[2], list[4]
-	if !slices.Contains(socket.(converge.Ordered).After(), initialize.Name()) {
+	if !slices.Contains(socket.Traits().After, initialize.Name()) {
 		t.Error("the socket can activate the service before its data exists")
 	}
 	writesUnit := func() bool {
@@ -151,5 +151,26 @@ func TestNoOtherUnitBypassesInitialization(t *testing.T) {
 	hosttest.Write(t, h, "/data/id", "")
 	if err := initialize.Apply(t.Context()); err != nil || !writesUnit() {
 		t.Errorf("the unit was not written afterwards: %v", err)
+	}
+}
+
+// Safeguard: An edited initialize command never runs on existing data.
+func TestEditedInitializerIsRefusedUnlessTheDataIsKept(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	hosttest.Write(t, h, "/data/id", "old")
+	hosttest.Write(t, h, "/var/lib/provisionr-agent/initialized/"+unit, "completed\n")
+	for _, c := range []struct {
+		command        string
+		keeps, refused bool
+	}{{command: "format"}, {command: "format2", refused: true}, {command: "format2", keeps: true}, {command: "format"}} {
+		want := &agentv1.Initializer{Command: []string{c.command}, Creates: "/data", PerMachine: true, KeepsResult: c.keeps}
+		r := startupResources(&h, 1, nil, &agentv1.Service{Initialize: want})[0]
+		if err := r.Traits().Baseline(); err != nil {
+			t.Fatal(err)
+		}
+		change, err := r.Check(t.Context())
+		if refused := !change.Empty() && change.Vet(t.Context()) != nil; err != nil || refused != c.refused {
+			t.Errorf("%+v: got %q, %v", c, change.Diff, err)
+		}
 	}
 }

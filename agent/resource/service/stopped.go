@@ -48,9 +48,9 @@ func (s *service) Crashed(ctx context.Context, since time.Time) bool {
 	return err != nil || r.Exit != 0 || len(bytes.TrimSpace(r.Stdout)) == 0
 }
 
-// Opponent describes the program that keeps stopping the unit after the agent starts it, for the report to the operator. The
-// description is vague because systemd does not record who requested a stop.
-func (s *service) Opponent(ctx context.Context) string {
+// opponent describes the program that keeps stopping the unit after the agent starts it, for the report to the operator. The description is
+// vague because systemd does not record who requested a stop.
+func (s *service) opponent(ctx context.Context) string {
 	if unit := s.firstDown(ctx); unit != "" {
 		return "something that stops " + unit
 	}

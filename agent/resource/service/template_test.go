@@ -28,7 +28,7 @@ func apply(t *testing.T, h *host.Host, u *hosttest.Units, services ...*agentv1.S
 			}
 		}
 		if err != nil || !d.Empty() {
-			t.Errorf("%s: %q, %v, want no diff", r.Name(), d.Text, err)
+			t.Errorf("%s: %q, %v, want no diff", r.Name(), d.Diff, err)
 		}
 	}
 	return strings.Join(u.Log()[before:], ", ")
@@ -136,7 +136,7 @@ func TestALongOneshotRunsOnce(t *testing.T) {
 	}
 	u.Set(unit, host.Unit{Load: "loaded", Active: "inactive", File: "enabled", Oneshot: true, Remains: true})
 	if d, err := resource(&h, want).Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("stopped unit with RemainAfterExit: %q, %v, want a diff", d.Text, err)
+		t.Errorf("stopped unit with RemainAfterExit: %q, %v, want a diff", d.Diff, err)
 	}
 }
 

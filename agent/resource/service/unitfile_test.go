@@ -37,7 +37,7 @@ func convergeUnit(t *testing.T, h *host.Host, u *hosttest.Units, want *agentv1.S
 		}
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 	return strings.Join(u.Log()[before:], ", ")
 }
@@ -120,8 +120,8 @@ func TestRestartsWhenItsProgramWasReplaced(t *testing.T) {
 			}
 			r := resource(&h, &agentv1.Service{Name: unit, Running: true, Enabled: true})
 			d, err := r.Check(t.Context())
-			if err != nil || d.Empty() != (c.want == "") || !strings.HasSuffix(d.Text, c.want) {
-				t.Errorf("got %q, %v, want replaced file %q", d.Text, err, c.want)
+			if err != nil || d.Empty() != (c.want == "") || !strings.HasSuffix(d.Diff, c.want) {
+				t.Errorf("got %q, %v, want replaced file %q", d.Diff, err, c.want)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
@@ -135,16 +135,16 @@ func TestRestartsWhenItsProgramWasReplaced(t *testing.T) {
 	h, _, u := hosttest.New(t)
 	u.Set(unit, host.Unit{Load: "loaded", Active: "active", File: "enabled", MainPID: 42})
 	if d, err := resource(&h, &agentv1.Service{Name: unit, Running: true, Enabled: true}).Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("without a process: %q, %v", d.Text, err)
+		t.Errorf("without a process: %q, %v", d.Diff, err)
 	}
 }
 
 func TestTriggers(t *testing.T) {
 	h, _, _ := hosttest.New(t)
-	r, ok := resource(&h, &agentv1.Service{Name: unit, Override: new("")}).(converge.Triggered)
+	got := resource(&h, &agentv1.Service{Name: unit, Override: new("")}).Traits().Triggers
 	want := []converge.Trigger{{Kind: converge.OnUnit, Name: unit}, {Kind: converge.OnFile, Name: "/" + dropIn}}
-	if !ok || !slices.Equal(r.Triggers(), want) {
-		t.Errorf("triggers = %v, want %v", r.Triggers(), want)
+	if !slices.Equal(got, want) {
+		t.Errorf("triggers = %v, want %v", got, want)
 	}
 }
 
@@ -176,14 +176,14 @@ func TestWhatLeftIsRemoved(t *testing.T) {
 	u.Set("nginx.service", host.Unit{Load: "loaded", Active: "active", File: "enabled"})
 	r := service.New(&desired.State{Pool: &agentv1.PoolComponent{Services: []*agentv1.Service{{Name: unit}}}}, &h)[0]
 	d, err := r.Check(t.Context())
-	if want := "units and drop-ins of services that are not listed: nginx.service, old.service, old.timer, /etc/systemd/system/ssh.service.d/60-provisionr.conf"; err != nil || d.Text != want {
-		t.Errorf("Check before Apply = %q, %v, want %q", d.Text, err, want)
+	if want := "units and drop-ins of services that are not listed: nginx.service, old.service, old.timer, /etc/systemd/system/ssh.service.d/60-provisionr.conf"; err != nil || d.Diff != want {
+		t.Errorf("Check before Apply = %q, %v, want %q", d.Diff, err, want)
 	}
 	if err := r.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 	// nginx keeps running, under its package's own unit file.
 	if got := strings.Join(u.Log(), ", "); got != "daemon-reload, stop old.service, disable old.service, daemon-reload, daemon-reload, daemon-reload" {
@@ -212,14 +212,14 @@ func TestOnlyTheAgentsMasksAreRemoved(t *testing.T) {
 		}
 	}
 	left := service.New(&desired.State{Pool: &agentv1.PoolComponent{}}, &h)[0]
-	if d, err := left.Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "not listed: off.service") {
-		t.Errorf("Check before Apply = %q, %v, want only off.service", d.Text, err)
+	if d, err := left.Check(t.Context()); err != nil || !strings.HasSuffix(d.Diff, "not listed: off.service") {
+		t.Errorf("Check before Apply = %q, %v, want only off.service", d.Diff, err)
 	}
 	if err := left.Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := left.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 	if conffile.Exists(&h, "/etc/systemd/system/off.service") || !conffile.Exists(&h, "/etc/systemd/system/theirs.service") {
 		t.Error("want only the mask of off.service removed")

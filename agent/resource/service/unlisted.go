@@ -32,6 +32,8 @@ type unlisted struct {
 	host   *host.Host
 	starts *starts.Record
 	listed map[string]bool
+	// unitFiles are the paths of the units and drop-ins that the pool has.
+	unitFiles []string
 }
 
 // leftovers lists what remains of unlisted services: started template instances, unit files, drop-ins and masks of missing units.
@@ -44,8 +46,11 @@ func (l *leftovers) names() []string { return slices.Concat(l.instances, l.units
 // Name implements converge.Resource.
 func (l *unlisted) Name() string { return "service/left" }
 
-// Retires reports true, so that the agent skips this resource after a failed download, which may have been the services' replacement.
-func (l *unlisted) Retires() bool { return true }
+// Traits implements converge.Resource.
+func (l *unlisted) Traits() converge.Traits {
+	// Every plan has this resource, so it surveys the unit files of all others. The survey has a timeout of its own.
+	return converge.Traits{Retires: true, Baseline: func() error { return systemdunit.Survey(context.Background(), l.host, l.unitFiles) }}
+}
 
 func (l *unlisted) find() (*leftovers, error) {
 	var found leftovers
@@ -114,12 +119,15 @@ func (l *unlisted) isInternal(name string) (bool, error) {
 }
 
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Change, error) {
 	found, err := l.find()
 	if err != nil || len(found.names()) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: textdiff.Bound("units and drop-ins of services that are not listed: " + strings.Join(found.names(), ", "))}, nil
+	return converge.Change{
+		Diff:          textdiff.Bound("units and drop-ins of services that are not listed: " + strings.Join(found.names(), ", ")),
+		Interruptions: l.interruptions,
+	}, nil
 }
 
 // Apply implements converge.Resource.

@@ -31,19 +31,21 @@ func (d *dependency) Name() string {
 	return fmt.Sprintf("startup/%s/waitFor[%d]", d.service.want.Name, d.index)
 }
 
-// After implements converge.Ordered.
-func (d *dependency) After() []string { return d.service.prerequisites }
+// Traits implements converge.Resource.
+func (d *dependency) Traits() converge.Traits {
+	return converge.Traits{After: d.service.prerequisites}
+}
 
 // Check implements converge.Resource.
-func (d *dependency) Check(ctx context.Context) (converge.Diff, error) {
+func (d *dependency) Check(ctx context.Context) (converge.Change, error) {
 	if first, err := d.service.New(ctx); err != nil || !first {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	members, where := d.targets()
 	if where == "" || accepts(ctx, members, d.want.Port) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
-	return converge.Diff{Text: fmt.Sprintf("port %d of %s does not accept connections yet", d.want.Port, where)}, nil
+	return converge.Change{Diff: fmt.Sprintf("port %d of %s does not accept connections yet", d.want.Port, where)}, nil
 }
 
 // Apply changes nothing. It returns converge.ErrPending, which blocks the service until a later Check finds the port open.

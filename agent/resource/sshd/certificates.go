@@ -92,12 +92,9 @@ func newCertificates(s *desired.State, h *host.Host) *certificates {
 // Name implements converge.Resource.
 func (c *certificates) Name() string { return "sshd/certificates" }
 
-// After implements converge.Ordered: the package makes the host keys.
-func (c *certificates) After() []string { return []string{"package"} }
-
-// Triggers implements converge.Triggered.
-func (c *certificates) Triggers() []converge.Trigger {
-	return resource.OnFiles(authoritiesPath, principalsDir, sshDir)
+// Traits implements converge.Resource. The package makes the host keys.
+func (*certificates) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package"}, Triggers: resource.OnFiles(authoritiesPath, principalsDir, sshDir)}
 }
 
 // due returns the reason to request certificates, or "".
@@ -164,19 +161,19 @@ func principals(u *agentv1.User) []string {
 }
 
 // Check implements converge.Resource.
-func (c *certificates) Check(context.Context) (converge.Diff, error) {
+func (c *certificates) Check(context.Context) (converge.Change, error) {
 	in, keys, err := c.load()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	principalsMu.Lock()
 	defer principalsMu.Unlock()
 	set, err := c.files(in, keys)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := set.Check()
-	return converge.Diff{Text: textdiff.Join(c.due(in, keys), text)}, err
+	return converge.Change{Diff: textdiff.Join(c.due(in, keys), text)}, err
 }
 
 // load returns the stored certificates and the host keys. If the store is corrupt, certificates are requested again.

@@ -17,15 +17,17 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource"
+	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/sshdconf"
 )
 
 const (
-	mainPath   = "/etc/ssh/sshd_config"
-	dropInPath = "/etc/ssh/sshd_config.d/10-provisionr.conf"
+	mainPath   = sshdconf.Main
+	dropInPath = sshdconf.DropIn
 	// runDir is required even by sshd -t, but Debian's unit creates it only while sshd runs.
 	runDir      = "/run/sshd"
 	testTimeout = 20 * time.Second
@@ -35,7 +37,7 @@ const (
 
 // Kind registers the package with the agent.
 var Kind = resource.Kind{
-	Name: "sshd", Field: "ssh", New: New, Losses: losses, Lockouts: lockouts, Leave: leave, Validate: validate, Proofs: proofs,
+	Name: "sshd", Field: "ssh", New: New, Adopt: adopt, Losses: losses, Lockouts: lockouts, Leave: leave, Validate: validate, Proofs: proofs,
 }
 
 func validate(s *desired.State, v *desired.Validator) {
@@ -63,7 +65,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		}
 		all = append(all, newListening(s, h))
 	}
-	return append(all, config, &rejectedSettings{config})
+	return append(all, config, &rejectedSettings{config}, newPoolFiles(s, h))
 }
 
 // config is the resource that writes the agent's drop-in for sshd, and keeps sshd running.
@@ -80,6 +82,7 @@ type config struct {
 	// listens means that the settings include a port or listen address.
 	listens     bool
 	after       []string
+	regardless  []string
 	settingsErr error
 }
 
@@ -91,6 +94,15 @@ func newConfig(s *desired.State, h *host.Host) *config {
 	}
 	if ssh.Port != 0 {
 		c.ports = []uint16{c.port}
+	}
+	// Even if packages fail, sshd is hardened. Only the admins' keys must be there first, because other new accounts wait for the packages.
+	c.regardless = []string{"package"}
+	if db, err := accounts.NewReader(h).Load(); err == nil {
+		for _, u := range s.Pool.GetUsers() {
+			if _, exists := db.User(u.Name); !exists && !u.Admin {
+				c.regardless = append(c.regardless, "user/"+u.Name)
+			}
+		}
 	}
 	for _, f := range s.Pool.GetFiles() {
 		if strings.HasPrefix(f.Path, sshDir+"/") {
@@ -118,15 +130,18 @@ func newConfig(s *desired.State, h *host.Host) *config {
 // Name implements converge.Resource.
 func (c *config) Name() string { return "sshd/config" }
 
-// After implements converge.Ordered: keys are installed before password logins are disabled, and the manifest's own sshd files are tested
-// together with the drop-in.
-func (c *config) After() []string { return c.after }
+// Traits implements converge.Resource.
+func (c *config) Traits() converge.Traits {
+	return converge.Traits{
+		// Keys are installed before password logins are disabled, and the manifest's own sshd files are tested together with the drop-in.
+		After:      c.after,
+		Regardless: c.regardless,
+		Triggers:   c.triggers(),
+		Guard:      c.guard,
+	}
+}
 
-// Regardless lets this resource run even if the package resource fails, so that sshd is hardened anyway.
-func (c *config) Regardless() []string { return []string{"package"} }
-
-// Triggers implements converge.Triggered.
-func (c *config) Triggers() []converge.Trigger {
+func (c *config) triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnFile, Name: dropInPath}, {Kind: converge.OnFile, Name: mainPath}}
 	for _, name := range unitNames {
 		triggers = append(triggers, converge.Trigger{Kind: converge.OnUnit, Name: name + ".service"}, converge.Trigger{Kind: converge.OnUnit, Name: name + ".socket"})
@@ -216,17 +231,17 @@ func (c *config) files() (*conffile.Set, error) {
 }
 
 // Check implements converge.Resource.
-func (c *config) Check(ctx context.Context) (converge.Diff, error) {
+func (c *config) Check(ctx context.Context) (converge.Change, error) {
 	set, err := c.files()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := set.Check()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	d, err := daemonOf(ctx, c.host)
-	return converge.Diff{Text: textdiff.Join(text, d.problem())}, err
+	return converge.Change{Diff: textdiff.Join(text, d.problem())}, err
 }
 
 // Apply implements converge.Resource. A setting that sshd rejects is omitted. A configuration that it rejects is reverted at once.
@@ -299,18 +314,18 @@ func (c *config) restore(saved []converge.SavedFile) error {
 	return failed
 }
 
-// Guard names the port that must be reachable after Apply. The agent undoes the change otherwise, because it may lock everybody out.
-func (c *config) Guard() converge.Guard {
+// guard names the port that must be reachable after Apply. The agent undoes the change otherwise, because it may lock everybody out.
+func (c *config) guard() converge.Guard {
 	content, err := c.render()
 	if err != nil {
 		content = []byte(err.Error())
 	}
 	sum := sha256.Sum256(content)
-	return converge.Guard{Fingerprint: hex.EncodeToString(sum[:]), Inbound: []uint16{c.port}}
+	return converge.Guard{Fingerprint: hex.EncodeToString(sum[:]), Inbound: []uint16{c.port}, Undo: c.undo}
 }
 
-// Undo returns the files and commands that would restore the current configuration. It is called before Apply, and changes nothing.
-func (c *config) Undo(ctx context.Context) (converge.Undo, error) {
+// undo returns the files and commands that would restore the current configuration. It is called before Apply, and changes nothing.
+func (c *config) undo(ctx context.Context) (converge.Undo, error) {
 	saved, err := c.save()
 	if err != nil {
 		return converge.Undo{}, err

@@ -6,6 +6,9 @@
 // still apply. sshd is reloaded only if the whole configuration passes sshd -t; otherwise the files are restored. The
 // change is rolled back unless sshd stays reachable, because even a valid configuration can lock people out.
 //
+// sshd is also reloaded when one of the pool's own files in its configuration changes (files.go). The proof logs in to each listed account
+// through a private sshd (proof_logins.go, visit.go).
+//
 // Host certificates are issued by the cluster's authority and cached, so a modified file can be repaired without a server.
 // They are renewed when due and when host keys, names or authorities change; the old ones stay in use until then. Host keys
 // are never modified.

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/machine/sshdconf"
 )
 
 // includedPath exists if the agent added the Include line to sshd_config. Agents before 0.4.0 did not record that, so their line is
@@ -79,7 +80,7 @@ func filesWithoutAgentSettings(h *host.Host) ([]conffile.File, error) {
 	}
 	now, err := conffile.ReadOptional(h, mainPath, maxMain)
 	block, rest := cutOSLogin(string(now))
-	rest, first := strings.CutPrefix(rest, includeLine+"\n")
+	rest, first := strings.CutPrefix(rest, sshdconf.Include+"\n")
 	if err != nil || !first || !conffile.Exists(h, includedPath) {
 		return files, err
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/machine/sshdconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -21,7 +22,7 @@ type effectiveConfig map[string][]string
 func parseEffective(text string) effectiveConfig {
 	e := effectiveConfig{}
 	for line := range strings.Lines(text) {
-		word, rest := keyword(line)
+		word, rest := sshdconf.Keyword(line)
 		e[word] = append(e[word], strings.Fields(rest)...)
 	}
 	return e
@@ -67,15 +68,11 @@ func readLogins(h *host.Host) (all []login, err error) {
 		// hash is the rest of the line. It begins with ":" if the password field is empty, and with "!" or "*" if the password is
 		// locked.
 		password := hash != "" && !strings.ContainsAny(hash[:1], ":!*")
-		if u, ok := db.User(name); ok && (password || !refusesLogin(u.Shell) || conffile.Exists(h, u.Home+"/.ssh")) {
+		if u, ok := db.User(name); ok && (password || !accounts.RefusesLogin(u.Shell) || conffile.Exists(h, u.Home+"/.ssh")) {
 			all = append(all, login{User: u, groups: db.GroupsOf(u), password: password})
 		}
 	}
 	return all, err
-}
-
-func refusesLogin(shell string) bool {
-	return path.Base(shell) == "nologin" || path.Base(shell) == "false"
 }
 
 // keys returns the lines of the account's authorized keys files. An AuthorizedKeysCommand is treated as one more key.
@@ -87,7 +84,7 @@ func (l login) keys(h *host.Host, e effectiveConfig) (keys []string) {
 		}
 		content, _ := conffile.ReadOptional(h, file, maxMain) // What cannot be read counts as no key.
 		for line := range strings.Lines(string(content)) {
-			if word, _ := keyword(line); word != "" {
+			if word, _ := sshdconf.Keyword(line); word != "" {
 				keys = append(keys, strings.TrimSpace(line))
 			}
 		}
@@ -145,7 +142,7 @@ func (l login) loss(h *host.Host, before, after effectiveConfig, listed []*agent
 	}
 	hadPassword, hadKey := l.admitted(before, len(had) > 0)
 	password, key := l.admitted(after, len(has) > 0)
-	losesShell := refusesLogin(want.GetShell()) && !refusesLogin(l.Shell)
+	losesShell := accounts.RefusesLogin(want.GetShell()) && !accounts.RefusesLogin(l.Shell)
 	if want.GetAbsent() || losesShell {
 		password, key = false, false
 	}

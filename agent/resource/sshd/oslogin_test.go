@@ -6,13 +6,15 @@ import (
 	"time"
 
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+
+	"github.com/provisionr/provisionr/internal/machine/sshdconf"
 )
 
 // Google's OS Login block stays where it is in sshd_config and keeps TrustedUserCAKeys. The cluster's authority is trusted through
 // AuthorizedKeysFile instead.
 func TestOSLoginKeepsItsPlaceAndItsAuthority(t *testing.T) {
 	const block = osLoginStart + " Do not edit this section. ####\nTrustedUserCAKeys /etc/ssh/oslogin_trustedca.pub\n" + osLoginEnd
-	const include = includeLine + "\n"
+	const include = sshdconf.Include + "\n"
 	for before, after := range map[string]string{
 		block + include + "UsePAM yes\n": block + include + "UsePAM yes\n",
 		block + "UsePAM yes\n":           block + include + "UsePAM yes\n",

@@ -53,10 +53,17 @@ func newListening(s *desired.State, h *host.Host) *listening {
 // Name implements converge.Resource.
 func (l *listening) Name() string { return sshport.Listening }
 
+// Traits implements converge.Resource.
+func (l *listening) Traits() converge.Traits {
+	traits := l.config.Traits()
+	traits.Guard = l.guard
+	return traits
+}
+
 // Check implements converge.Resource.
-func (l *listening) Check(ctx context.Context) (converge.Diff, error) {
+func (l *listening) Check(ctx context.Context) (converge.Change, error) {
 	if !sshport.Moving(l.state, l.host) {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
 	return l.config.Check(ctx)
 }
@@ -75,9 +82,9 @@ func (l *listening) Apply(ctx context.Context) error {
 	return nil
 }
 
-// Guard names both ports for the connectivity check after Apply. The agent undoes the change if that check fails.
-func (l *listening) Guard() converge.Guard {
-	g := l.config.Guard()
+// guard names both ports for the connectivity check after Apply. The agent undoes the change if that check fails.
+func (l *listening) guard() converge.Guard {
+	g := l.config.guard()
 	g.Inbound, g.Opens = l.ports, sshport.Wanted(l.state)
 	return g
 }

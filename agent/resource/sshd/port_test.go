@@ -64,7 +64,7 @@ func TestTheNewPortIsLabelledForSELinux(t *testing.T) {
 	m.commands.Answer(add, "")
 	all := New(m.state(&agentv1.Ssh{Port: 2222}, nil), &m.host)
 	label, both := all[1], all[2].(*listening)
-	if _, guarded := label.(converge.Guarded); guarded || !slices.Contains(both.After(), label.Name()) {
+	if label.Traits().Guard != nil || !slices.Contains(both.Traits().After, label.Name()) {
 		t.Errorf("%s is not a step before the guarded change", label.Name())
 	}
 	if err := label.Apply(t.Context()); err != nil || strings.Join(m.commands.Lines(), ";") != add {

@@ -22,7 +22,7 @@ var proofs = []prove.Proof{{
 	Name: agentv1.Proof_SSH, Patient: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
 		seen := noteSecondFactor(p, prove.Both(proveBanner(ctx, p), proveCertificates(p)))
-		return p.UnlessFailing("ssh", p.UnlessFailing("sshd", seen))
+		return proveLogins(ctx, p, p.UnlessFailing("ssh", p.UnlessFailing("sshd", seen)))
 	},
 }}
 

@@ -109,8 +109,10 @@ type rejectedSettings struct{ config *config }
 // Name implements converge.Resource.
 func (s *rejectedSettings) Name() string { return "ssh/settings" }
 
-// After implements converge.Ordered.
-func (s *rejectedSettings) After() []string { return []string{"sshd/config"} }
+// Traits implements converge.Resource.
+func (*rejectedSettings) Traits() converge.Traits {
+	return converge.Traits{After: []string{"sshd/config"}}
+}
 
 func (s *rejectedSettings) text(list map[string]string) string {
 	var words []string
@@ -123,12 +125,12 @@ func (s *rejectedSettings) text(list map[string]string) string {
 }
 
 // Check implements converge.Resource.
-func (s *rejectedSettings) Check(context.Context) (converge.Diff, error) {
+func (s *rejectedSettings) Check(context.Context) (converge.Change, error) {
 	list, err := loadRejected(s.config.host)
 	if text := s.text(list); text != "" {
-		return converge.Diff{Text: "settings that sshd refuses: " + text}, err
+		return converge.Change{Diff: "settings that sshd refuses: " + text}, err
 	}
-	return converge.Diff{}, err
+	return converge.Change{}, err
 }
 
 // Apply implements converge.Resource. It tests the settings again, since sshd may have been upgraded.

@@ -31,15 +31,15 @@ type portLabel struct {
 // Name implements converge.Resource.
 func (l *portLabel) Name() string { return labelName }
 
-// After implements converge.Ordered: a package provides semanage.
-func (l *portLabel) After() []string { return []string{"package"} }
+// Traits implements converge.Resource. A package provides semanage.
+func (*portLabel) Traits() converge.Traits { return converge.Traits{After: []string{"package"}} }
 
 // Check implements converge.Resource.
-func (l *portLabel) Check(context.Context) (converge.Diff, error) {
+func (l *portLabel) Check(context.Context) (converge.Change, error) {
 	if l.number == port.SSH || l.done.Load() {
-		return converge.Diff{}, nil
+		return converge.Change{}, nil
 	}
-	return converge.Diff{Text: fmt.Sprintf("+ssh_port_t for port %d", l.number)}, nil
+	return converge.Change{Diff: fmt.Sprintf("+ssh_port_t for port %d", l.number)}, nil
 }
 
 // Apply implements converge.Resource. A port that has a label already needs --modify.

@@ -17,6 +17,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/sshdconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -92,7 +93,7 @@ func (m *machine) check(r converge.Resource) string {
 	if err != nil {
 		m.Fatal(err)
 	}
-	return d.Text
+	return d.Diff
 }
 
 func (m *machine) mustConverge(r converge.Resource) {
@@ -143,7 +144,7 @@ HostCertificate /etc/ssh/ssh_host_rsa_key-cert.pub
 			if !slices.Equal(m.units.Log(), []string{"reload-or-restart ssh.service"}) || !slices.Equal(m.commands.Lines(), []string{"sshd -t"}) {
 				t.Errorf("jobs %q, commands %q, want one reload and sshd -t", m.units.Log(), m.commands.Lines())
 			}
-			g := r.(converge.Guarded).Guard()
+			g := r.Traits().Guard()
 			if !slices.Equal(g.Inbound, []uint16{c.port}) || len(g.Fingerprint) != 64 {
 				t.Errorf("guard = %+v, want port %d and a SHA-256 fingerprint", g, c.port)
 			}
@@ -157,7 +158,7 @@ func TestIncludeIsAddedBeforeOtherSettings(t *testing.T) {
 	m := newMachine(t)
 	m.write(mainPath, "PasswordAuthentication yes\nInclude /etc/ssh/sshd_config.d/*.conf\n")
 	m.mustConverge(New(m.state(&agentv1.Ssh{}, nil), &m.host)[1])
-	if got := m.read(mainPath); got != includeLine+"\nPasswordAuthentication yes\nInclude /etc/ssh/sshd_config.d/*.conf\n" {
+	if got := m.read(mainPath); got != sshdconf.Include+"\nPasswordAuthentication yes\nInclude /etc/ssh/sshd_config.d/*.conf\n" {
 		t.Errorf("main file = %q, want the Include line first", got)
 	}
 }
@@ -253,11 +254,11 @@ func TestConfigThatSshdRefusesIsTakenBack(t *testing.T) {
 
 func TestUndo(t *testing.T) {
 	m := newMachine(t)
-	r, ok := New(m.state(&agentv1.Ssh{}, nil), &m.host)[1].(converge.Guarded)
-	if !ok {
+	r := New(m.state(&agentv1.Ssh{}, nil), &m.host)[1]
+	if r.Traits().Guard == nil {
 		t.Fatal("not guarded")
 	}
-	undo, err := r.Undo(t.Context())
+	undo, err := r.Traits().Guard().Undo(t.Context())
 	if err != nil || len(undo.Files) != 5 || !undo.Files[0].Absent || string(undo.Files[1].Content) != m.read(mainPath) || undo.Files[1].Mode != 0o644 {
 		t.Errorf("undo = %+v, %v, want five files, first the absent drop-in and the main file", undo, err)
 	}

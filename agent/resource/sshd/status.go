@@ -11,19 +11,15 @@ import (
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/logins"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // maxConnections bounds the connections that are looked up in the journal. More are reported as a problem.
 const maxConnections = 256
 
-var (
-	// connectionTitle matches the process that authenticates a connection and ends with it. Before OpenSSH 9.8, root's has no [priv].
-	connectionTitle = regexp.MustCompile(`^sshd(?:-session)?: (\S+) \[priv\]$|^sshd: (root)(?:@\S+)?$`)
-	acceptedLine    = regexp.MustCompile(`(?m)^Accepted \S+ for \S+ from (\S+) port (?:.* ID (?:user|server) (\S+) \(serial )?`)
-)
+var acceptedLine = regexp.MustCompile(`(?m)^Accepted \S+ for \S+ from (\S+) port (?:.* ID (?:user|server) (\S+) \(serial )?`)
 
 // Status applies the SSH certificate revocations in message. It returns the open certificate logins, which a revocation does not end,
 // and any problem that keeps the revocations from taking effect. If s is nil, sshd's settings are not checked.
@@ -32,8 +28,8 @@ func Status(ctx context.Context, s *desired.State, h *host.Host, message *agentv
 	if problem == nil && s != nil {
 		problem = checkRevocationsApply(ctx, s, h)
 	}
-	logins, err := openLogins(ctx, h)
-	status := &agentv1.SshStatus{Logins: logins}
+	open, err := openLogins(ctx, h)
+	status := &agentv1.SshStatus{Logins: open}
 	if problem = cmp.Or(problem, err); problem != nil {
 		status.Problem = strings.ToValidUTF8(problem.Error(), "?")
 	}
@@ -70,32 +66,24 @@ func checkRevocationsApply(ctx context.Context, s *desired.State, h *host.Host) 
 
 // openLogins returns the connections that were authenticated with a user's certificate. Those that the journal does not know are
 // returned without a user.
-func openLogins(ctx context.Context, h *host.Host) (logins []*agentv1.SshLogin, err error) {
-	processes, err := conffile.Dirs(h, "/proc", "[1-9]*")
-	var connections int
-	for _, process := range processes {
-		title, _ := h.ReadFile("/proc/" + process + "/cmdline") // The process may have ended.
-		account := connectionTitle.FindStringSubmatch(strings.TrimRight(strings.ToValidUTF8(string(title), "?"), "\x00 "))
-		pid, err := strconv.ParseUint(process, 10, 32)
-		if account == nil || err != nil {
-			continue
+func openLogins(ctx context.Context, h *host.Host) (open []*agentv1.SshLogin, err error) {
+	connections, err := logins.Connections(h)
+	for i, c := range connections {
+		if i == maxConnections {
+			return open, fmt.Errorf("only %d of its ssh connections were examined", maxConnections)
 		}
-		if connections++; connections > maxConnections {
-			return logins, fmt.Errorf("only %d of its ssh connections were examined", maxConnections)
-		}
-		log, err := command.Run(ctx, h, host.Command{
-			Path: "journalctl", Args: []string{"--boot", "--quiet", "--output=cat", "_UID=0", "_PID=" + process}, Timeout: testTimeout,
-		})
+		log, err := c.Log(ctx, h)
 		if err != nil {
-			return logins, fmt.Errorf("cannot tell who is logged in: %w", err)
+			return open, fmt.Errorf("cannot tell who is logged in: %w", err)
 		}
-		login := &agentv1.SshLogin{Account: account[1] + account[2], Pid: uint32(pid)}
-		for _, accepted := range acceptedLine.FindAllStringSubmatch(string(log), -1) {
+		pid, _ := strconv.ParseUint(c.PID, 10, 32) // It names a directory in /proc.
+		login := &agentv1.SshLogin{Account: c.Account, Pid: uint32(pid)}
+		for _, accepted := range acceptedLine.FindAllStringSubmatch(log, -1) {
 			login.From, login.User = accepted[1], accepted[2] // The last one counts, because process IDs are reused.
 		}
 		if login.User != "" || login.From == "" {
-			logins = append(logins, login)
+			open = append(open, login)
 		}
 	}
-	return logins, err
+	return open, err
 }

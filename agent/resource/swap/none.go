@@ -22,12 +22,12 @@ type noSwap struct{ host *host.Host }
 // Name implements converge.Resource.
 func (n *noSwap) Name() string { return "swap/none" }
 
-// After implements converge.Ordered.
-func (n *noSwap) After() []string { return []string{"package"} }
-
-// Triggers implements converge.Triggered.
-func (n *noSwap) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: fstabPath}, {Kind: converge.OnUnit, Name: "swap.target"}}
+// Traits implements converge.Resource.
+func (*noSwap) Traits() converge.Traits {
+	return converge.Traits{
+		After:    []string{"package"},
+		Triggers: []converge.Trigger{{Kind: converge.OnFile, Name: fstabPath}, {Kind: converge.OnUnit, Name: "swap.target"}},
+	}
 }
 
 // files returns fstab with its swap entries disabled, if it has any.
@@ -54,25 +54,25 @@ func withoutSwap(table []byte) []byte {
 }
 
 // Check implements converge.Resource.
-func (n *noSwap) Check(context.Context) (converge.Diff, error) {
+func (n *noSwap) Check(context.Context) (converge.Change, error) {
 	files, err := n.files()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	table, err := conffile.CheckAll(n.host, files...)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	ours, err := n.cleanup().diff()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs := []string{table, ours}
 	used, err := active(n.host)
 	if len(used) > 0 {
 		diffs = append(diffs, "swaps to "+strings.Join(slices.Sorted(maps.Keys(used)), ", ")+", wanted none")
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, err
+	return converge.Change{Diff: textdiff.Join(diffs...)}, err
 }
 
 // Apply implements converge.Resource.

@@ -117,42 +117,42 @@ func (s *swap) unitFile() (*conffile.File, error) {
 // Name implements converge.Resource.
 func (s *swap) Name() string { return "swap/" + s.path }
 
-// After implements converge.Ordered.
-func (s *swap) After() []string { return s.after }
-
-// Triggers implements converge.Triggered.
-func (s *swap) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnUnit, Name: s.unit}, {Kind: converge.OnFile, Name: unitDir + s.unit}}
+// Traits implements converge.Resource.
+func (s *swap) Traits() converge.Traits {
+	return converge.Traits{
+		After:    s.after,
+		Triggers: []converge.Trigger{{Kind: converge.OnUnit, Name: s.unit}, {Kind: converge.OnFile, Name: unitDir + s.unit}},
+	}
 }
 
 // Check implements converge.Resource.
-func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
+func (s *swap) Check(ctx context.Context) (converge.Change, error) {
 	file, err := s.unitFile()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := conffile.Check(s.host, file)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	found, err := inspectFile(s.host, s.path)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	used, err := active(s.host)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	u, err := s.host.Units.Unit(ctx, s.unit)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs := []string{text}
 	switch {
 	case !found.exists:
 		diffs = append(diffs, s.path+": missing")
 	case !found.isSwap:
-		return converge.Diff{}, s.notSwapError()
+		return converge.Change{}, s.notSwapError()
 	case found.size != s.size:
 		diffs = append(diffs, fmt.Sprintf("%s:\n-%d MiB\n+%d MiB", s.path, found.size>>20, s.size>>20))
 	case found.copyOnWrite:
@@ -166,7 +166,7 @@ func (s *swap) Check(ctx context.Context) (converge.Diff, error) {
 	if u.File != "enabled" {
 		diffs = append(diffs, s.unit+" is not enabled")
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	return converge.Change{Diff: textdiff.Join(diffs...)}, nil
 }
 
 func (s *swap) notSwapError() error {

@@ -61,7 +61,7 @@ func (m *machine) check(r converge.Resource) string {
 	if err != nil {
 		m.Fatal(err)
 	}
-	return d.Text
+	return d.Diff
 }
 
 func (m *machine) setActiveSwap(path string, mib int) {

@@ -32,10 +32,13 @@ type unlisted struct {
 // Name implements converge.Resource.
 func (l *unlisted) Name() string { return "swap/left" }
 
+// Traits implements converge.Resource.
+func (*unlisted) Traits() converge.Traits { return converge.Traits{} }
+
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Change, error) {
 	text, err := l.diff()
-	return converge.Diff{Text: text}, err
+	return converge.Change{Diff: text}, err
 }
 
 func (l *unlisted) diff() (string, error) {

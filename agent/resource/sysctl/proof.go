@@ -3,11 +3,13 @@ package sysctl
 import (
 	"fmt"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/prove"
+	"github.com/provisionr/provisionr/agent/resource/internal/sysctlconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -16,13 +18,13 @@ var proofs = []prove.Proof{{
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetSysctl()) > 0 },
 }}
 
-// observe checks that the running kernel's parameters below /proc/sys have the desired values.
+// observe checks that the running kernel's parameters below /proc/sys have the desired values, and will have them after a boot.
 func observe(p *prove.Round) prove.Verdict {
 	const expected = "sysctl as desired"
 	wanted := p.State.Pool.GetSysctl()
 	var wrong []string
 	for _, key := range slices.Sorted(maps.Keys(wanted)) {
-		name := belowProcSys(key)
+		name := sysctlconf.Path(key)
 		if p.State.Machine.GetSharedKernel() && !strings.HasPrefix(name, "net/") {
 			return prove.SharedKernel(expected)
 		}
@@ -44,22 +46,29 @@ func observe(p *prove.Round) prove.Verdict {
 			}
 		}
 	}
-	return prove.Mismatch(expected, wrong, prove.Repairs)
+	if len(wrong) > 0 {
+		return prove.Mismatch(expected, wrong, prove.Repairs)
+	}
+	return prove.Mismatch(expected, overriddenAtBoot(p), "remove that line: services start with its value before the agent corrects it")
+}
+
+// overriddenAtBoot describes each parameter to which a file that sorts after the agent's gives another value.
+func overriddenAtBoot(p *prove.Round) (found []string) {
+	wanted, atBoot := p.State.Pool.GetSysctl(), sysctlconf.AtBoot(p.Host)
+	for _, key := range slices.Sorted(maps.Keys(wanted)) {
+		winner := atBoot[sysctlconf.Path(key)]
+		if path.Base(winner.File) > path.Base(sysctlconf.AgentFile) && !sameValue(winner.Value, wanted[key]) {
+			found = append(found, fmt.Sprintf("%s sets %s to %q at boot", winner.File, key, winner.Value))
+		}
+	}
+	return found
 }
 
 func isNamedExactly(wanted map[string]string, at string) bool {
 	for key := range wanted {
-		if belowProcSys(key) == at {
+		if sysctlconf.Path(key) == at {
 			return true
 		}
 	}
 	return false
-}
-
-// belowProcSys converts a name to its path below /proc/sys. If the first separator is a dot, dots and slashes are swapped (sysctl.d(5)).
-func belowProcSys(key string) string {
-	if i := strings.IndexAny(key, "./"); i >= 0 && key[i] == '/' {
-		return key
-	}
-	return strings.NewReplacer(".", "/", "/", ".").Replace(key)
 }

@@ -19,13 +19,13 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/agent/resource/internal/sysctlconf"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
 const (
-	// confPath sorts after files such as 99-sysctl.conf, because the last value wins at boot (sysctl.d(5)).
-	confPath = "/etc/sysctl.d/99-zz-provisionr.conf"
+	confPath = sysctlconf.AgentFile
 	procPath = "proc/sys"
 	// maxValue bounds what is read of a parameter; maxMatches how many a pattern may stand for.
 	maxValue   = 64 << 10
@@ -101,11 +101,12 @@ type parameters struct {
 // Name implements converge.Resource.
 func (r *parameters) Name() string { return "sysctl/all" }
 
-// After implements converge.Ordered: modules bring parameters, and packages bring files of the same name.
-func (r *parameters) After() []string { return []string{"package", "module"} }
+// Traits implements converge.Resource. Modules bring parameters, and packages bring files of the same name.
+func (r *parameters) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package", "module"}, Triggers: r.triggers()}
+}
 
-// Triggers implements converge.Triggered.
-func (r *parameters) Triggers() []converge.Trigger {
+func (r *parameters) triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnFile, Name: confPath}}
 	// Check reports any error.
 	_ = r.eachLiveValue(func(_ *os.Root, _ parameter, file, _ string, _ error) error {
@@ -118,10 +119,10 @@ func (r *parameters) Triggers() []converge.Trigger {
 }
 
 // Check implements converge.Resource.
-func (r *parameters) Check(context.Context) (converge.Diff, error) {
+func (r *parameters) Check(context.Context) (converge.Change, error) {
 	text, err := conffile.Check(r.host, &r.file)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs, part := []string{text}, ""
 	err = r.eachLiveValue(func(_ *os.Root, p parameter, file, now string, err error) error {
@@ -136,7 +137,7 @@ func (r *parameters) Check(context.Context) (converge.Diff, error) {
 		}
 		return nil
 	})
-	return converge.Diff{Text: textdiff.Join(diffs...), Part: part}, err
+	return converge.Change{Diff: textdiff.Join(diffs...), Part: part}, err
 }
 
 // Apply implements converge.Resource. It records the original values first. A failing parameter does not block the others.

@@ -66,14 +66,14 @@ func TestConverge(t *testing.T) {
 		t.Fatalf("%d resources, want 1", len(list))
 	}
 	d, err := list[0].Check(t.Context())
-	if err != nil || !strings.Contains(d.Text, "vm/swappiness:\n-60\n+1") || !strings.Contains(d.Text, "eth0.5/rp_filter:\n-2\n+0") || strings.Contains(d.Text, "tcp_rmem:") || strings.Contains(d.Text, "kernel/x:") {
-		t.Errorf("Check = %q, %v, want only swappiness and eth0.5/rp_filter to differ", d.Text, err)
+	if err != nil || !strings.Contains(d.Diff, "vm/swappiness:\n-60\n+1") || !strings.Contains(d.Diff, "eth0.5/rp_filter:\n-2\n+0") || strings.Contains(d.Diff, "tcp_rmem:") || strings.Contains(d.Diff, "kernel/x:") {
+		t.Errorf("Check = %q, %v, want only swappiness and eth0.5/rp_filter to differ", d.Diff, err)
 	}
 	if err := list[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if d, err := list[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+		t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 	}
 	if got := read(t, h, confPath); !strings.Contains(got, "vm.swappiness = 1\n") {
 		t.Errorf("file: %q, want vm.swappiness = 1", got)
@@ -81,8 +81,8 @@ func TestConverge(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(h.Root, "proc/sys/vm/swappiness"), []byte("99\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if d, err := list[0].Check(t.Context()); err != nil || d.Text != "vm/swappiness:\n-99\n+1" {
-		t.Errorf("drift: %q, %v, want swappiness 99 instead of 1", d.Text, err)
+	if d, err := list[0].Check(t.Context()); err != nil || d.Diff != "vm/swappiness:\n-99\n+1" {
+		t.Errorf("drift: %q, %v, want swappiness 99 instead of 1", d.Diff, err)
 	}
 	// Removing the parameters deletes the file and restores the original values, except a value that somebody else has changed.
 	r := New(state(false, nil), h)[0]
@@ -90,7 +90,7 @@ func TestConverge(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("without any: %q, %v", d.Text, err)
+		t.Errorf("without any: %q, %v", d.Diff, err)
 	}
 	if now, eth := read(t, h, "proc/sys/vm/swappiness"), read(t, h, "proc/sys/net/ipv4/conf/eth0.5/rp_filter"); now != "99\n" || eth != "2" {
 		t.Errorf("swappiness = %q, rp_filter = %q, want 99 and 2", now, eth)
@@ -103,8 +103,8 @@ func TestConverge(t *testing.T) {
 func TestUnknownParameterDoesNotBlockOthers(t *testing.T) {
 	h, _ := machine(t, map[string]string{"vm/swappiness": "60\n"})
 	r := New(state(false, map[string]string{"vm.nothing": "1", "vm.swappiness": "1"}), h)[0]
-	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "vm.nothing: the kernel has no such parameter") {
-		t.Errorf("check: %q, %v", d.Text, err)
+	if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Diff, "vm.nothing: the kernel has no such parameter") {
+		t.Errorf("check: %q, %v", d.Diff, err)
 	}
 	if err := r.Apply(t.Context()); !errs.Is(err, errs.NotFound) {
 		t.Errorf("apply: %v, want NotFound", err)
@@ -136,7 +136,7 @@ func TestSharedKernel(t *testing.T) {
 	if got := read(t, h, "proc/sys/vm/swappiness"); got != "60\n" {
 		t.Errorf("the host's value became %q", got)
 	}
-	if triggered, ok := list[1].(converge.Triggered); !ok || triggered.Triggers()[0].Name != confPath {
+	if list[1].Traits().Triggers[0].Name != confPath {
 		t.Error("want the configuration file as the first trigger")
 	}
 }

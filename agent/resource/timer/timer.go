@@ -70,11 +70,12 @@ type timer struct {
 // Name implements converge.Resource.
 func (t *timer) Name() string { return "timer/" + t.want.Name }
 
-// After implements converge.Ordered: packages and users create the account.
-func (t *timer) After() []string { return []string{"package", "user", "timezone"} }
+// Traits implements converge.Resource. Packages and users create the account.
+func (t *timer) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package", "user", "timezone"}, Triggers: t.triggers()}
+}
 
-// Triggers implements converge.Triggered.
-func (t *timer) Triggers() []converge.Trigger {
+func (t *timer) triggers() []converge.Trigger {
 	name := job.Name(t.want.Name)
 	return []converge.Trigger{{Kind: converge.OnFile, Name: name.Script()}, {Kind: converge.OnFile, Name: name.Environment()}}
 }
@@ -111,20 +112,20 @@ func (t *timer) files(ctx context.Context) ([]conffile.File, error) {
 }
 
 // Check implements converge.Resource.
-func (t *timer) Check(ctx context.Context) (converge.Diff, error) {
+func (t *timer) Check(ctx context.Context) (converge.Change, error) {
 	if _, err := render.ScriptAccount(t.accounts, t.want); errs.Is(err, errs.NotFound) {
-		return converge.Diff{Text: err.Error()}, nil
+		return converge.Change{Diff: err.Error()}, nil
 	}
 	files, err := t.files(ctx)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	clock, err := t.clockChanges()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text, err := conffile.CheckAll(t.host, append(files, clock)...)
-	return converge.Diff{Text: text}, err
+	return converge.Change{Diff: text}, err
 }
 
 // Apply implements converge.Resource.
@@ -173,8 +174,10 @@ type unlisted struct {
 // Name implements converge.Resource. No timer has a dot in its name.
 func (l *unlisted) Name() string { return "timer/.left" }
 
-// After implements converge.Ordered. The timers' units are removed before their scripts.
-func (l *unlisted) After() []string { return []string{"service/left"} }
+// Traits implements converge.Resource. The timers' units are removed before their scripts.
+func (*unlisted) Traits() converge.Traits {
+	return converge.Traits{After: []string{"service/left"}}
+}
 
 func (l *unlisted) find() ([]string, error) {
 	names, err := conffile.Regular(l.host, job.Dir, "*.*")
@@ -184,12 +187,12 @@ func (l *unlisted) find() ([]string, error) {
 }
 
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Change, error) {
 	names, err := l.find()
 	if err != nil || len(names) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: textdiff.Bound("files of timers that are not listed: " + strings.Join(names, ", "))}, nil
+	return converge.Change{Diff: textdiff.Bound("files of timers that are not listed: " + strings.Join(names, ", "))}, nil
 }
 
 // Apply implements converge.Resource.

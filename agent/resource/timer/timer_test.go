@@ -23,7 +23,7 @@ func converge(t *testing.T, h host.Host, timers ...*agentv1.Timer) {
 			t.Fatal(err)
 		}
 		if diff, err := r.Check(t.Context()); err != nil || !diff.Empty() {
-			t.Fatalf("%s still differs: %q, %v", r.Name(), diff.Text, err)
+			t.Fatalf("%s still differs: %q, %v", r.Name(), diff.Diff, err)
 		}
 	}
 }

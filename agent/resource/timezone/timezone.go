@@ -51,11 +51,12 @@ type timezone struct {
 // Name implements converge.Resource.
 func (r *timezone) Name() string { return "timezone/" + linkPath }
 
-// After implements converge.Ordered: a package brings the zones.
-func (r *timezone) After() []string { return []string{"package"} }
+// Traits implements converge.Resource. A package brings the zones.
+func (r *timezone) Traits() converge.Traits {
+	return converge.Traits{After: []string{"package"}, Triggers: r.triggers()}
+}
 
-// Triggers implements converge.Triggered.
-func (r *timezone) Triggers() []converge.Trigger {
+func (r *timezone) triggers() []converge.Trigger {
 	triggers := []converge.Trigger{{Kind: converge.OnFile, Name: linkPath}}
 	if r.nameFile != nil {
 		triggers = append(triggers, converge.Trigger{Kind: converge.OnFile, Name: namePath})
@@ -64,17 +65,17 @@ func (r *timezone) Triggers() []converge.Trigger {
 }
 
 // Check implements converge.Resource.
-func (r *timezone) Check(context.Context) (converge.Diff, error) {
+func (r *timezone) Check(context.Context) (converge.Change, error) {
 	// timedatectl(1) creates a relative link, which is accepted too.
 	text, err := conffile.CheckLink(r.host, linkPath, ".."+zoneDir+r.zone, nil)
 	if err == nil && text != "" {
 		text, err = conffile.CheckLink(r.host, linkPath, zoneDir+r.zone, nil)
 	}
 	if err != nil || r.nameFile == nil {
-		return converge.Diff{Text: text}, err
+		return converge.Change{Diff: text}, err
 	}
 	name, err := conffile.Check(r.host, r.nameFile)
-	return converge.Diff{Text: textdiff.Join(text, name)}, err
+	return converge.Change{Diff: textdiff.Join(text, name)}, err
 }
 
 // Apply implements converge.Resource.

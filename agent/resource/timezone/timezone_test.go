@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/resource/timezone"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
@@ -33,14 +32,14 @@ func TestConverge(t *testing.T) {
 				t.Fatal(err)
 			}
 			r := timezone.New(state(distribution, "Europe/Berlin"), &h)[0]
-			if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Text, "-link to /usr/share/zoneinfo/Etc/UTC\n+link to /usr/share/zoneinfo/Europe/Berlin") {
-				t.Errorf("Check before Apply = %q, %v, want a change from UTC to Berlin", d.Text, err)
+			if d, err := r.Check(t.Context()); err != nil || !strings.Contains(d.Diff, "-link to /usr/share/zoneinfo/Etc/UTC\n+link to /usr/share/zoneinfo/Europe/Berlin") {
+				t.Errorf("Check before Apply = %q, %v, want a change from UTC to Berlin", d.Diff, err)
 			}
 			if err := r.Apply(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("Check after Apply = %q, %v, want no diff", d.Text, err)
+				t.Errorf("Check after Apply = %q, %v, want no diff", d.Diff, err)
 			}
 			if target, err := os.Readlink(onDisk("etc/localtime")); err != nil || target != "/usr/share/zoneinfo/Europe/Berlin" {
 				t.Errorf("link to %q, %v, want Europe/Berlin", target, err)
@@ -50,13 +49,13 @@ func TestConverge(t *testing.T) {
 				t.Fatal(err)
 			}
 			if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-				t.Errorf("with timedatectl's relative link: %q, %v, want no diff", d.Text, err)
+				t.Errorf("with timedatectl's relative link: %q, %v, want no diff", d.Diff, err)
 			}
 			b, err := os.ReadFile(onDisk("etc/timezone"))
 			if has := err == nil && string(b) == "Europe/Berlin\n"; has != (distribution != "fedora") {
 				t.Errorf("/etc/timezone: %q, %v, want the zone, except on Fedora", b, err)
 			}
-			if triggered, ok := r.(converge.Triggered); !ok || len(triggered.Triggers()) == 0 {
+			if len(r.Traits().Triggers) == 0 {
 				t.Error("no trigger")
 			}
 			if len(c.Lines()) > 0 {
@@ -94,7 +93,7 @@ func TestOriginalTimeZoneIsRestored(t *testing.T) {
 			}
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			t.Errorf("after %q: %q, %v", zone, d.Text, err)
+			t.Errorf("after %q: %q, %v", zone, d.Diff, err)
 		}
 		want := "Etc/UTC"
 		if zone != "" {
@@ -113,6 +112,6 @@ func TestOriginalTimeZoneIsRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	if d, err := timezone.New(state("debian", ""), &h)[0].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("set by another agent: %q, %v, want no diff", d.Text, err)
+		t.Errorf("set by another agent: %q, %v, want no diff", d.Diff, err)
 	}
 }

@@ -18,13 +18,16 @@ type zoneRestorer struct{ host *host.Host }
 // Name implements converge.Resource.
 func (l *zoneRestorer) Name() string { return "timezone/" + linkPath }
 
+// Traits implements converge.Resource.
+func (*zoneRestorer) Traits() converge.Traits { return converge.Traits{} }
+
 // Check implements converge.Resource.
-func (l *zoneRestorer) Check(context.Context) (converge.Diff, error) {
+func (l *zoneRestorer) Check(context.Context) (converge.Change, error) {
 	was, err := conffile.Remembered(l.host, savedZonePath)
 	if err != nil || len(was) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: linkPath + ": no time zone is listed any more: the original is restored"}, nil
+	return converge.Change{Diff: linkPath + ": no time zone is listed any more: the original is restored"}, nil
 }
 
 // Apply implements converge.Resource.

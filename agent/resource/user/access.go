@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -30,18 +31,21 @@ func trimKeys(keys []string) []string {
 	return list
 }
 
-// exclusive reports whether unlisted keys are removed. That is the default only for accounts that the agent created.
-func (a *account) exclusive(known origin) bool {
+// exclusive reports whether unlisted keys are removed. That is the default only for accounts that the agent created, and only if the
+// pool's files and downloads give them no keys.
+func (a *account) exclusive(u accounts.User, known origin) bool {
 	if a.want.ExclusiveKeys != nil {
 		return a.want.GetExclusiveKeys()
 	}
-	return known.Made
+	inFiles := slices.ContainsFunc(a.pool.GetFiles(), func(f *agentv1.File) bool { return f.Path == keysPath(u) && !f.GetAbsent() })
+	inDownloads := slices.ContainsFunc(a.pool.GetDownloads(), func(d *agentv1.Download) bool { return d.Path == keysPath(u) })
+	return known.Made && !inFiles && !inDownloads
 }
 
 // keysFile returns the desired authorized_keys(5), or nil if the file is not managed. known is the agent's record of the account:
 // whether the agent created it (Made), and which keys the agent wrote (Keys).
 func (a *account) keysFile(u accounts.User, known origin) (*conffile.File, error) {
-	exclusive := a.exclusive(known)
+	exclusive := a.exclusive(u, known)
 	nothingToRevoke := !exclusive && len(known.Keys) == 0
 	if len(a.want.SshKeys) == 0 && (!isRealHome(u.Home) || nothingToRevoke) {
 		return nil, nil
@@ -104,6 +108,9 @@ func (a *account) checkKeys(u accounts.User, known origin) (string, error) {
 	if err != nil || f == nil {
 		return "", err
 	}
+	if known.Sole && a.hasSecondKeys(u, known) {
+		return secondKeysPath(u) + ": exists, wanted absent", nil
+	}
 	d, err := conffile.Check(a.host, f)
 	if err != nil || f.Absent || d != "" {
 		return d, err
@@ -150,13 +157,16 @@ func (a *account) writeKeys(u accounts.User, known origin) error {
 	if err := a.replaceKeys(u, f, known); err != nil {
 		return err
 	}
-	known.Keys = ours
+	if err := a.removeSecondKeys(u, known); err != nil {
+		return err
+	}
+	known.Keys, known.Sole = ours, a.exclusive(u, known)
 	return a.origins.set(u.Name, known)
 }
 
 // ourKeys returns the listed keys that the account did not already have by other means.
 func (a *account) ourKeys(u accounts.User, known origin, listed []string) ([]string, error) {
-	if a.exclusive(known) {
+	if a.exclusive(u, known) {
 		return listed, nil
 	}
 	now, err := conffile.ReadOptional(a.host, keysPath(u), maxKeys)
@@ -210,7 +220,8 @@ func (a *account) replaceKeys(u accounts.User, f *conffile.File, known origin) e
 }
 
 // onlyListedKeys reports whether the account with this UID and home directory may have no keys other than the manifest's.
-func onlyListedKeys(h *host.Host, want *agentv1.User, uid int, home string) (bool, error) {
-	known, err := newOrigins(h, nil, nil).of(accounts.User{Name: want.Name, UID: uid})
-	return isRealHome(home) && (&account{want: want}).exclusive(known), err
+func onlyListedKeys(p *prove.Round, want *agentv1.User, uid int, home string) (bool, error) {
+	u := accounts.User{Name: want.Name, UID: uid, Home: home}
+	known, err := newOrigins(p.Host, nil, nil).of(u)
+	return isRealHome(home) && (&account{pool: p.State.Pool, want: want}).exclusive(u, known), err
 }

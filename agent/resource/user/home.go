@@ -2,7 +2,6 @@ package user
 
 import (
 	"strings"
-	"syscall"
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
@@ -43,15 +42,4 @@ func (a *account) makeHome(u accounts.User, known origin) error {
 		return nil
 	}
 	return conffile.ApplyDir(a.host, &conffile.File{Path: u.Home, Mode: homeMode, Owner: &host.Owner{UID: u.UID, GID: u.GID}})
-}
-
-// formerUID returns the unused UID that owns a new account's existing home directory, or 0. Reusing it gives the account its files
-// back.
-func (a *account) formerUID(db *accounts.DB) int {
-	st, err := conffile.Stat(a.host, a.home())
-	// The UID is reused only if the account needs a home, that home is an existing directory, and no other account has its owner's UID.
-	if err != nil || !a.wantsHome(origin{Made: true}) || st.Mode&syscall.S_IFMT != syscall.S_IFDIR || db.Taken(int(st.Uid)) {
-		return 0
-	}
-	return int(st.Uid)
 }

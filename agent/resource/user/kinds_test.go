@@ -36,8 +36,8 @@ func TestSystemAccount(t *testing.T) {
 func TestChangeOfHomeAndGroup(t *testing.T) {
 	m := newMachine(t)
 	d, err := m.resources(&agentv1.User{Name: "bob", Home: "/srv/bob", Group: "sudo"})[0].Check(t.Context())
-	if err != nil || d.Text != "home is /home/bob, wanted /srv/bob\nprimary group has GID 1001, wanted sudo" {
-		t.Errorf("diff = %q, %v, want a change of the home and the primary group", d.Text, err)
+	if err != nil || d.Diff != "home is /home/bob, wanted /srv/bob\nprimary group has GID 1001, wanted sudo" {
+		t.Errorf("diff = %q, %v, want a change of the home and the primary group", d.Diff, err)
 	}
 }
 
@@ -57,8 +57,8 @@ func TestHomeThatIsMissingIsDrift(t *testing.T) {
 		t.Fatal(err)
 	}
 	d, err := m.resources(&agentv1.User{Name: "ada"})[0].Check(t.Context())
-	if err != nil || d.Text != "home directory /home/ada is missing" {
-		t.Errorf("diff = %q, %v, want a missing home directory", d.Text, err)
+	if err != nil || d.Diff != "home directory /home/ada is missing" {
+		t.Errorf("diff = %q, %v, want a missing home directory", d.Diff, err)
 	}
 }
 
@@ -142,11 +142,10 @@ func TestOrderAndTriggers(t *testing.T) {
 		Users:  []*agentv1.User{{Name: "ada", SshKeys: []string{"ssh-ed25519 AAAA"}}},
 		Groups: []*agentv1.Group{{Name: "hdfs"}, {Name: "old", Absent: true}},
 	}}, &m.host)[0]
-	if ordered, ok := r.(converge.Ordered); !ok || !slices.Equal(ordered.After(), []string{"package", "filesystem/owners", "group/hdfs"}) {
-		t.Error("want the account ordered after package, filesystem/owners and group/hdfs")
+	if !slices.Equal(r.Traits().After, []string{"package", "filesystem/owners", "package/all", "group/hdfs"}) {
+		t.Error("want the account ordered after the packages, filesystem/owners and group/hdfs")
 	}
-	triggered, ok := r.(converge.Triggered)
-	if !ok || !slices.Contains(triggered.Triggers(), converge.Trigger{Kind: converge.OnFile, Name: "/home/ada/.ssh/authorized_keys"}) {
+	if !slices.Contains(r.Traits().Triggers, converge.Trigger{Kind: converge.OnFile, Name: "/home/ada/.ssh/authorized_keys"}) {
 		t.Error("want a trigger on authorized_keys")
 	}
 }

@@ -42,8 +42,10 @@ func newMemberships(h *host.Host, db *accounts.Reader, users []*agentv1.User) *m
 // Name implements converge.Resource.
 func (m *memberships) Name() string { return "user/memberships" }
 
-// Triggers implements converge.Triggered.
-func (m *memberships) Triggers() []converge.Trigger { return resource.OnFiles("/etc/group") }
+// Traits implements converge.Resource.
+func (*memberships) Traits() converge.Traits {
+	return converge.Traits{Triggers: resource.OnFiles("/etc/group")}
+}
 
 // recordGroups records memberships before they are granted.
 func (m *memberships) recordGroups(user string, groups []string) error {
@@ -81,7 +83,7 @@ func (m *memberships) read() (db *accounts.DB, given, stale map[string][]string,
 }
 
 // Check implements converge.Resource.
-func (m *memberships) Check(context.Context) (converge.Diff, error) {
+func (m *memberships) Check(context.Context) (converge.Change, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	_, _, stale, err := m.read()
@@ -89,7 +91,7 @@ func (m *memberships) Check(context.Context) (converge.Diff, error) {
 	for _, user := range slices.Sorted(maps.Keys(stale)) {
 		lines = append(lines, "account "+user+" is in groups that are not listed: "+strings.Join(stale[user], ", "))
 	}
-	return converge.Diff{Text: textdiff.Join(lines...)}, err
+	return converge.Change{Diff: textdiff.Join(lines...), ApplyRest: m.applyRest, Interruptions: m.interruptions}, err
 }
 
 // Apply implements converge.Resource.
@@ -105,6 +107,11 @@ func (m *memberships) Apply(ctx context.Context) error {
 		for _, g := range stale[user] {
 			if err := m.services.changeGroups(ctx, u, inGroup(db, g), "gpasswd", "--delete", user, g); err != nil {
 				return fmt.Errorf("cannot remove account %s from group %s: %w", user, g, err)
+			}
+			if left, _ := db.Group(g); left.GID != u.GID {
+				if err := endWithGroup(ctx, m.records.host, u, left.GID); err != nil {
+					return err
+				}
 			}
 		}
 	}

@@ -27,6 +27,9 @@ type origin struct {
 	Made bool `json:"made,omitempty"`
 	// Keys are the lines of authorized_keys(5) that we wrote.
 	Keys []string `json:"keys,omitempty"`
+	// Sole means that the agent has made authorized_keys the account's only file of keys, and keeps it so. Without it a second file stays
+	// until the account changes, so that upgrading the agent locks nobody out.
+	Sole bool `json:"sole,omitempty"`
 	// Added means that the agent is known to have created the account. Made alone does not show that, because Adopt also sets it for
 	// accounts that an older agent probably created. Only an account with Added is deleted when it leaves the manifest.
 	Added bool `json:"added,omitempty"`
@@ -82,7 +85,7 @@ func (o *origins) set(name string, known origin) error {
 	}
 	was, ok := noted[name]
 	sameAccount := ok && was.UID == known.UID
-	sameOrigin := was.Made == known.Made && was.Before == known.Before
+	sameOrigin := was.Made == known.Made && was.Sole == known.Sole && was.Before == known.Before
 	if sameAccount && sameOrigin && slices.Equal(was.Keys, known.Keys) {
 		return nil
 	}
@@ -118,6 +121,9 @@ func (o *origins) forget(name string) error {
 // Name implements converge.Resource.
 func (o *origins) Name() string { return "user/left" }
 
+// Traits implements converge.Resource.
+func (*origins) Traits() converge.Traits { return converge.Traits{} }
+
 // withStaleKeys returns the sorted names of unlisted accounts that still have managed keys.
 func (o *origins) withStaleKeys(db *accounts.DB, noted map[string]origin) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(noted)), func(name string) bool {
@@ -129,25 +135,25 @@ func (o *origins) withStaleKeys(db *accounts.DB, noted map[string]origin) []stri
 }
 
 // Check implements converge.Resource.
-func (o *origins) Check(context.Context) (converge.Diff, error) {
+func (o *origins) Check(context.Context) (converge.Change, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	noted, err := o.records.view()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	db, err := o.accounts.Load()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if names := o.withStaleKeys(db, noted); len(names) > 0 {
-		return converge.Diff{Text: "ssh keys of accounts that are not listed: " + strings.Join(names, ", ")}, nil
+		return converge.Change{Diff: "ssh keys of accounts that are not listed: " + strings.Join(names, ", ")}, nil
 	}
-	return converge.Diff{}, nil
+	return converge.Change{}, nil
 }
 
 // Apply implements converge.Resource. A failure in one home directory does not delay the revocation of other accounts' keys.
-func (o *origins) Apply(context.Context) error {
+func (o *origins) Apply(ctx context.Context) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	noted, err := o.records.load()
@@ -164,7 +170,7 @@ func (o *origins) Apply(context.Context) error {
 		known := noted[name]
 		f, err := mergedKeysFile(o.records.host, u, nil, known.Keys)
 		if err == nil {
-			err = conffile.Apply(o.records.host, f)
+			err = revokingKeys(ctx, o.records.host, u, func() error { return conffile.Apply(o.records.host, f) })
 		}
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("cannot revoke the ssh keys of %s: %w", name, err))

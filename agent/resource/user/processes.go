@@ -5,6 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
+	"github.com/provisionr/provisionr/agent/resource/internal/logins"
 	"github.com/provisionr/provisionr/agent/resource/internal/proc"
 )
 
@@ -28,8 +29,17 @@ func processes(h *host.Host, u accounts.User) (list []process, err error) {
 	pids, err := proc.All(h)
 	for _, pid := range pids {
 		status := proc.StatusOf(h, pid)
-		if gids := status.IDs("Gid"); len(gids) > 0 && slices.Contains(status.IDs("Uid"), u.UID) {
-			list = append(list, process{pid, proc.Unit(h, pid), gids[0], status.IDs("Groups")})
+		gids := status.IDs("Gid")
+		if len(gids) == 0 || !slices.Contains(status.IDs("Uid"), u.UID) {
+			continue
+		}
+		p := process{pid: pid, gid: gids[0], groups: status.IDs("Groups")}
+		if !logins.Has(h, pid) {
+			p.unit = proc.Unit(h, pid)
+		}
+		// A container has accounts of its own, whose numbers are the machine's only by chance.
+		if inContainer := len(status.IDs("NSpid")) > 1; !inContainer {
+			list = append(list, p)
 		}
 	}
 	return list, err

@@ -2,6 +2,7 @@ package user
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,7 +15,15 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-var proofs = []prove.Proof{{Name: agentv1.Proof_USERS, Covers: []string{"user", "group", "account"}, Waits: true, Observe: observe}}
+// covered are the kinds of resource that can fail the proof.
+var covered = []string{"user", "group", "account"}
+
+var proofs = []prove.Proof{{
+	Name: agentv1.Proof_USERS, Covers: covered, Waits: true, Patient: true,
+	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
+		return proveSudo(ctx, p, proveExclusive(ctx, p, prove.Both(p.Resources("users", covered...), observe(p))))
+	},
+}}
 
 // observe checks /etc/passwd, /etc/group and each account's authorized keys.
 func observe(p *prove.Round) prove.Verdict {
@@ -74,7 +83,7 @@ func observe(p *prove.Round) prove.Verdict {
 // wrongKeys says what is wrong with the keys of an account, given its fields in passwd(5), or returns "".
 func wrongKeys(p *prove.Round, want *agentv1.User, account []string) string {
 	uid, _ := strconv.Atoi(account[2])
-	exclusive, err := onlyListedKeys(p.Host, want, uid, account[5])
+	exclusive, err := onlyListedKeys(p, want, uid, account[5])
 	// The agent does not manage this account's keys.
 	if err == nil && !exclusive && len(want.SshKeys) == 0 {
 		return ""

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/accounts"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 )
 
 // resumeTimeout bounds the start of the units that were stopped for usermod.
@@ -38,9 +39,9 @@ func (s *serviceRestarter) runningAs(ctx context.Context, u accounts.User, wante
 }
 
 // describeRestart describes the restart of the services that runningAs returns.
-func (s *serviceRestarter) describeRestart(ctx context.Context, u accounts.User, wanted func(process) bool) (string, error) {
+func (s *serviceRestarter) describeRestart(ctx context.Context, u accounts.User, wanted func(process) bool) (interruption.List, error) {
 	units, err := s.runningAs(ctx, u, wanted)
-	return starts.Restart(units, "account "+u.Name+" changes"), err
+	return interruption.Restart(units, "account "+u.Name+" changes"), err
 }
 
 // changeGroups runs a program that changes an account's groups. It first marks the services with outdated processes for a restart, so
@@ -153,16 +154,16 @@ func (a *account) outdated(db *accounts.DB, u accounts.User) func(process) bool 
 	return func(p process) bool { return lacks(p) || (!a.hasPrimaryGroup(db, u) && p.gid == u.GID) }
 }
 
-// Interrupts names the services that must restart because the account's home or groups change, or returns "". The agent defers such a
-// restart until the servers permit it.
-func (a *account) Interrupts(ctx context.Context) (string, error) {
+// interruptions names the services that must restart because the account's home or groups change, if any. The agent defers such a restart
+// until the servers permit it.
+func (a *account) interruptions(ctx context.Context) (interruption.List, error) {
 	db, err := a.accounts.Load()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	switch u, exists := db.User(a.want.Name); {
 	case !exists, a.want.Absent:
-		return "", nil
+		return nil, nil
 	case a.homeChanges(u):
 		return a.services.describeRestart(ctx, u, anyProcess)
 	default:
@@ -170,8 +171,8 @@ func (a *account) Interrupts(ctx context.Context) (string, error) {
 	}
 }
 
-// ApplyRest applies everything except a new home while the restart is deferred, because keys and sudo rules must be revoked at once.
-func (a *account) ApplyRest(ctx context.Context) error { return a.apply(ctx) }
+// applyRest applies everything except a new home while the restart is deferred, because keys and sudo rules must be revoked at once.
+func (a *account) applyRest(ctx context.Context) error { return a.apply(ctx) }
 
 // Apply implements converge.Resource.
 func (a *account) Apply(ctx context.Context) error {
@@ -198,13 +199,13 @@ func inGroup(db *accounts.DB, name string) func(process) bool {
 	return func(p process) bool { return p.gid != g.GID && p.hasGroup(g.GID) }
 }
 
-// Interrupts names the services that must restart to lose a revoked group, or returns "".
-func (m *memberships) Interrupts(ctx context.Context) (string, error) {
+// interruptions names the services that must restart to lose a revoked group, if any.
+func (m *memberships) interruptions(ctx context.Context) (interruption.List, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	db, _, stale, err := m.read()
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	var all []string
 	for user, groups := range stale {
@@ -212,28 +213,28 @@ func (m *memberships) Interrupts(ctx context.Context) (string, error) {
 		for _, g := range groups {
 			units, err := m.services.runningAs(ctx, u, inGroup(db, g))
 			if err != nil {
-				return "", err
+				return nil, err
 			}
 			all = append(all, units...)
 		}
 	}
 	slices.Sort(all)
-	return starts.Restart(slices.Compact(all), "an account leaves a group"), nil
+	return interruption.Restart(slices.Compact(all), "an account leaves a group"), nil
 }
 
-// ApplyRest revokes the memberships at once. Only the restart of the services is deferred.
-func (m *memberships) ApplyRest(ctx context.Context) error { return m.Apply(ctx) }
+// applyRest revokes the memberships at once. Only the restart of the services is deferred.
+func (m *memberships) applyRest(ctx context.Context) error { return m.Apply(ctx) }
 
-// Interrupts names the services that must restart when an account that has left the manifest gets back its original home or primary
-// group, or returns "".
-func (g *unlisted) Interrupts(ctx context.Context) (string, error) {
-	_, u, known, ok, err := g.find()
+// interruptions names the services that must restart when an account that has left the manifest gets back its original home or primary
+// group, if any.
+func (g *unlisted) interruptions(ctx context.Context) (interruption.List, error) {
+	u, known, ok, err := g.find()
 	// An account that the agent created (Added) is deleted, not restored.
 	if err != nil || !ok || known.Added {
-		return "", err
+		return nil, err
 	}
 	if known.Before.Home == u.Home && known.Before.GID == u.GID {
-		return "", nil
+		return nil, nil
 	}
 	return g.services.describeRestart(ctx, u, anyProcess)
 }

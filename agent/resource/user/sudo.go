@@ -17,6 +17,8 @@ import (
 const (
 	sudoersDir    = "/etc/sudoers.d"
 	sudoersPrefix = "provisionr-"
+	// adminRule follows the name of an admin.
+	adminRule = " ALL=(ALL:ALL) NOPASSWD: ALL"
 )
 
 // sudoersName is the name of an account's file. Sudo ignores files with a dot in their name, and no account name has a plus.
@@ -30,7 +32,7 @@ func sudoers(u *agentv1.User) (conffile.File, error) {
 		return f, nil
 	}
 	if u.Admin {
-		f.Content = []byte(u.Name + " ALL=(ALL:ALL) NOPASSWD: ALL\n")
+		f.Content = []byte(u.Name + adminRule + "\n")
 		return f, nil
 	}
 	var b strings.Builder

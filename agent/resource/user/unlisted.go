@@ -47,51 +47,53 @@ func (o *origins) unlisted(h *host.Host, running serviceRestarter) []converge.Re
 // Name implements converge.Resource.
 func (g *unlisted) Name() string { return "account/" + g.name }
 
-// After implements converge.Ordered. The account's services and files are handled first.
-func (g *unlisted) After() []string { return []string{"service", "file", "download", "user"} }
-
-// New implements converge.Newcomer. It always returns true, so that the account is not touched while a resource in After is still
-// waiting for permission to interrupt a service.
-func (g *unlisted) New(context.Context) (bool, error) { return true, nil }
+// Traits implements converge.Resource. The account's services and files are handled first.
+func (*unlisted) Traits() converge.Traits {
+	return converge.Traits{After: []string{"service", "file", "download", "user"}, WaitsForAll: true}
+}
 
 // find returns the account and its origin. It reports false if there is nothing left to do.
-func (g *unlisted) find() (db *accounts.DB, u accounts.User, known origin, ok bool, err error) {
-	if db, err = g.origins.accounts.Load(); err != nil {
-		return nil, u, known, false, err
+func (g *unlisted) find() (u accounts.User, known origin, ok bool, err error) {
+	db, err := g.origins.accounts.Load()
+	if err != nil {
+		return u, known, false, err
 	}
 	if u, ok = db.User(g.name); !ok {
-		return db, u, known, false, nil
+		return u, known, false, nil
 	}
 	known, err = g.origins.of(u)
-	return db, u, known, err == nil && (known.Added || known.Before != nil), err
+	return u, known, err == nil && (known.Added || known.Before != nil), err
 }
 
 // Check implements converge.Resource.
-func (g *unlisted) Check(context.Context) (converge.Diff, error) {
-	_, u, known, ok, err := g.find()
+func (g *unlisted) Check(context.Context) (converge.Change, error) {
+	u, known, ok, err := g.find()
 	if err != nil || !ok {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	text := "account " + g.name + " is not listed any more: "
 	if !known.Added {
-		return converge.Diff{Text: text + "its original shell, home and primary group are restored"}, nil
+		return converge.Change{Diff: text + "its original shell, home and primary group are restored", Interruptions: g.interruptions}, nil
+	}
+	if file := accounts.PackageClaims(g.host, g.name); file != "" {
+		return converge.Change{Diff: text + "it stays, because a package needs it (" + file + ")"}, nil
 	}
 	text += "it is removed"
 	used, err := g.userData(known.Home)
 	switch {
 	case err != nil:
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	case used != "":
 		text += "; its home directory " + u.Home + " stays, with " + used + " in it"
 	case known.Home == "" && conffile.Exists(g.host, u.Home):
 		text += "; its home directory " + u.Home + " stays: it was there before"
 	}
-	return converge.Diff{Text: text}, nil
+	return converge.Change{Diff: text, Interruptions: g.interruptions}, nil
 }
 
 // Apply implements converge.Resource.
 func (g *unlisted) Apply(ctx context.Context) error {
-	db, u, known, ok, err := g.find()
+	u, known, ok, err := g.find()
 	if err != nil || !ok {
 		return err
 	}
@@ -102,6 +104,9 @@ func (g *unlisted) Apply(ctx context.Context) error {
 		known.Before = nil
 		return g.origins.set(g.name, known)
 	}
+	if accounts.PackageClaims(g.host, g.name) != "" {
+		return g.origins.forget(g.name)
+	}
 	units, err := unitsOf(g.host, u, anyProcess)
 	if err != nil {
 		return err
@@ -110,7 +115,7 @@ func (g *unlisted) Apply(ctx context.Context) error {
 		return errs.New(errs.Conflict, "cannot remove account %s, which is not listed any more: %s runs as it", g.name, units[0]).
 			WithHint("stop it, run it as another account, or list the account under users again")
 	}
-	if err := remove(ctx, g.host, db, u); err != nil {
+	if err := remove(ctx, g.host, g.origins.accounts, u); err != nil {
 		return err
 	}
 	if err := g.origins.forget(g.name); err != nil {

@@ -21,7 +21,7 @@ var testUID = cmp.Or(os.Getuid(), 1234)
 func withAda(t *testing.T) *machine {
 	m := newMachine(t)
 	m.write("etc/skel/.profile", "x")
-	m.commands.On("useradd", func(hosttest.Call) (host.Result, error) {
+	m.commands.On("useradd --create-home", func(hosttest.Call) (host.Result, error) {
 		m.write("etc/passwd", fmt.Sprintf("ada:x:%d:%d::/home/ada:/bin/bash\n", testUID, os.Getgid()))
 		m.write("home/ada/.profile", "x")
 		return host.Result{}, nil
@@ -40,7 +40,7 @@ func (m *machine) unlistAll(name string) string {
 			m.Fatal(err)
 		}
 		if r.Name() == "account/"+name {
-			diff = d.Text
+			diff = d.Diff
 		}
 		if !d.Empty() {
 			m.mustConverge(r)
@@ -117,8 +117,8 @@ func TestBrokenHomeDoesNotBlockRevokingOtherKeys(t *testing.T) {
 	m.write("home/ada/.ssh", "not a directory")
 
 	revoke := m.resources()[0]
-	if d, err := revoke.Check(t.Context()); err != nil || !strings.HasSuffix(d.Text, "ada, zoe") {
-		t.Errorf("check: %q, %v, want ada and zoe", d.Text, err)
+	if d, err := revoke.Check(t.Context()); err != nil || !strings.HasSuffix(d.Diff, "ada, zoe") {
+		t.Errorf("check: %q, %v, want ada and zoe", d.Diff, err)
 	}
 	if err := revoke.Apply(t.Context()); err == nil || !strings.Contains(err.Error(), "ssh keys of ada") {
 		t.Errorf("apply: %v, want an error for ada", err)

@@ -61,37 +61,29 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 	given, origins := newMemberships(h, db, s.Pool.GetUsers()), newOrigins(h, db, s.Pool.GetUsers())
 	restarter := serviceRestarter{host: h, pool: starts.Of(s, h)}
 	given.services = restarter
-	after := []string{"package", owners.Resource}
-	for _, g := range s.Pool.GetGroups() {
-		if !g.Absent {
-			after = append(after, "group/"+g.Name)
-		}
-	}
+	var removed []converge.Resource
 	for _, u := range s.Pool.GetUsers() {
 		file, err := sudoers(u)
-		a := &account{host: h, accounts: db, want: u, memberships: given, origins: origins, sudoers: file, sudoersErr: err,
-			after: slices.Clone(after)}
-		a.services = restarter
-		for _, f := range s.Pool.GetFilesystems() {
-			// A later mount would hide the home directory and its keys.
-			if strings.HasPrefix(a.home()+"/", f.Path+"/") {
-				a.after, a.homeOnDisk = append(a.after, "filesystem/"+f.Path), true
-			}
+		list = append(list, &account{
+			host: h, accounts: db, pool: s.Pool, want: u, memberships: given, origins: origins, services: restarter, sudoers: file, sudoersErr: err,
+		})
+		if u.Absent {
+			removed = append(removed, &remains{host: h, accounts: db, name: u.Name})
 		}
-		list = append(list, a)
 		listed[sudoersName(u.Name)] = true
 	}
 	strays := &resource.Strays{
 		Host: h, Kind: "user", What: "sudo rules of accounts", Dirs: []string{sudoersDir}, Pattern: sudoersPrefix + "*", Listed: listed,
 	}
-	list = append(list, origins, strays, given)
-	return slices.Concat(list, origins.unlisted(h, restarter), owners.New(s, h, db, origins.updateUID))
+	list = append(list, origins, unlistedSudo{strays, db}, given)
+	return slices.Concat(list, removed, origins.unlisted(h, restarter), owners.New(s, h, db, origins.updateUID))
 }
 
 // account is the resource that manages one user account, with its groups, home directory, SSH keys and sudo rules.
 type account struct {
 	host        *host.Host
 	accounts    *accounts.Reader
+	pool        *agentv1.PoolComponent
 	want        *agentv1.User
 	memberships *memberships
 	origins     *origins
@@ -99,71 +91,42 @@ type account struct {
 	sudoers     conffile.File
 	// sudoersErr is set if the sudo rules are invalid.
 	sudoersErr error
-	after      []string
-	// homeOnDisk means that the home directory is on one of the pool's file systems.
-	homeOnDisk bool
 }
 
 // Name implements converge.Resource.
 func (a *account) Name() string { return "user/" + a.want.Name }
 
-// After implements converge.Ordered. Packages provide groups, shells and sudo.
-func (a *account) After() []string { return a.after }
-
-// Regardless returns the entries of After whose failure does not block the account. Accounts and keys must be revoked even if
-// installing packages fails, but an account with groups waits, because a package may have to create them. A failure on the pool's disks
-// blocks the account only if its home directory is on one of them.
-func (a *account) Regardless() (names []string) {
-	if !a.homeOnDisk {
-		names = append(names, owners.Resource)
-	}
-	hasGroups := a.want.Group != "" || len(a.want.Groups) > 0
-	if a.want.Absent || !hasGroups {
-		names = append(names, "package")
-	}
-	return names
-}
-
-// Triggers implements converge.Triggered.
-func (a *account) Triggers() []converge.Trigger {
-	files := []string{"/etc/passwd", "/etc/group", a.sudoers.Path}
-	if !a.want.Absent && len(a.want.SshKeys) > 0 {
-		files = append(files, a.home()+"/.ssh/authorized_keys")
-	}
-	return resource.OnFiles(files...)
-}
-
 // Check implements converge.Resource.
-func (a *account) Check(context.Context) (converge.Diff, error) {
+func (a *account) Check(context.Context) (converge.Change, error) {
 	if a.sudoersErr != nil {
-		return converge.Diff{}, a.sudoersErr
+		return converge.Change{}, a.sudoersErr
 	}
 	db, err := a.accounts.Load()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	u, exists := db.User(a.want.Name)
 	known, err := a.origins.of(u)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs, err := a.compare(db, known)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	d, err := conffile.Check(a.host, &a.sudoers)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs = append(diffs, d)
 	if exists && !a.want.Absent {
 		d, err := a.checkKeys(u, known)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		diffs = append(diffs, d)
 	}
-	return converge.Diff{Text: textdiff.Join(diffs...)}, nil
+	return converge.Change{Diff: textdiff.Join(diffs...), ApplyRest: a.applyRest, Interruptions: a.interruptions}, nil
 }
 
 // compare returns what differs in the databases, and whether the home directory is there.
@@ -236,7 +199,7 @@ func (a *account) apply(ctx context.Context) error {
 		if err := conffile.Apply(a.host, &a.sudoers); err != nil || !exists {
 			return err
 		}
-		return remove(ctx, a.host, db, u)
+		return remove(ctx, a.host, a.accounts, u)
 	}
 	known, err := a.origins.of(u)
 	if err != nil {
@@ -285,13 +248,13 @@ func (a *account) apply(ctx context.Context) error {
 	if err := a.makeHome(future, known); err != nil {
 		return err
 	}
-	if a.homeChanges(u) && (!isRealHome(u.Home) || !conffile.Exists(a.host, u.Home)) {
-		return a.writeSudoers(ctx) // The old home has no keys to revoke.
+	// If the account is about to leave a home that does not exist, there are no keys to revoke.
+	if !a.homeChanges(u) || isRealHome(u.Home) && conffile.Exists(a.host, u.Home) {
+		if err := revokingKeys(ctx, a.host, u, func() error { return a.writeKeys(u, known) }); err != nil {
+			return err
+		}
 	}
-	if err := a.writeKeys(u, known); err != nil {
-		return err
-	}
-	return a.writeSudoers(ctx)
+	return revokingSudo(ctx, a.host, u, func() error { return a.writeSudoers(ctx) })
 }
 
 func (a *account) makeGroups(ctx context.Context, db *accounts.DB) error {
@@ -303,7 +266,7 @@ func (a *account) makeGroups(ctx context.Context, db *accounts.DB) error {
 		if _, ok := db.Group(g); ok {
 			continue
 		}
-		gid, err := owners.NewGID(a.host, g, false, 0)
+		gid, err := owners.ClaimGID(ctx, a.host, g, false, 0, 0)
 		if err != nil {
 			return err
 		}
@@ -342,33 +305,15 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 		}
 		args = append(args, "--groups", strings.Join(a.want.Groups, ","))
 	}
-	uid, err := owners.NewUID(a.host, a.want.Name, a.want.System, a.formerUID(db))
+	uid, err := a.claimUID(ctx, db)
 	if err != nil {
 		return err
 	}
-	// Prefer the manifest's UID, then one that respects the reserved UIDs, then the owner of an existing home directory. With 0,
-	// useradd chooses.
-	uid = cmp.Or(int(a.want.Uid), uid, a.formerUID(db))
-	gid, err := owners.NewGID(a.host, a.want.Name, a.want.System, uid)
+	primary, err := a.primaryGroupOption(ctx, db, uid)
 	if err != nil {
 		return err
 	}
-	// An existing group with the account's name becomes its primary group.
-	_, hasOwnGroup := db.Group(a.want.Name)
-	switch {
-	case a.want.Group != "":
-		args = append(args, "--gid", a.want.Group)
-	case hasOwnGroup:
-		args = append(args, "--gid", a.want.Name)
-	// The account's own group needs a particular GID, which --user-group cannot set.
-	case gid != 0:
-		if err := a.addGroup(ctx, a.want.Name, gid); err != nil {
-			return err
-		}
-		args = append(args, "--gid", a.want.Name)
-	default:
-		args = append(args, "--user-group")
-	}
+	args = append(args, primary...)
 	if uid != 0 {
 		args = append(args, "--uid", strconv.Itoa(uid))
 	}
@@ -382,6 +327,20 @@ func (a *account) add(ctx context.Context, db *accounts.DB) error {
 		return fmt.Errorf("cannot add account %s: %w", a.want.Name, err)
 	}
 	return nil
+}
+
+// primaryGroupOption returns the arguments of useradd for a new account's primary group.
+func (a *account) primaryGroupOption(ctx context.Context, db *accounts.DB, uid int) ([]string, error) {
+	// An existing group with the account's name becomes its primary group.
+	if _, hasOwn := db.Group(a.want.Name); hasOwn || a.want.Group != "" {
+		return []string{"--gid", cmp.Or(a.want.Group, a.want.Name)}, nil
+	}
+	gid, err := owners.ClaimGID(ctx, a.host, a.want.Name, a.want.System, 0, uid)
+	if err != nil || gid == 0 {
+		return []string{"--user-group"}, err
+	}
+	// The account's own group needs a particular GID, which --user-group cannot set.
+	return []string{"--gid", a.want.Name}, a.addGroup(ctx, a.want.Name, gid)
 }
 
 // recordOriginal records a pre-existing account's settings before their first change.
@@ -416,24 +375,7 @@ func (a *account) modify(ctx context.Context, db *accounts.DB, u accounts.User, 
 	if err := a.services.changeGroups(ctx, u, a.outdated(db, u), "usermod", append(args, a.want.Name)...); err != nil {
 		return fmt.Errorf("cannot change account %s: %w", a.want.Name, err)
 	}
-	return nil
-}
-
-// remove removes an account, and leaves its home directory.
-func remove(ctx context.Context, h *host.Host, db *accounts.DB, u accounts.User) error {
-	if u.UID == 0 {
-		return errs.New(errs.Invalid, "cannot remove account %s: its UID is 0", u.Name).WithHint("remove it from users")
-	}
-	// --force removes an account with open sessions. It is unsafe if the group of the same name is another account's primary group,
-	// which it would remove too (userdel(8)).
-	args := []string{"--force", u.Name}
-	if g, ok := db.Group(u.Name); ok && db.UserWithPrimaryGroup(g.GID, u.Name) != "" {
-		args = args[1:]
-	}
-	if err := run(ctx, h, "userdel", args...); err != nil {
-		return fmt.Errorf("cannot remove account %s: %w", u.Name, err)
-	}
-	return nil
+	return a.endOutdatedLogins(ctx, db, u)
 }
 
 func run(ctx context.Context, h *host.Host, path string, args ...string) error {

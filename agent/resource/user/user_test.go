@@ -66,11 +66,18 @@ func newMachine(t *testing.T) *machine {
 		m.write("etc/group", strings.ReplaceAll(m.read("etc/group"), "sudo:x:27:", "sudo:x:27:bob"))
 		return host.Result{}, nil
 	})
-	c.On("userdel", func(hosttest.Call) (host.Result, error) {
-		m.write("etc/passwd", "root:x:0:0::/root:/bin/bash\n")
+	c.On("userdel", func(call hosttest.Call) (host.Result, error) {
+		_, name, _ := strings.CutLast(call.Line, " ")
+		isIts := func(line string) bool { return strings.HasPrefix(line, name+":") }
+		m.write("etc/passwd", strings.Join(slices.DeleteFunc(slices.Collect(strings.Lines(m.read("etc/passwd"))), isIts), ""))
+		return host.Result{}, nil
+	})
+	c.On("useradd --system --non-unique", func(call hosttest.Call) (host.Result, error) {
+		m.write("etc/passwd", m.read("etc/passwd")+fmt.Sprintf("removed-%s:x:%[1]s:100::/nonexistent:/bin/false\n", strings.Fields(call.Line)[4]))
 		return host.Result{}, nil
 	})
 	c.Answer("visudo", "")
+	c.Answer("sh", "")
 	return m
 }
 
@@ -98,15 +105,15 @@ func (m *machine) mustConverge(r converge.Resource) string {
 	m.Helper()
 	before, err := r.Check(m.Context())
 	if err != nil || before.Empty() {
-		m.Errorf("%s before Apply: %q, %v, want a diff", r.Name(), before.Text, err)
+		m.Errorf("%s before Apply: %q, %v, want a diff", r.Name(), before.Diff, err)
 	}
 	if err := r.Apply(m.Context()); err != nil {
 		m.Fatal(err)
 	}
 	if d, err := r.Check(m.Context()); err != nil || !d.Empty() {
-		m.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Text, err)
+		m.Errorf("%s after Apply: %q, %v, want no diff", r.Name(), d.Diff, err)
 	}
-	return before.Text
+	return before.Diff
 }
 
 func TestNewAdmin(t *testing.T) {
@@ -162,8 +169,8 @@ func TestAbsent(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/sudoers.d/provisionr-bob", "x")
 	m.mustConverge(m.resources(&agentv1.User{Name: "bob", Absent: true, Admin: true})[0])
-	if got := m.commands.Lines(); len(got) != 1 || got[0] != "userdel --force bob" {
-		t.Errorf("ran %q, want userdel --force bob", got)
+	if got := m.commands.Lines(); len(got) != 2 || got[1] != "userdel --force bob" {
+		t.Errorf("ran %q, want a placeholder, and userdel --force bob", got)
 	}
 	if _, err := os.Stat(filepath.Join(m.host.Root, "etc/sudoers.d/provisionr-bob")); !os.IsNotExist(err) {
 		t.Errorf("sudoers file: %v, want it removed", err)
@@ -206,7 +213,7 @@ func TestOnlyGrantedMembershipsAreRevoked(t *testing.T) {
 	list := m.resources(&agentv1.User{Name: "bob", Groups: []string{"sudo"}})
 	m.write("etc/group", "sudo:x:27:bob\nadm:x:4:bob\n")
 	if d, err := list[len(list)-1].Check(t.Context()); err != nil || !d.Empty() {
-		t.Errorf("listed again: %q, %v, want no diff", d.Text, err)
+		t.Errorf("listed again: %q, %v, want no diff", d.Diff, err)
 	}
 }
 
@@ -215,8 +222,8 @@ func TestPrimaryGroupOfAnotherAccountIsKept(t *testing.T) {
 	m := newMachine(t)
 	m.write("etc/passwd", m.read("etc/passwd")+"eve:x:1002:1001::/home/eve:/bin/sh\n")
 	m.mustConverge(m.resources(&agentv1.User{Name: "bob", Absent: true})[0])
-	if got := m.commands.Lines(); len(got) != 1 || got[0] != "userdel bob" {
-		t.Errorf("ran %q, want userdel without --force", got)
+	if got := m.commands.Lines(); len(got) != 2 || got[1] != "userdel bob" {
+		t.Errorf("ran %q, want a placeholder, and userdel without --force", got)
 	}
 }
 
@@ -227,7 +234,7 @@ func TestHomeComesAfterItsFileSystem(t *testing.T) {
 		Filesystems: []*agentv1.Filesystem{{Path: "/home"}, {Path: "/data"}},
 	}}, &h)
 	for i, want := range []string{"filesystem//home", "filesystem//data"} {
-		if after := r[i].(converge.Ordered).After(); !slices.Contains(after, want) || len(after) != 3 {
+		if after := r[i].Traits().After; !slices.Contains(after, want) || len(after) != 4 {
 			t.Errorf("%s after %v, want %s as its only mount", r[i].Name(), after, want)
 		}
 	}

@@ -296,7 +296,7 @@ func handleRequest(t *testing.T, h *host.Host, p *wireGuardRunner, o request) er
 	case "undo":
 		o.State.Programs = p
 		r := New(o.State, h)[1].(*tunnel)
-		undo, err := r.Undo(t.Context())
+		undo, err := r.Traits().Guard().Undo(t.Context())
 		if err != nil {
 			return err
 		}
@@ -357,8 +357,8 @@ func convergeAll(t *testing.T, all []converge.Resource) error {
 	for _, r := range all {
 		before, err := r.Check(t.Context())
 		if err == nil && !before.Empty() {
-			if guarded, ok := r.(converge.Guarded); ok {
-				if _, err := guarded.Undo(t.Context()); err != nil {
+			if guard := r.Traits().Guard; guard != nil {
+				if _, err := guard().Undo(t.Context()); err != nil {
 					return err
 				}
 			}
@@ -368,7 +368,7 @@ func convergeAll(t *testing.T, all []converge.Resource) error {
 			return fmt.Errorf("%s: %w", r.Name(), err)
 		}
 		if d, err := r.Check(t.Context()); err != nil || !d.Empty() {
-			return fmt.Errorf("%s after %q: %q, %w", r.Name(), before.Text, d.Text, err)
+			return fmt.Errorf("%s after %q: %q, %w", r.Name(), before.Diff, d.Diff, err)
 		}
 	}
 	return nil

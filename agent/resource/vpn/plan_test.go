@@ -16,7 +16,6 @@ import (
 	"golang.zx2c4.com/wireguard/wgctrl"
 	"golang.zx2c4.com/wireguard/wgctrl/wgtypes"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
@@ -93,7 +92,7 @@ func TestFingerprint(t *testing.T) {
 	guard := func(s *desired.State) string {
 		h, _, _ := hosttest.New(t)
 		all := New(s, &h)
-		return all[len(all)-1].(converge.Guarded).Guard().Fingerprint
+		return all[len(all)-1].Traits().Guard().Fingerprint
 	}
 	b2 := &agentv1.VpnNode{Name: "b-2", MachineId: "m-2", PublicKey: key('2'), Address: "10.99.0.2"}
 	gateway := &agentv1.VpnNode{Name: "b-2", MachineId: "m-2", PublicKey: key('2'), Address: "10.99.0.2", Routes: []string{"10.5.0.0/16"}}
@@ -114,7 +113,7 @@ func TestOnlyTheKeyIsCreatedWithoutAnAddress(t *testing.T) {
 		t.Errorf("key = %q, %v, want none yet", k, err)
 	}
 	if d, err := all[0].Check(t.Context()); err != nil || d.Empty() {
-		t.Errorf("Check before Apply = %q, %v, want a diff", d.Text, err)
+		t.Errorf("Check before Apply = %q, %v, want a diff", d.Diff, err)
 	}
 	if err := all[0].Apply(t.Context()); err != nil {
 		t.Fatal(err)

@@ -20,15 +20,18 @@ type unlisted struct {
 // Name implements converge.Resource.
 func (l *unlisted) Name() string { return "vpn/" + Link }
 
+// Traits implements converge.Resource.
+func (*unlisted) Traits() converge.Traits { return converge.Traits{} }
+
 // Check implements converge.Resource.
-func (l *unlisted) Check(context.Context) (converge.Diff, error) {
+func (l *unlisted) Check(context.Context) (converge.Change, error) {
 	if conffile.Exists(l.host, installedPath) {
-		return converge.Diff{Text: "interface " + Link + ": exists, wanted absent"}, nil
+		return converge.Change{Diff: "interface " + Link + ": exists, wanted absent"}, nil
 	}
 	if !l.keepKey && conffile.Exists(l.host, keyPath) {
-		return converge.Diff{Text: keyPath + ": exists, wanted absent"}, nil
+		return converge.Change{Diff: keyPath + ": exists, wanted absent"}, nil
 	}
-	return converge.Diff{}, nil
+	return converge.Change{}, nil
 }
 
 // Apply implements converge.Resource. It removes installedPath and the key last, so that an interrupted removal is retried.

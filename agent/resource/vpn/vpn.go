@@ -48,13 +48,18 @@ type keyPair struct{ host *host.Host }
 // Name implements converge.Resource.
 func (k *keyPair) Name() string { return "vpn/key" }
 
+// Traits implements converge.Resource.
+func (*keyPair) Traits() converge.Traits {
+	return converge.Traits{Triggers: resource.OnFiles(keyPath)}
+}
+
 // Check implements converge.Resource.
-func (k *keyPair) Check(context.Context) (converge.Diff, error) {
+func (k *keyPair) Check(context.Context) (converge.Change, error) {
 	key, err := readKey(k.host)
 	if err == nil && key == nil {
-		return converge.Diff{Text: keyPath + ": missing"}, nil
+		return converge.Change{Diff: keyPath + ": missing"}, nil
 	}
-	return converge.Diff{}, err
+	return converge.Change{}, err
 }
 
 // Apply implements converge.Resource.
@@ -65,9 +70,6 @@ func (k *keyPair) Apply(context.Context) error {
 	}
 	return err
 }
-
-// Triggers implements converge.Triggered.
-func (k *keyPair) Triggers() []converge.Trigger { return resource.OnFiles(keyPath) }
 
 // tunnel is the resource that manages the WireGuard interface, with its peers, addresses and routes.
 type tunnel struct {
@@ -85,48 +87,49 @@ type tunnel struct {
 // Name implements converge.Resource.
 func (t *tunnel) Name() string { return "vpn/" + Link }
 
-// After implements converge.Ordered.
-func (t *tunnel) After() []string { return []string{"vpn/key", "network", "package"} }
-
-// Triggers implements converge.Triggered.
-func (t *tunnel) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnNetwork}, {Kind: converge.OnUnit, Name: unit}}
+// Traits implements converge.Resource.
+func (t *tunnel) Traits() converge.Traits {
+	return converge.Traits{
+		After:    []string{"vpn/key", "network", "package"},
+		Triggers: []converge.Trigger{{Kind: converge.OnNetwork}, {Kind: converge.OnUnit, Name: unit}},
+		Guard:    t.guard,
+	}
 }
 
 // Check implements converge.Resource.
-func (t *tunnel) Check(ctx context.Context) (converge.Diff, error) {
+func (t *tunnel) Check(ctx context.Context) (converge.Change, error) {
 	if t.planErr != nil {
-		return converge.Diff{}, t.planErr
+		return converge.Change{}, t.planErr
 	}
 	link, found, err := rtnl.FindLink(Link)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	if !found {
-		return converge.Diff{Text: fmt.Sprintf("interface %s: missing, wanted with address %s and %d peers", Link, t.config.address, len(t.config.peers))}, nil
+		return converge.Change{Diff: fmt.Sprintf("interface %s: missing, wanted with address %s and %d peers", Link, t.config.address, len(t.config.peers))}, nil
 	}
 	var diffs []string
 	if link.Kind == userspaceKind {
 		d, err := t.checkUnit(ctx)
 		if err != nil {
-			return converge.Diff{}, err
+			return converge.Change{}, err
 		}
 		diffs = append(diffs, d)
 	}
 	_, d, err := t.checkDevice()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	diffs = append(diffs, d)
 	n, err := t.differences(link)
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
 	f, err := t.checkForwarding()
 	if err != nil {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: textdiff.Join(append(diffs, n.text(), f)...)}, nil
+	return converge.Change{Diff: textdiff.Join(append(diffs, n.text(), f)...)}, nil
 }
 
 // checkDevice returns the required WireGuard change and its diff.
@@ -177,14 +180,14 @@ func (t *tunnel) Apply(ctx context.Context) error {
 	return t.applyForwarding()
 }
 
-// Guard implements converge.Guarded. A change of the routed ranges is rolled back unless the machine stays reachable. Adding or
+// guard names what must stay reachable. A change of the routed ranges is rolled back unless the machine stays reachable. Adding or
 // removing a peer needs no such confirmation.
-func (t *tunnel) Guard() converge.Guard {
-	return converge.Guard{Fingerprint: t.config.fingerprint(), Inbound: []uint16{sshport.Current(t.host)}}
+func (t *tunnel) guard() converge.Guard {
+	return converge.Guard{Fingerprint: t.config.fingerprint(), Inbound: []uint16{sshport.Current(t.host)}, Undo: t.undo}
 }
 
-// Undo implements converge.Guarded.
-func (t *tunnel) Undo(context.Context) (converge.Undo, error) {
+// undo returns the steps that restore the current tunnel.
+func (t *tunnel) undo(context.Context) (converge.Undo, error) {
 	link, found, err := rtnl.FindLink(Link)
 	if err != nil {
 		return converge.Undo{}, err

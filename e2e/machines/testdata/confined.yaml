@@ -54,7 +54,7 @@ spec:
     - {path: /etc/zone, link: /var/cache/bind/shop.test}
   certificates: [{path: /etc/bind/tls, owner: bind}]
   services:
-    - {name: named, restartOn: [/etc/bind/rndc.key], reloadOn: [/etc/bind/named.conf.options, /var/cache/bind/shop.test]}
+    - {name: named, restartOn: [/etc/bind/rndc.key], reloadOn: [/etc/bind/named.conf.options, /var/cache/bind/shop.test], confirm: rndc reconfig}
     - {name: own, content: "[Service]\nUser=ada\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"}
   commands:
     - {name: made, user: ada, creates: /home/ada/made, run: "id -un >~/made"}

@@ -1,4 +1,4 @@
-// Package pkgsum computes the digest by which servers tell whether two machines have the same package versions.
+// Package pkgsum computes the digest by which servers tell whether two machines have the same package versions, or the same survey.
 package pkgsum
 
 import (
@@ -9,8 +9,8 @@ import (
 	"slices"
 )
 
-// Of returns the digest of a map from package names to versions, or "" if the map is empty. Agents and servers of all releases must
-// compute the same digest.
+// Of returns the digest of a map, such as one from package names to versions, or "" if the map is empty. Agents and servers of all
+// releases must compute the same digest.
 func Of(versions map[string]string) string {
 	if len(versions) == 0 {
 		return ""

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/tree"
+	"github.com/provisionr/provisionr/internal/text"
 )
 
 // Field is a command-line override of one field in a pool's spec.
@@ -21,15 +22,15 @@ type Field struct {
 // Variable is a value for one of spec.variables.
 type Variable struct {
 	name, value *yaml.Node
-	// structured is the value parsed as YAML, for pools in which the variable is a list or a map. If it is nil, value is used.
-	structured *yaml.Node
+	// parsed is the value parsed as YAML, for pools in which the variable is not text. If it is nil, value is used.
+	parsed *yaml.Node
 }
 
 // ParseField reads the argument of --set, POOL.FIELD=VALUE. FIELD may have dots, and VALUE is YAML.
 func ParseField(argument string) (Field, error) {
-	path, text, _ := strings.Cut(argument, "=")
+	path, written, _ := strings.Cut(argument, "=")
 	keys := strings.Split(path, ".")
-	value := parseArgument(text, "--set "+path)
+	value := parseArgument(written, "--set "+path)
 	if len(keys) < 2 || slices.Contains(keys, "") || value == nil {
 		return Field{}, errs.New(errs.Invalid, "cannot use --set %s: it must be POOL.FIELD=VALUE, with a value in YAML", path).
 			WithHint("for example --set web.size=5 or --set web.hardware.cpus=4")
@@ -40,16 +41,15 @@ func ParseField(argument string) (Field, error) {
 	return Field{pool: keys[0], spec: value}, nil
 }
 
-// ParseVariable parses the argument of --var, NAME=VALUE. VALUE is a string, unless it overrides a list or a map: then it is parsed as
-// YAML.
+// ParseVariable parses the argument of --var, NAME=VALUE. VALUE is text where it overrides text, and is otherwise parsed as YAML.
 func ParseVariable(argument string) (Variable, error) {
-	name, text, ok := strings.Cut(argument, "=")
+	name, written, ok := strings.Cut(argument, "=")
 	if !ok || name == "" {
 		return Variable{}, errs.New(errs.Invalid, "cannot use --var: it must be NAME=VALUE").WithHint("for example --var workers=8")
 	}
 	origin := "--var " + name
 	at := tree.Stamp(&yaml.Node{}, origin)
-	return Variable{name: tree.Text(name, at), value: tree.Text(text, at), structured: parseArgument(text, origin)}, nil
+	return Variable{name: tree.Text(name, at), value: tree.Text(written, at), parsed: parseArgument(written, origin)}, nil
 }
 
 // Variables returns the entries of a YAML map.
@@ -61,9 +61,9 @@ func Variables(root *yaml.Node) (variables []Variable) {
 }
 
 // parseArgument returns nil if the text is empty or not YAML.
-func parseArgument(text, origin string) *yaml.Node {
+func parseArgument(written, origin string) *yaml.Node {
 	var document yaml.Node
-	if yaml.Unmarshal([]byte(text), &document) != nil || len(document.Content) == 0 {
+	if yaml.Unmarshal([]byte(written), &document) != nil || len(document.Content) == 0 {
 		return nil
 	}
 	return tree.Stamp(withoutLines(document.Content[0]), origin)
@@ -107,11 +107,13 @@ func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
 		if !given {
 			continue
 		}
-		old, value := tree.Unaliased(pair[1]), v.value
+		old := tree.Unaliased(pair[1])
+		value := v.overriding(old)
 		s.declared[v.name.Value] = true
-		// If the manifest declares a list or a map, use the argument parsed as YAML instead of as a string.
-		if tree.Structured(old) && v.structured != nil {
-			value = v.structured
+		// Words such as no and off are text in YAML 1.2, and all text is true.
+		if truth, known := text.Truth(value.Value); known && !truth && old.ShortTag() == tree.BoolTag && value.ShortTag() == tree.StringTag {
+			s.addProblem(v.name, "", "write false without quotes", "variable %s is a boolean, and the text %q would be true", v.name.Value, value.Value)
+			continue
 		}
 		if tree.Structured(old) && !tree.Structured(tree.Unaliased(value)) {
 			s.addProblem(v.name, "", "write it like [a, b] or {a: 1}", "variable %s must be a list or a map, as in the manifest", v.name.Value)
@@ -120,6 +122,20 @@ func (s *Set) setVariables(spec *yaml.Node) *yaml.Node {
 		pair[1] = value
 	}
 	return tree.With(spec, "variables", &declared)
+}
+
+// overriding returns the value that takes the place of the one that the manifest declares.
+func (v Variable) overriding(declared *yaml.Node) *yaml.Node {
+	switch {
+	case v.parsed == nil, declared.ShortTag() == tree.StringTag:
+		return v.value
+	case tree.Structured(declared):
+		return v.parsed
+	// YAML must not remove anything from a single value, such as quotes or a comment.
+	case v.parsed.Kind == yaml.ScalarNode && v.parsed.Value == v.value.Value:
+		return v.parsed
+	}
+	return v.value
 }
 
 // RefuseUndeclared reports each input variable that no pool declares, because it is probably misspelled. Call it after [Set.Complete].

@@ -20,6 +20,7 @@ func Mistakes(object *provisionrv1.Object) []sites.Mistake {
 		sites.Mistakes(pool),
 		inlinePrivateKeys(pool),
 		restartsOnResize(pool),
+		ignoredUnitLines(pool),
 		groupReadablePostgresKeys(pool),
 		containersOnVPNRouter(pool),
 		shellInjections(object.GetWorkflow().GetSpec()),

@@ -91,3 +91,9 @@ func Command(script string) []string {
 	}
 	return append([]string{"/bin/sh", "-ec", launcher, "sh", script}, Interpreter(script)...)
 }
+
+// PipelinesAreChecked reports whether a command's script fails if any program of a pipeline does. It must have a pipeline, and no #! line,
+// with which it would choose its own rules.
+func PipelinesAreChecked(script string) bool {
+	return !Has(script) && strings.Contains(strings.ReplaceAll(script, "||", ""), "|")
+}

@@ -83,10 +83,10 @@ func checkPaths(d *document, spec *provisionrv1.PoolSpec) {
 }
 
 func checkFiles(d *document, spec *provisionrv1.PoolSpec) {
-	generated := generatedPaths(spec)
+	owned := ownedPathsOf(spec)
 	for i, f := range spec.Files {
 		p := indexPath("spec.files", i)
-		checkPath(d, join(p, "path"), f.Path, generated)
+		checkPath(d, join(p, "path"), f.Path, f, owned)
 		checkFileFields(d, p, f)
 		defaults := cmp.Or(f.Mode, defaultMode) == defaultMode && cmp.Or(f.Owner, root) == root && cmp.Or(f.Group, root) == root
 		if f.Absent && !IsPart(f) && !defaults {
@@ -105,30 +105,9 @@ func checkFiles(d *document, spec *provisionrv1.PoolSpec) {
 
 // checkServiceCertificates checks the directories of a pool's certificates. checkPaths finds their collisions with other entries.
 func checkServiceCertificates(d *document, spec *provisionrv1.PoolSpec) {
-	generated := generatedPaths(spec)
+	owned := ownedPathsOf(spec)
 	for i, c := range spec.Certificates {
-		checkPath(d, join(indexPath("spec.certificates", i), "path"), c.Path, generated)
-	}
-}
-
-// managedPaths maps the paths that Provisionr or the system manages to a hint about what to use instead.
-func managedPaths() map[string]string {
-	const account = "declare accounts in spec.users"
-	return map[string]string{
-		"/etc/hosts":              "machine names come from the cluster's DNS; put other names into a Zone",
-		"/etc/hostname":           "the name of a machine is its slot",
-		"/etc/resolv.conf":        "Provisionr combines the cluster's DNS with the machine's original name servers",
-		"/etc/passwd":             account,
-		"/etc/shadow":             account,
-		"/etc/group":              account,
-		"/etc/gshadow":            account,
-		"/etc/sudoers":            "give the account admin: true",
-		"/etc/nftables.conf":      "declare rules in spec.firewall",
-		"/etc/chrony/chrony.conf": "declare servers in spec.ntp",
-		"/etc/machine-id":         "each machine generates its own",
-		"/etc/ssh/sshd_config.d/10-provisionr.conf":    "declare settings in spec.ssh.settings",
-		"/etc/systemd/system/provisionr-agent.service": "the agent needs it: use another path",
-		"/usr/sbin/policy-rc.d":                        "the agent needs it: use another path",
+		checkPath(d, join(indexPath("spec.certificates", i), "path"), c.Path, nil, owned)
 	}
 }
 
@@ -140,8 +119,9 @@ func reservedDirectories() []string {
 	}
 }
 
-// checkPath rejects a path that is not clean, or that Provisionr or the system manages. generated comes from [generatedPaths].
-func checkPath(d *document, where, file string, generated map[string]string) {
+// checkPath rejects a path that is not clean, or that Provisionr or the system manages. entry is the path's entry in spec.files, or
+// nil if another field has it.
+func checkPath(d *document, where, file string, entry *provisionrv1.File, owned *ownedPaths) {
 	if file == "" || file[0] != '/' {
 		return // protovalidate reports this.
 	}
@@ -154,47 +134,13 @@ func checkPath(d *document, where, file string, generated map[string]string) {
 		d.addProblem(where, "write "+clean, "%s is not a clean path", wording.Show(file))
 		return
 	}
-	if instead, ok := managedPaths()[file]; ok {
-		d.addProblem(where, instead, "%s is managed by Provisionr or the system", file)
-		return
-	}
 	for _, dir := range reservedDirectories() {
 		if file == dir || strings.HasPrefix(file, dir+"/") {
 			d.addProblem(where, "", "nothing below %s can be declared", dir)
 			return
 		}
 	}
-	if origin := cmp.Or(generated[file], generated[path.Dir(file)+"/"]); origin != "" {
-		d.addProblem(where, "remove it", "%s is generated %s", file, origin)
+	if o, isOwned := owned.against(file, entry); isOwned {
+		d.addProblem(where, o.instead, "%s is %s", file, o.why)
 	}
-}
-
-// generatedPaths maps the files that a pool's other fields produce to their origin. A final slash stands for all files of a directory.
-func generatedPaths(spec *provisionrv1.PoolSpec) map[string]string {
-	generated := map[string]string{}
-	add := func(given bool, origin string, files ...string) {
-		for _, file := range files {
-			if given && generated[file] == "" {
-				generated[file] = origin
-			}
-		}
-	}
-	for _, r := range spec.Repositories {
-		add(true, "for repository "+r.Name, "/etc/apt/sources.list.d/"+r.Name+".sources", "/etc/yum.repos.d/"+r.Name+".repo")
-	}
-	for _, s := range spec.Services {
-		unit := "/etc/systemd/system/" + UnitName(s.Name)
-		add(s.Content != nil || s.Masked, "for service "+s.Name, unit)
-		add(s.Override != nil, "for service "+s.Name, unit+".d/")
-	}
-	for _, u := range spec.Users {
-		add(len(u.Limits) > 0, "from the limits of account "+u.Name, LimitsFile(u.Name))
-	}
-	// A field's proto option "assumption" lists in Owns the files that are generated from that field.
-	for _, s := range assumptionFields("spec", spec.ProtoReflect()) {
-		for _, file := range s.Owns {
-			generated[file] = "from " + s.path
-		}
-	}
-	return generated
 }

@@ -34,6 +34,9 @@ func checkCommands(d *document, spec *provisionrv1.PoolSpec) {
 				d.addProblem(join(p, "creates"), "name a path that only the command fills", "is never empty, because a download goes there")
 			}
 		}
+		if c.OnEdit == "keep" && len(c.RunOn) > 0 {
+			d.addProblem(join(p, "onEdit"), "remove onEdit or runOn", "cannot be keep, because a command with runOn runs again when it is edited")
+		}
 		for j, file := range c.RunOn {
 			inputs.check(d, indexPath(join(p, "runOn"), j), file)
 		}

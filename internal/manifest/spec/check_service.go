@@ -37,6 +37,7 @@ func checkServices(d *document, spec *provisionrv1.PoolSpec) {
 		checkStartup(d, p, s, spec)
 		watchable.checkAll(d, join(p, "restartOn"), s.RestartOn)
 		watchable.checkAll(d, join(p, "reloadOn"), s.ReloadOn)
+		watchable.checkAll(d, join(p, "rereads"), s.Rereads)
 		// A name with "@.", such as getty@.service, is a template unit.
 		if len(s.ReloadOn) > 0 && strings.Contains(UnitName(s.Name), "@.") {
 			d.addProblem(join(p, "reloadOn"), "give it to each instance", "a template unit cannot be reloaded")

@@ -2,6 +2,7 @@ package spec
 
 import (
 	"cmp"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -41,6 +42,7 @@ func checkRepositories(d *document, spec *provisionrv1.PoolSpec) {
 
 func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 	d.checkUnique("spec.packages", len(spec.Packages), func(i int) (string, string) { return "name", spec.Packages[i].Name })
+	checkCommandsBeforePackages(d, spec)
 	var repositories []string
 	for _, r := range spec.Repositories {
 		repositories = append(repositories, r.Name)
@@ -56,6 +58,7 @@ func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 		if p.Absent && p.Repository != "" {
 			d.addProblem(join(at, "repository"), "remove repository or absent", "an absent package cannot have a repository")
 		}
+		checkAnswers(d, join(at, "debconf"), p, spec.GetOs().GetDistribution())
 		if p.Repository != "" && !slices.Contains(repositories, p.Repository) {
 			hint := cmp.Or(wording.DidYouMean(p.Repository, repositories), "declare it in spec.repositories")
 			d.addProblem(join(at, "repository"), hint, "%s is not a repository of this pool", wording.Show(p.Repository))
@@ -63,11 +66,44 @@ func checkPackages(d *document, spec *provisionrv1.PoolSpec) {
 	}
 }
 
+// checkAnswers checks a package's answers to debconf.
+func checkAnswers(d *document, at string, p *provisionrv1.Package, distribution string) {
+	switch {
+	case len(p.Debconf) == 0:
+	case distro.UsesDnf(distribution):
+		d.addProblem(at, "write the package's configuration with files", "needs Debian or Ubuntu: the packages of %s ask no questions", distribution)
+	case p.Absent:
+		d.addProblem(at, "remove debconf or absent", "an absent package asks no questions")
+	}
+	for _, question := range slices.Sorted(maps.Keys(p.Debconf)) {
+		if answer := p.Debconf[question]; !strings.Contains(answer, "{{") {
+			checkLine(d, keyPath(at, question), answer)
+		}
+	}
+}
+
+// checkCommandsBeforePackages refuses a command that is meant to run before a package is installed, which no command does.
+func checkCommandsBeforePackages(d *document, spec *provisionrv1.PoolSpec) {
+	for i, c := range spec.Commands {
+		// Such a script only stores answers, which nothing reads once the package is installed.
+		onlyAnswers := strings.Contains(c.Run, "debconf-set-selections") && !strings.Contains(c.Run, "dpkg-reconfigure")
+		for j, name := range c.Before {
+			isPackage := slices.ContainsFunc(spec.Packages, func(p *provisionrv1.Package) bool { return p.Name == name && !p.Absent })
+			isService := slices.ContainsFunc(spec.Services, func(s *provisionrv1.Service) bool { return UnitName(s.Name) == UnitName(name) })
+			if isPackage && (onlyAnswers || !isService) {
+				d.addProblem(indexPath(join(indexPath("spec.commands", i), "before"), j),
+					"before takes services; to answer the package's questions, write {name: "+name+", debconf: {QUESTION: ANSWER}} in spec.packages",
+					"cannot run before package %s, because commands run after all packages are installed", name)
+			}
+		}
+	}
+}
+
 func checkDownloads(d *document, spec *provisionrv1.PoolSpec) {
-	generated := generatedPaths(spec)
+	owned := ownedPathsOf(spec)
 	for i, v := range spec.Downloads {
 		p := indexPath("spec.downloads", i)
-		checkPath(d, join(p, "path"), v.Path, generated)
+		checkPath(d, join(p, "path"), v.Path, nil, owned)
 		d.checkUnique(join(p, "urls"), len(v.Urls), func(j int) (string, string) { return "", v.Urls[j] })
 		for j, url := range v.Urls {
 			checkLine(d, indexPath(join(p, "urls"), j), url)

@@ -55,7 +55,7 @@ func checkSystem(d *document, spec *provisionrv1.PoolSpec) {
 		case swap.SizeMib == 0 && swap.Path != "":
 			d.addProblem("spec.swap.path", "set sizeMib, or remove path", "has no effect when swap is disabled")
 		case swap.Path != "":
-			checkPath(d, "spec.swap.path", swap.Path, generatedPaths(spec))
+			checkPath(d, "spec.swap.path", swap.Path, nil, ownedPathsOf(spec))
 		}
 	}
 	checkFilesystems(d, spec)

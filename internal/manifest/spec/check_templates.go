@@ -20,6 +20,15 @@ func checkTemplates(d *document, pool string, spec *provisionrv1.PoolSpec) {
 			d.addProblem(keyPath("spec.structuredVariables", name), "give each name once, with its list or map under variables", "%v", err)
 		}
 	}
+	for _, name := range slices.Sorted(maps.Keys(spec.VariableTypes)) {
+		text, declared := spec.Variables[name]
+		kind := spec.VariableTypes[name]
+		if fits := kind == tmpl.TypeOf(text) || (kind == tmpl.Null && text == ""); !declared || !fits {
+			d.addProblem(keyPath("spec.variableTypes", name), "remove it, and write the value under variables without quotes",
+				"variables has no %s of this name", kind)
+		}
+	}
+	data.Types = sites.NeededTypes(spec)
 	for _, site := range sites.Templates(spec) {
 		if d.budget.stopped() {
 			return

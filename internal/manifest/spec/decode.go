@@ -22,6 +22,8 @@ type decoder struct {
 	*document
 	nodeCount int
 	tooLarge  bool
+	// negatives are the variables that are written as no or off, without quotes.
+	negatives []string
 }
 
 // decode fills the document's object from its root node.
@@ -44,6 +46,7 @@ func decode(d *document, root *yaml.Node) {
 		// The proto field cannot distinguish an omitted size from 0, so KeepSize records that it was omitted.
 		s.KeepSize = !d.hasField("spec.size")
 		d.refuseEmpty(s)
+		dec.refuseAmbiguousNegatives(s)
 	}
 }
 
@@ -283,9 +286,8 @@ func (d *decoder) decodeMap(node *yaml.Node, m protoreflect.Message, f protorefl
 		if value = d.resolveAlias(value, p); value == nil || !d.consume(positionOf(key), p, 0, len(key.Value)+len(value.Value)) {
 			return
 		}
-		// The proto map contains only strings, so a variable that is a list or a map is stored separately.
-		if s, ok := m.Interface().(*provisionrv1.PoolSpec); ok && f.Name() == "variables" && tree.Structured(value) {
-			d.structuredVariable(s, key.Value, value, p)
+		if s, ok := m.Interface().(*provisionrv1.PoolSpec); ok && f.Name() == "variables" {
+			d.variable(s, key.Value, value, p)
 			continue
 		}
 		var v protoreflect.Value

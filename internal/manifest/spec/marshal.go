@@ -36,7 +36,7 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 		if writableOnly {
 			n = tree.FoldVariables(n, tree.YAML)
 		}
-		quoteLeadingTabs(n)
+		quoteAmbiguous(n)
 		if err := encoder.Encode(n); err != nil {
 			return nil, err
 		}
@@ -47,13 +47,14 @@ func encodeYAML[M proto.Message](objects []M, writableOnly bool) ([]byte, error)
 	return out.Bytes(), nil
 }
 
-// quoteLeadingTabs quotes each text that begins with a tab. The encoder would write one of several lines as a block that the parser refuses.
-func quoteLeadingTabs(n *yaml.Node) {
-	if strings.HasPrefix(n.Value, "\t") {
+// quoteAmbiguous quotes the words no and off, which a variable may not have unquoted. It also quotes each text that begins with a tab,
+// because the encoder would write one of several lines as a block that the parser refuses.
+func quoteAmbiguous(n *yaml.Node) {
+	if strings.HasPrefix(n.Value, "\t") || isNegative(n.Value) {
 		n.Style = yaml.DoubleQuotedStyle
 	}
 	for _, child := range n.Content {
-		quoteLeadingTabs(child)
+		quoteAmbiguous(child)
 	}
 }
 

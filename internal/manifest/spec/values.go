@@ -9,6 +9,8 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec/scalar"
 	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	"github.com/provisionr/provisionr/internal/manifest/tree"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -51,13 +53,51 @@ func EnumNames(e protoreflect.EnumDescriptor) []string {
 	return names
 }
 
-// structuredVariable decodes a list or map that is written under variables.
-func (d *decoder) structuredVariable(s *provisionrv1.PoolSpec, name string, node *yaml.Node, path string) {
-	if s.StructuredVariables == nil {
-		s.StructuredVariables = map[string]string{}
+// variable decodes an entry of variables. The proto map contains only strings, so lists, maps and types are stored in other fields.
+func (d *decoder) variable(s *provisionrv1.PoolSpec, name string, node *yaml.Node, path string) {
+	set := func(field *map[string]string, value string) {
+		if *field == nil {
+			*field = map[string]string{}
+		}
+		(*field)[name] = value
 	}
-	s.StructuredVariables[name] = tree.JSON(d.decodeUntyped(node, path, 0))
-	d.positions[keyPath("spec.structuredVariables", name)] = d.positions[path]
+	switch {
+	case tree.Structured(node):
+		set(&s.StructuredVariables, tree.JSON(d.decodeUntyped(node, path, 0)))
+		d.positions[keyPath("spec.structuredVariables", name)] = d.positions[path]
+	case node.ShortTag() == tree.NullTag:
+		set(&s.Variables, "")
+		set(&s.VariableTypes, tmpl.Null)
+	default:
+		if _, err := scalar.Text(node); !d.accept(path, err) {
+			return
+		}
+		set(&s.Variables, node.Value)
+		if kind := tmpl.TypeOf(node.Value); kind != "" && node.ShortTag() != tree.StringTag {
+			set(&s.VariableTypes, kind)
+		}
+		if node.Style == 0 && isNegative(node.Value) {
+			d.negatives = append(d.negatives, name)
+		}
+	}
+}
+
+func isNegative(word string) bool {
+	return strings.EqualFold(word, "no") || strings.EqualFold(word, "off")
+}
+
+// refuseAmbiguousNegatives refuses an unquoted no or off where it matters whether that is text, as in YAML 1.2, or false, as in Ansible.
+func (d *decoder) refuseAmbiguousNegatives(s *provisionrv1.PoolSpec) {
+	asFalse, types := map[string]string{}, map[string]string{}
+	for _, name := range d.negatives {
+		asFalse[name], types[name] = "false", tmpl.Boolean
+	}
+	for _, site := range sites.Templates(s) {
+		for _, name := range tmpl.ReadsTypes(site.Text, asFalse, types) {
+			d.addProblem(keyPath("spec.variables", name), "write false, or quote the word to keep it text",
+				"%s is text, so %s %s would not read it as false", s.Variables[name], site.Kind, site.Name)
+		}
+	}
 }
 
 // decodeUntyped decodes a value that has no schema.

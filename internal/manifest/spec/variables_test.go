@@ -31,8 +31,14 @@ func TestStructuredVariablesKeepTypesAndDigits(t *testing.T) {
 	if diff := cmp.Diff(want, pool.GetPool().Spec.StructuredVariables); diff != "" {
 		t.Error(diff)
 	}
+	expectExportWithout(t, pool, "structured")
+}
+
+// expectExportWithout checks that a pool survives being written as a manifest, in which a word does not appear.
+func expectExportWithout(t *testing.T, pool *provisionrv1.Object, word string) {
+	t.Helper()
 	text, err := spec.Manifest(pool)
-	if err != nil || strings.Contains(string(text), "structured") {
+	if err != nil || strings.Contains(string(text), word) {
 		t.Fatalf("%v:\n%s", err, text)
 	}
 	again, err := spec.Parse("again.yaml", text)
@@ -50,6 +56,44 @@ func TestDiffOfVariablesAndData(t *testing.T) {
 		{Path: "spec.variables.m", Before: `{"a":1}`, After: "x"},
 		{Path: "spec.files[/a].path", After: "/a"},
 		{Path: "spec.files[/a].data", After: "1 bytes, sha256 6e340b9cffb37a989ca544e6bb780a2c78901d3fb33738768511a30617afa01d"},
+	}
+	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
+		t.Error(diff)
+	}
+}
+
+func TestVariablesKeepTheirTypesInAnExport(t *testing.T) {
+	pool := parsedPool(t, `variables: {b: False, n: 1.10, e: 1e3, z: ~, mode: 0755, quoted: "false", word: no, empty: ""}`)
+	want := map[string]string{"b": "boolean", "n": "number", "e": "number", "z": "null"}
+	if diff := cmp.Diff(want, pool.GetPool().Spec.VariableTypes); diff != "" {
+		t.Error(diff)
+	}
+	expectExportWithout(t, pool, "variableTypes")
+}
+
+func TestUnquotedNoIsRefusedOnlyWhereItWouldBeTrue(t *testing.T) {
+	for fields, refused := range map[string]bool{
+		`variables: {a: no}, files: [{path: /a, template: "{{ if .Vars.a }}y{{ end }}"}]`:   true,
+		`variables: {a: "no"}, files: [{path: /a, template: "{{ if .Vars.a }}y{{ end }}"}]`: false,
+		`variables: {a: no}, files: [{path: /a, template: "{{ .Vars.a }}"}]`:                false,
+	} {
+		objects, err := spec.Parse("pool.yaml", []byte(poolDocument("web", onDebian+fields)))
+		if err == nil {
+			export, _ := spec.Manifest(objects[0])
+			_, err = spec.Parse("export.yaml", export)
+		}
+		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "would not read it as false") {
+			t.Errorf("%s: got %v, want refused: %t", fields, err, refused)
+		}
+	}
+}
+
+func TestDiffShowsAChangeOfTypeAlone(t *testing.T) {
+	got := spec.Diff(parsedPool(t, `variables: {a: "false", b: "1", c: "null"}`), parsedPool(t, `variables: {a: false, b: 2, c: null}`))
+	want := []*provisionrv1.FieldChange{
+		{Path: "spec.variables.a", Before: `"false"`, After: "false"},
+		{Path: "spec.variables.b", Before: "1", After: "2"},
+		{Path: "spec.variables.c", Before: `"null"`, After: "null"},
 	}
 	if diff := cmp.Diff(want, got, protocmp.Transform()); diff != "" {
 		t.Error(diff)

@@ -67,6 +67,8 @@ type rendering struct {
 	listedMembers bool
 	// goQuotes, if set, reports whether the function quote should use Go's escapes (strconv.Quote) for a text.
 	goQuotes func(text string) bool
+	// hasTypes is set if a variable is a boolean, a number or null.
+	hasTypes bool
 	// delimiter is the left delimiter of actions, or empty for {{. prepare, if set, may modify the parsed template.
 	delimiter string
 	prepare   func(*template.Template)

@@ -13,8 +13,10 @@ type Data struct {
 	Hardware Hardware
 	// Zone is the machine's availability zone.
 	Zone string
-	// Vars are the pool's variables that are text. AddStructured adds the others.
+	// Vars are the pool's variables as they were written. AddStructured adds lists and maps.
 	Vars map[string]string
+	// Types has [Boolean], [Number] or [Null] for those of Vars that are not text.
+	Types map[string]string
 	// Secret implements the template function secret. If nil, calling that is an error.
 	Secret func(name string) (string, error)
 	// Members implements the template function members. If nil, calling that is an error.

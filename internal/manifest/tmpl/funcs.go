@@ -3,6 +3,7 @@ package tmpl
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -36,6 +37,9 @@ func (b *rendering) funcs() template.FuncMap {
 			if err := b.spend(size(args...)); err != nil {
 				return "", err
 			}
+			for i := range args {
+				args[i] = asWritten(args[i]) // print puts no space beside text.
+			}
 			out := f(args...)
 			return out, b.spend(len(out))
 		}
@@ -52,6 +56,9 @@ func (b *rendering) funcs() template.FuncMap {
 	}
 	for name, f := range library() {
 		all[name] = func(args ...any) (any, error) { return b.call(f, args) }
+	}
+	if b.hasTypes {
+		maps.Copy(all, typedFuncs())
 	}
 	return all
 }

@@ -57,9 +57,9 @@ var library = sync.OnceValue(func() map[string]function {
 		"toYaml": {do: toYAML}, "fromJson": {do: fromJSON},
 
 		"until":   {do: from["until"], bound: func(a []any) int { return cappedProduct(a[0].(int), elementSize) }},
-		"without": {do: from["mustWithout"], bound: func(a []any) int { return size(a[0]) * len(a) / bytesPerOperation }},
+		"without": {do: without, bound: func(a []any) int { return size(a[0]) * len(a) / bytesPerOperation }},
 		"first":   {do: from["mustFirst"]}, "last": {do: from["mustLast"]}, "rest": {do: from["mustRest"]},
-		"append": {do: from["mustAppend"]}, "has": {do: from["mustHas"]},
+		"append": {do: from["mustAppend"]}, "has": {do: has},
 		"concat": {do: slices.Concat[[]any]}, "uniq": {do: unique}, "dict": {do: makeDict},
 		"keys": {do: func(m map[string]any) []string { return slices.Sorted(maps.Keys(m)) }},
 	}
@@ -165,6 +165,14 @@ func convert(value any, to reflect.Kind) (any, error) {
 func fromBase64(text string) (string, error) {
 	data, err := base64.StdEncoding.DecodeString(text)
 	return string(data), err
+}
+
+func has(wanted any, list []any) bool {
+	return slices.ContainsFunc(list, func(element any) bool { return sameElement(wanted, element) })
+}
+
+func without(list []any, unwanted ...any) []any {
+	return slices.DeleteFunc(append([]any{}, list...), func(element any) bool { return has(element, unwanted) })
 }
 
 // unique keeps the first of the elements that print alike.

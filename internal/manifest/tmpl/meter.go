@@ -1,6 +1,7 @@
 package tmpl
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"text/template"
@@ -61,6 +62,9 @@ const rangeFunc = "range"
 
 // beginLoop returns the value that a loop ranges over unchanged. For a map, it charges the cost of sorting the keys.
 func (b *rendering) beginLoop(over reflect.Value) (reflect.Value, error) {
+	if over.IsValid() && over.Type() == reflect.TypeFor[typed]() {
+		return over, fmt.Errorf("range can't iterate over %v; to count, use until", over)
+	}
 	if over.Kind() != reflect.Map {
 		return over, nil
 	}

@@ -14,10 +14,9 @@ const (
 	optionalFunc = "optional"
 )
 
-// orDefault implements the template function default. Unlike Helm's, it does not replace 0 and false, for consistency with the string
-// variables "0" and "false".
+// orDefault implements the template function default. Unlike Helm's, it does not replace 0 and false.
 func orDefault(fallback, value any) any {
-	switch v := reflect.ValueOf(value); v.Kind() {
+	switch v := reflect.ValueOf(asWritten(value)); v.Kind() {
 	case reflect.String, reflect.Slice, reflect.Map:
 		if v.Len() == 0 {
 			return fallback
@@ -103,7 +102,7 @@ func optional(value any, path ...string) (any, error) {
 // index replaces the built-in function, for which a key that .Vars lacks would print as "<no value>" instead of as empty text.
 func index(value any, keys ...any) (any, error) {
 	for _, key := range keys {
-		switch v := reflect.ValueOf(value); v.Kind() {
+		switch v := reflect.ValueOf(asWritten(value)); v.Kind() {
 		case reflect.Map:
 			name, err := asText(key)
 			if err != nil {

@@ -51,6 +51,7 @@ func Render(text string, data Data) ([]byte, error) {
 func (s *Budget) startFor(data Data) *rendering {
 	b := s.start(data.Vars)
 	b.secret, b.members, b.longest = data.Secret, data.Members, max(b.longest, data.longest)
+	b.hasTypes = len(data.Types) > 0
 	b.goQuotes = func(text string) bool { return data.GoQuotes || !utf8.ValidString(text) }
 	return b
 }

@@ -75,6 +75,9 @@ func (d *Data) variables() map[string]any {
 	all := make(map[string]any, len(d.Vars)+len(d.structured))
 	for name, value := range d.Vars {
 		all[name] = value
+		if kind := d.Types[name]; kind != "" {
+			all[name] = typedValue(value, kind)
+		}
 	}
 	maps.Copy(all, d.structured)
 	return all
@@ -141,7 +144,7 @@ func addSize(n int, value any, depth int) int {
 		return MaxOutput + 1
 	}
 	element := elementSize + 2*depth
-	switch v := value.(type) {
+	switch v := asWritten(value).(type) {
 	case string:
 		n += len(v)
 	case json.Number:
@@ -184,7 +187,7 @@ func describe(value any) string {
 	if _, missing := value.(null); missing || value == nil {
 		return "an empty value"
 	}
-	switch reflect.ValueOf(value).Kind() {
+	switch reflect.ValueOf(asWritten(value)).Kind() {
 	case reflect.Slice:
 		return "a list"
 	case reflect.Map, reflect.Struct:
@@ -204,7 +207,7 @@ func asText(value any) (string, error) {
 	return fmt.Sprint(value), nil
 }
 
-// asBool converts a value to a bool. It accepts the strings "true" and "false" too, because plain variables are strings.
+// asBool converts a value to a bool. It accepts the strings "true" and "false" too.
 func asBool(value any) (bool, error) {
 	if text, _ := asText(value); text == "true" || text == "false" {
 		return text == "true", nil
@@ -216,7 +219,7 @@ func asList(value any) ([]any, error) {
 	if _, missing := value.(null); missing {
 		return nil, nil
 	}
-	v := reflect.ValueOf(value)
+	v := reflect.ValueOf(asWritten(value))
 	if v.Kind() != reflect.Slice {
 		return nil, fmt.Errorf("%s is not a list", describe(value))
 	}

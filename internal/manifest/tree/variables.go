@@ -2,6 +2,7 @@ package tree
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -50,16 +51,22 @@ func ParseJSON(text string) (value any, ok bool) {
 	return nil, false
 }
 
-// FoldVariables returns a pool with its structuredVariables (lists and maps, stored as JSON) moved under variables, where manifests
-// write them. write converts each value, and is [YAML] or [Whole].
+// FoldVariables returns a pool with its structuredVariables (lists and maps, stored as JSON) and variableTypes moved under variables,
+// where manifests write them. write converts each list and map, and is [YAML] or [Whole].
 func FoldVariables(pool *yaml.Node, write func(value any) *yaml.Node) *yaml.Node {
 	spec := Child(pool, "spec")
-	if !Has(spec, "structuredVariables") {
+	if !Has(spec, "structuredVariables", "variableTypes") {
 		return pool
 	}
 	all := map[string]*yaml.Node{}
 	for pair := range slices.Chunk(Child(spec, "variables").Content, 2) {
 		all[pair[0].Value] = pair[1]
+	}
+	for pair := range slices.Chunk(Child(spec, "variableTypes").Content, 2) {
+		// Only a null has no text, and its type is spelt as its value is.
+		if text := all[pair[0].Value]; text != nil {
+			all[pair[0].Value] = &yaml.Node{Kind: yaml.ScalarNode, Value: cmp.Or(text.Value, pair[1].Value)}
+		}
 	}
 	for pair := range slices.Chunk(Child(spec, "structuredVariables").Content, 2) {
 		value, ok := ParseJSON(pair[1].Value)
@@ -69,7 +76,7 @@ func FoldVariables(pool *yaml.Node, write func(value any) *yaml.Node) *yaml.Node
 		all[pair[0].Value] = write(value)
 	}
 	variables := sortedMapping(all, func(n *yaml.Node) *yaml.Node { return n })
-	return With(pool, "spec", With(Without(spec, "structuredVariables"), "variables", variables))
+	return With(pool, "spec", With(Without(spec, "structuredVariables", "variableTypes"), "variables", variables))
 }
 
 // YAML converts what [ParseJSON] returns to nodes.

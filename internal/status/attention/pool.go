@@ -35,7 +35,7 @@ func Calm(pool *provisionrv1.Pool) bool {
 func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []Concern {
 	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
 	troubles, warnings := machineConcerns(machines, now)
-	concerns := slices.Concat(versionWarnings(pool), troubles, warnings)
+	concerns := slices.Concat(differenceWarnings(pool), troubles, warnings)
 	if run := status.GetBackups().GetFailedDrill(); run != "" {
 		concerns = append(concerns, Concern{
 			State: Warning, Title: "A drill of pool " + name + " has failed", Detail: "Its backups may be useless.",
@@ -103,8 +103,8 @@ func localBackupWarning(pool *provisionrv1.Pool) Concern {
 	return c
 }
 
-// versionWarnings returns a warning for each version difference between a pool's machines that an operator can remove.
-func versionWarnings(pool *provisionrv1.Pool) (warnings []Concern) {
+// differenceWarnings returns a warning for each difference between a pool's machines that an operator can remove.
+func differenceWarnings(pool *provisionrv1.Pool) (warnings []Concern) {
 	const shownDetails = 3
 	for _, d := range pool.GetStatus().GetDifferences() {
 		if d.Expected {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -158,7 +159,7 @@ func (s Sheet) ResultOf(p *provisionrv1.Proof) Result {
 	case provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
 		allowed := slices.Contains(s.Pool.GetSpec().GetVerify().GetUnprovable(), p.GetAssumption())
 		// A peer's inability to check does not fail the machine. The machine's own inability does, unless the pool allows it.
-		if allowed || p.GetObserver() != p.GetMachine() {
+		if allowed || p.GetObserver() != p.GetMachine() || agentv1.NeedsOthers(p.GetAssumption()) {
 			return Unprovable
 		}
 		return Failed

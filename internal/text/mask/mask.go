@@ -150,6 +150,7 @@ type Writer struct {
 	set Set
 	// byFirst lists the texts by their first byte, longest first, because one may begin with another.
 	byFirst [256][][]byte
+	earlier *Finder
 	pending []byte
 }
 
@@ -171,6 +172,10 @@ func (w *Writer) Include(s Set) {
 	}
 }
 
+// IncludeEarlier masks the secrets of a finder too from now on. It replaces any other finder. The writer then holds back the end of an
+// unfinished line, because a digest does not tell how its secret begins.
+func (w *Writer) IncludeEarlier(f *Finder) { w.earlier = f }
+
 // Write implements io.Writer.
 func (w *Writer) Write(p []byte) (int, error) {
 	w.pending = append(w.pending, p...)
@@ -182,8 +187,16 @@ func (w *Writer) Close() error { return w.flush(true) }
 
 // flush masks and writes the pending bytes. Unless atEOF is set, it keeps a trailing partial match for the next call.
 func (w *Writer) flush(atEOF bool) error {
+	found, held := w.earlier.Find(w.pending), 0
+	maps.DeleteFunc(found, func(text, _ string) bool { return w.set[text] != "" })
+	if len(found) > 0 {
+		w.Include(found)
+	}
+	if !atEOF {
+		held = w.earlier.undecided(w.pending)
+	}
 	rest, out := w.pending, make([]byte, 0, len(w.pending))
-	for len(rest) > 0 {
+	for len(rest) > held {
 		text, undecided := w.match(rest, atEOF)
 		if undecided {
 			break

@@ -90,7 +90,7 @@ func fieldSchema(defs object, f protoreflect.FieldDescriptor, rules *validate.Fi
 		r := rules.GetMap()
 		out := object{"type": "object", "additionalProperties": itemSchema(defs, f.MapValue(), r.GetValues(), c)}
 		if f.FullName() == "provisionr.v1.PoolSpec.variables" {
-			out["additionalProperties"].(object)["type"] = []string{"string", "number", "boolean", "array", "object"}
+			out["additionalProperties"].(object)["type"] = []string{"string", "number", "boolean", "null", "array", "object"}
 		}
 		if p := r.GetKeys().GetString().GetPattern(); p != "" {
 			out["propertyNames"] = object{"pattern": p}

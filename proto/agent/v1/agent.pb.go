@@ -198,6 +198,7 @@ const (
 	Proof_COMMANDS          Proof_Name = 44
 	Proof_CERTIFICATES      Proof_Name = 45
 	Proof_DISKS             Proof_Name = 46
+	Proof_PEER_PORTS        Proof_Name = 47
 )
 
 // Enum value maps for Proof_Name.
@@ -250,6 +251,7 @@ var (
 		44: "COMMANDS",
 		45: "CERTIFICATES",
 		46: "DISKS",
+		47: "PEER_PORTS",
 	}
 	Proof_Name_value = map[string]int32{
 		"NAME_UNSPECIFIED":  0,
@@ -299,6 +301,7 @@ var (
 		"COMMANDS":          44,
 		"CERTIFICATES":      45,
 		"DISKS":             46,
+		"PEER_PORTS":        47,
 	}
 )
 
@@ -326,7 +329,69 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{113, 0}
+}
+
+type Interruption_Action int32
+
+const (
+	// The agent could not find out what the change does. The cause says why.
+	Interruption_ACTION_UNSPECIFIED Interruption_Action = 0
+	Interruption_ACTION_RESTART     Interruption_Action = 1
+	Interruption_ACTION_STOP        Interruption_Action = 2
+	// The only action that needs no turn.
+	Interruption_ACTION_RELOAD Interruption_Action = 3
+	// Work that may disturb the units, or whatever the machine serves if its pool lists no services.
+	Interruption_ACTION_DISTURB Interruption_Action = 4
+	// Work that installs the operating system's updates, which may restart any service.
+	Interruption_ACTION_UPGRADE Interruption_Action = 5
+)
+
+// Enum value maps for Interruption_Action.
+var (
+	Interruption_Action_name = map[int32]string{
+		0: "ACTION_UNSPECIFIED",
+		1: "ACTION_RESTART",
+		2: "ACTION_STOP",
+		3: "ACTION_RELOAD",
+		4: "ACTION_DISTURB",
+		5: "ACTION_UPGRADE",
+	}
+	Interruption_Action_value = map[string]int32{
+		"ACTION_UNSPECIFIED": 0,
+		"ACTION_RESTART":     1,
+		"ACTION_STOP":        2,
+		"ACTION_RELOAD":      3,
+		"ACTION_DISTURB":     4,
+		"ACTION_UPGRADE":     5,
+	}
+)
+
+func (x Interruption_Action) Enum() *Interruption_Action {
+	p := new(Interruption_Action)
+	*p = x
+	return p
+}
+
+func (x Interruption_Action) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Interruption_Action) Descriptor() protoreflect.EnumDescriptor {
+	return file_agent_v1_agent_proto_enumTypes[3].Descriptor()
+}
+
+func (Interruption_Action) Type() protoreflect.EnumType {
+	return &file_agent_v1_agent_proto_enumTypes[3]
+}
+
+func (x Interruption_Action) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Interruption_Action.Descriptor instead.
+func (Interruption_Action) EnumDescriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{115, 0}
 }
 
 type ConfirmRequest struct {
@@ -419,6 +484,151 @@ func (x *ConfirmResponse) GetReached() []*Reach {
 	return nil
 }
 
+type TryPortsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 16.
+	Trials        []*Trial `protobuf:"bytes,1,rep,name=trials,proto3" json:"trials,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TryPortsRequest) Reset() {
+	*x = TryPortsRequest{}
+	mi := &file_agent_v1_agent_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TryPortsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TryPortsRequest) ProtoMessage() {}
+
+func (x *TryPortsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TryPortsRequest.ProtoReflect.Descriptor instead.
+func (*TryPortsRequest) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TryPortsRequest) GetTrials() []*Trial {
+	if x != nil {
+		return x.Trials
+	}
+	return nil
+}
+
+// Trial names a witness, and the ports to which it is to connect.
+type Trial struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The ID of a machine whose pool the caller's desired state lists. Empty for the server.
+	Witness string `protobuf:"bytes,1,opt,name=witness,proto3" json:"witness,omitempty"`
+	// At most 64.
+	Ports         []uint32 `protobuf:"varint,2,rep,packed,name=ports,proto3" json:"ports,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Trial) Reset() {
+	*x = Trial{}
+	mi := &file_agent_v1_agent_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Trial) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Trial) ProtoMessage() {}
+
+func (x *Trial) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Trial.ProtoReflect.Descriptor instead.
+func (*Trial) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Trial) GetWitness() string {
+	if x != nil {
+		return x.Witness
+	}
+	return ""
+}
+
+func (x *Trial) GetPorts() []uint32 {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+type TryPortsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The attempts of each trial, in the order of the request. A witness that could not be asked has none.
+	Results       []*ReachList `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TryPortsResponse) Reset() {
+	*x = TryPortsResponse{}
+	mi := &file_agent_v1_agent_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TryPortsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TryPortsResponse) ProtoMessage() {}
+
+func (x *TryPortsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TryPortsResponse.ProtoReflect.Descriptor instead.
+func (*TryPortsResponse) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TryPortsResponse) GetResults() []*ReachList {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
 // Reach is one attempt to reach a port of a machine.
 type Reach struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -439,7 +649,7 @@ type Reach struct {
 
 func (x *Reach) Reset() {
 	*x = Reach{}
-	mi := &file_agent_v1_agent_proto_msgTypes[2]
+	mi := &file_agent_v1_agent_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -451,7 +661,7 @@ func (x *Reach) String() string {
 func (*Reach) ProtoMessage() {}
 
 func (x *Reach) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[2]
+	mi := &file_agent_v1_agent_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -464,7 +674,7 @@ func (x *Reach) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reach.ProtoReflect.Descriptor instead.
 func (*Reach) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{2}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Reach) GetPort() uint32 {
@@ -518,7 +728,7 @@ type SecretsRequest struct {
 
 func (x *SecretsRequest) Reset() {
 	*x = SecretsRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[3]
+	mi := &file_agent_v1_agent_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +740,7 @@ func (x *SecretsRequest) String() string {
 func (*SecretsRequest) ProtoMessage() {}
 
 func (x *SecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[3]
+	mi := &file_agent_v1_agent_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +753,7 @@ func (x *SecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretsRequest.ProtoReflect.Descriptor instead.
 func (*SecretsRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{3}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SecretsRequest) GetSecrets() []*SecretRef {
@@ -566,7 +776,7 @@ type SecretRef struct {
 
 func (x *SecretRef) Reset() {
 	*x = SecretRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[4]
+	mi := &file_agent_v1_agent_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -578,7 +788,7 @@ func (x *SecretRef) String() string {
 func (*SecretRef) ProtoMessage() {}
 
 func (x *SecretRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[4]
+	mi := &file_agent_v1_agent_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -591,7 +801,7 @@ func (x *SecretRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretRef.ProtoReflect.Descriptor instead.
 func (*SecretRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{4}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SecretRef) GetName() string {
@@ -625,7 +835,7 @@ type SecretsResponse struct {
 
 func (x *SecretsResponse) Reset() {
 	*x = SecretsResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[5]
+	mi := &file_agent_v1_agent_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -637,7 +847,7 @@ func (x *SecretsResponse) String() string {
 func (*SecretsResponse) ProtoMessage() {}
 
 func (x *SecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[5]
+	mi := &file_agent_v1_agent_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -650,7 +860,7 @@ func (x *SecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretsResponse.ProtoReflect.Descriptor instead.
 func (*SecretsResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{5}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SecretsResponse) GetValues() [][]byte {
@@ -673,7 +883,7 @@ type InitializeRequest struct {
 
 func (x *InitializeRequest) Reset() {
 	*x = InitializeRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[6]
+	mi := &file_agent_v1_agent_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -685,7 +895,7 @@ func (x *InitializeRequest) String() string {
 func (*InitializeRequest) ProtoMessage() {}
 
 func (x *InitializeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[6]
+	mi := &file_agent_v1_agent_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -698,7 +908,7 @@ func (x *InitializeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitializeRequest.ProtoReflect.Descriptor instead.
 func (*InitializeRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{6}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InitializeRequest) GetService() string {
@@ -730,7 +940,7 @@ type InitializeResponse struct {
 
 func (x *InitializeResponse) Reset() {
 	*x = InitializeResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[7]
+	mi := &file_agent_v1_agent_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -742,7 +952,7 @@ func (x *InitializeResponse) String() string {
 func (*InitializeResponse) ProtoMessage() {}
 
 func (x *InitializeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[7]
+	mi := &file_agent_v1_agent_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -755,7 +965,7 @@ func (x *InitializeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitializeResponse.ProtoReflect.Descriptor instead.
 func (*InitializeResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{7}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{10}
 }
 
 type CertifyHostRequest struct {
@@ -768,7 +978,7 @@ type CertifyHostRequest struct {
 
 func (x *CertifyHostRequest) Reset() {
 	*x = CertifyHostRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[8]
+	mi := &file_agent_v1_agent_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +990,7 @@ func (x *CertifyHostRequest) String() string {
 func (*CertifyHostRequest) ProtoMessage() {}
 
 func (x *CertifyHostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[8]
+	mi := &file_agent_v1_agent_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +1003,7 @@ func (x *CertifyHostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyHostRequest.ProtoReflect.Descriptor instead.
 func (*CertifyHostRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{8}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CertifyHostRequest) GetPublicKeys() []string {
@@ -815,7 +1025,7 @@ type CertifyHostResponse struct {
 
 func (x *CertifyHostResponse) Reset() {
 	*x = CertifyHostResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	mi := &file_agent_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -827,7 +1037,7 @@ func (x *CertifyHostResponse) String() string {
 func (*CertifyHostResponse) ProtoMessage() {}
 
 func (x *CertifyHostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	mi := &file_agent_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -840,7 +1050,7 @@ func (x *CertifyHostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyHostResponse.ProtoReflect.Descriptor instead.
 func (*CertifyHostResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{9}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CertifyHostResponse) GetCertificates() []string {
@@ -869,7 +1079,7 @@ type CertifyServiceRequest struct {
 
 func (x *CertifyServiceRequest) Reset() {
 	*x = CertifyServiceRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	mi := &file_agent_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -881,7 +1091,7 @@ func (x *CertifyServiceRequest) String() string {
 func (*CertifyServiceRequest) ProtoMessage() {}
 
 func (x *CertifyServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	mi := &file_agent_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -894,7 +1104,7 @@ func (x *CertifyServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyServiceRequest.ProtoReflect.Descriptor instead.
 func (*CertifyServiceRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{10}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CertifyServiceRequest) GetPath() string {
@@ -921,7 +1131,7 @@ type CertifyServiceResponse struct {
 
 func (x *CertifyServiceResponse) Reset() {
 	*x = CertifyServiceResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[11]
+	mi := &file_agent_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -933,7 +1143,7 @@ func (x *CertifyServiceResponse) String() string {
 func (*CertifyServiceResponse) ProtoMessage() {}
 
 func (x *CertifyServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[11]
+	mi := &file_agent_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -946,7 +1156,7 @@ func (x *CertifyServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyServiceResponse.ProtoReflect.Descriptor instead.
 func (*CertifyServiceResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CertifyServiceResponse) GetCertificate() []byte {
@@ -967,7 +1177,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[12]
+	mi := &file_agent_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -979,7 +1189,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[12]
+	mi := &file_agent_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -992,7 +1202,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FetchRequest) GetSha256() []byte {
@@ -1020,7 +1230,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[13]
+	mi := &file_agent_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1032,7 +1242,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[13]
+	mi := &file_agent_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1045,7 +1255,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FetchResponse) GetData() []byte {
@@ -1077,7 +1287,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[14]
+	mi := &file_agent_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1089,7 +1299,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[14]
+	mi := &file_agent_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1102,7 +1312,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *JoinRequest) GetMachineId() string {
@@ -1149,7 +1359,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[15]
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1161,7 +1371,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[15]
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1174,7 +1384,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -1197,7 +1407,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[16]
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1209,7 +1419,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[16]
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1222,7 +1432,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -1262,7 +1472,7 @@ type Trust struct {
 
 func (x *Trust) Reset() {
 	*x = Trust{}
-	mi := &file_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1484,7 @@ func (x *Trust) String() string {
 func (*Trust) ProtoMessage() {}
 
 func (x *Trust) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1497,7 @@ func (x *Trust) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trust.ProtoReflect.Descriptor instead.
 func (*Trust) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Trust) GetVersion() uint64 {
@@ -1336,7 +1546,7 @@ type AgentMessage struct {
 
 func (x *AgentMessage) Reset() {
 	*x = AgentMessage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1348,7 +1558,7 @@ func (x *AgentMessage) String() string {
 func (*AgentMessage) ProtoMessage() {}
 
 func (x *AgentMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1361,7 +1571,7 @@ func (x *AgentMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentMessage.ProtoReflect.Descriptor instead.
 func (*AgentMessage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AgentMessage) GetKind() isAgentMessage_Kind {
@@ -1489,7 +1699,7 @@ type ServerMessage struct {
 
 func (x *ServerMessage) Reset() {
 	*x = ServerMessage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1711,7 @@ func (x *ServerMessage) String() string {
 func (*ServerMessage) ProtoMessage() {}
 
 func (x *ServerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1724,7 @@ func (x *ServerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerMessage.ProtoReflect.Descriptor instead.
 func (*ServerMessage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ServerMessage) GetKind() isServerMessage_Kind {
@@ -1724,7 +1934,7 @@ type SshAccess struct {
 
 func (x *SshAccess) Reset() {
 	*x = SshAccess{}
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1736,7 +1946,7 @@ func (x *SshAccess) String() string {
 func (*SshAccess) ProtoMessage() {}
 
 func (x *SshAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1749,7 +1959,7 @@ func (x *SshAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshAccess.ProtoReflect.Descriptor instead.
 func (*SshAccess) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SshAccess) GetRevoked() []*SshRevocation {
@@ -1780,7 +1990,7 @@ type SshRevocation struct {
 
 func (x *SshRevocation) Reset() {
 	*x = SshRevocation{}
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +2002,7 @@ func (x *SshRevocation) String() string {
 func (*SshRevocation) ProtoMessage() {}
 
 func (x *SshRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +2015,7 @@ func (x *SshRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshRevocation.ProtoReflect.Descriptor instead.
 func (*SshRevocation) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SshRevocation) GetPrincipal() string {
@@ -1841,7 +2051,7 @@ type SshStatus struct {
 
 func (x *SshStatus) Reset() {
 	*x = SshStatus{}
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +2063,7 @@ func (x *SshStatus) String() string {
 func (*SshStatus) ProtoMessage() {}
 
 func (x *SshStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +2076,7 @@ func (x *SshStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshStatus.ProtoReflect.Descriptor instead.
 func (*SshStatus) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SshStatus) GetProblem() string {
@@ -1897,7 +2107,7 @@ type SshLogin struct {
 
 func (x *SshLogin) Reset() {
 	*x = SshLogin{}
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1909,7 +2119,7 @@ func (x *SshLogin) String() string {
 func (*SshLogin) ProtoMessage() {}
 
 func (x *SshLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1922,7 +2132,7 @@ func (x *SshLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshLogin.ProtoReflect.Descriptor instead.
 func (*SshLogin) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SshLogin) GetUser() string {
@@ -1966,6 +2176,7 @@ type Ask struct {
 	//	*Ask_ListUpdates
 	//	*Ask_ResolvePackages
 	//	*Ask_ListVersions
+	//	*Ask_TakeSurvey
 	//	*Ask_Upgrade
 	//	*Ask_Reboot
 	//	*Ask_Examine
@@ -1982,7 +2193,7 @@ type Ask struct {
 
 func (x *Ask) Reset() {
 	*x = Ask{}
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2205,7 @@ func (x *Ask) String() string {
 func (*Ask) ProtoMessage() {}
 
 func (x *Ask) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2218,7 @@ func (x *Ask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ask.ProtoReflect.Descriptor instead.
 func (*Ask) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Ask) GetId() string {
@@ -2082,6 +2293,15 @@ func (x *Ask) GetListVersions() *ListVersions {
 	if x != nil {
 		if x, ok := x.Kind.(*Ask_ListVersions); ok {
 			return x.ListVersions
+		}
+	}
+	return nil
+}
+
+func (x *Ask) GetTakeSurvey() *TakeSurvey {
+	if x != nil {
+		if x, ok := x.Kind.(*Ask_TakeSurvey); ok {
+			return x.TakeSurvey
 		}
 	}
 	return nil
@@ -2200,6 +2420,10 @@ type Ask_ListVersions struct {
 	ListVersions *ListVersions `protobuf:"bytes,70,opt,name=list_versions,json=listVersions,proto3,oneof"`
 }
 
+type Ask_TakeSurvey struct {
+	TakeSurvey *TakeSurvey `protobuf:"bytes,71,opt,name=take_survey,json=takeSurvey,proto3,oneof"`
+}
+
 type Ask_Upgrade struct {
 	Upgrade *Upgrade `protobuf:"bytes,4,opt,name=upgrade,proto3,oneof"`
 }
@@ -2250,6 +2474,8 @@ func (*Ask_ResolvePackages) isAsk_Kind() {}
 
 func (*Ask_ListVersions) isAsk_Kind() {}
 
+func (*Ask_TakeSurvey) isAsk_Kind() {}
+
 func (*Ask_Upgrade) isAsk_Kind() {}
 
 func (*Ask_Reboot) isAsk_Kind() {}
@@ -2282,6 +2508,7 @@ type Answer struct {
 	//	*Answer_Updates
 	//	*Answer_Resolution
 	//	*Answer_Versions
+	//	*Answer_Survey
 	//	*Answer_Examination
 	//	*Answer_Task
 	//	*Answer_Output
@@ -2295,7 +2522,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2534,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2547,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Answer) GetId() string {
@@ -2402,6 +2629,15 @@ func (x *Answer) GetVersions() *VersionList {
 	if x != nil {
 		if x, ok := x.Kind.(*Answer_Versions); ok {
 			return x.Versions
+		}
+	}
+	return nil
+}
+
+func (x *Answer) GetSurvey() *Survey {
+	if x != nil {
+		if x, ok := x.Kind.(*Answer_Survey); ok {
+			return x.Survey
 		}
 	}
 	return nil
@@ -2495,6 +2731,10 @@ type Answer_Versions struct {
 	Versions *VersionList `protobuf:"bytes,70,opt,name=versions,proto3,oneof"`
 }
 
+type Answer_Survey struct {
+	Survey *Survey `protobuf:"bytes,71,opt,name=survey,proto3,oneof"`
+}
+
 type Answer_Examination struct {
 	Examination *Examination `protobuf:"bytes,5,opt,name=examination,proto3,oneof"`
 }
@@ -2533,6 +2773,8 @@ func (*Answer_Resolution) isAnswer_Kind() {}
 
 func (*Answer_Versions) isAnswer_Kind() {}
 
+func (*Answer_Survey) isAnswer_Kind() {}
+
 func (*Answer_Examination) isAnswer_Kind() {}
 
 func (*Answer_Task) isAnswer_Kind() {}
@@ -2558,7 +2800,7 @@ type Measure struct {
 
 func (x *Measure) Reset() {
 	*x = Measure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2570,7 +2812,7 @@ func (x *Measure) String() string {
 func (*Measure) ProtoMessage() {}
 
 func (x *Measure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2583,7 +2825,7 @@ func (x *Measure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measure.ProtoReflect.Descriptor instead.
 func (*Measure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Measure) GetActivity() bool {
@@ -2623,7 +2865,7 @@ type Measurement struct {
 
 func (x *Measurement) Reset() {
 	*x = Measurement{}
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2877,7 @@ func (x *Measurement) String() string {
 func (*Measurement) ProtoMessage() {}
 
 func (x *Measurement) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2890,7 @@ func (x *Measurement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measurement.ProtoReflect.Descriptor instead.
 func (*Measurement) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Measurement) GetTime() *timestamppb.Timestamp {
@@ -2735,7 +2977,7 @@ type UnitActivity struct {
 
 func (x *UnitActivity) Reset() {
 	*x = UnitActivity{}
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2989,7 @@ func (x *UnitActivity) String() string {
 func (*UnitActivity) ProtoMessage() {}
 
 func (x *UnitActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +3002,7 @@ func (x *UnitActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnitActivity.ProtoReflect.Descriptor instead.
 func (*UnitActivity) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *UnitActivity) GetUnit() string {
@@ -2812,7 +3054,7 @@ type FilesystemUsage struct {
 
 func (x *FilesystemUsage) Reset() {
 	*x = FilesystemUsage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2824,7 +3066,7 @@ func (x *FilesystemUsage) String() string {
 func (*FilesystemUsage) ProtoMessage() {}
 
 func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2837,7 +3079,7 @@ func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemUsage.ProtoReflect.Descriptor instead.
 func (*FilesystemUsage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FilesystemUsage) GetPath() string {
@@ -2884,7 +3126,7 @@ type ReachList struct {
 
 func (x *ReachList) Reset() {
 	*x = ReachList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3138,7 @@ func (x *ReachList) String() string {
 func (*ReachList) ProtoMessage() {}
 
 func (x *ReachList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3151,7 @@ func (x *ReachList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachList.ProtoReflect.Descriptor instead.
 func (*ReachList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReachList) GetReached() []*Reach {
@@ -2925,14 +3167,16 @@ type Probe struct {
 	Address string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	Ports   []uint32               `protobuf:"varint,2,rep,packed,name=ports,proto3" json:"ports,omitempty"`
 	// Do not wait for a greeting.
-	ConnectOnly   bool `protobuf:"varint,3,opt,name=connect_only,json=connectOnly,proto3" json:"connect_only,omitempty"`
+	ConnectOnly bool `protobuf:"varint,3,opt,name=connect_only,json=connectOnly,proto3" json:"connect_only,omitempty"`
+	// How long each attempt may take. The default and maximum is 5 s.
+	Timeout       *durationpb.Duration `protobuf:"bytes,4,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2944,7 +3188,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2957,7 +3201,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Probe) GetAddress() string {
@@ -2981,6 +3225,13 @@ func (x *Probe) GetConnectOnly() bool {
 	return false
 }
 
+func (x *Probe) GetTimeout() *durationpb.Duration {
+	if x != nil {
+		return x.Timeout
+	}
+	return nil
+}
+
 // Preview asks the agent to compare its machine with a proposed desired state, without changing anything.
 type Preview struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -2995,7 +3246,7 @@ type Preview struct {
 
 func (x *Preview) Reset() {
 	*x = Preview{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3258,7 @@ func (x *Preview) String() string {
 func (*Preview) ProtoMessage() {}
 
 func (x *Preview) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3271,7 @@ func (x *Preview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preview.ProtoReflect.Descriptor instead.
 func (*Preview) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Preview) GetDesired() *Desired {
@@ -3054,7 +3305,7 @@ type CheckInstall struct {
 
 func (x *CheckInstall) Reset() {
 	*x = CheckInstall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3317,7 @@ func (x *CheckInstall) String() string {
 func (*CheckInstall) ProtoMessage() {}
 
 func (x *CheckInstall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3330,7 @@ func (x *CheckInstall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckInstall.ProtoReflect.Descriptor instead.
 func (*CheckInstall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CheckInstall) GetPackages() []*Package {
@@ -3096,14 +3347,16 @@ type PreviewResult struct {
 	// The number of resources compared.
 	Checked uint32 `protobuf:"varint,2,opt,name=checked,proto3" json:"checked,omitempty"`
 	// If the machine is in audit mode: the ports and logins that it would lose if the state were enforced, one sentence each.
-	Losses        []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
+	Losses []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
+	// The configuration files that would change, and that no service is known to read.
+	UnreadFiles   []string `protobuf:"bytes,4,rep,name=unread_files,json=unreadFiles,proto3" json:"unread_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PreviewResult) Reset() {
 	*x = PreviewResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3115,7 +3368,7 @@ func (x *PreviewResult) String() string {
 func (*PreviewResult) ProtoMessage() {}
 
 func (x *PreviewResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3128,7 +3381,7 @@ func (x *PreviewResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResult.ProtoReflect.Descriptor instead.
 func (*PreviewResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PreviewResult) GetDifferences() []*ResourceChange {
@@ -3152,6 +3405,13 @@ func (x *PreviewResult) GetLosses() []string {
 	return nil
 }
 
+func (x *PreviewResult) GetUnreadFiles() []string {
+	if x != nil {
+		return x.UnreadFiles
+	}
+	return nil
+}
+
 // Enforce ends the audit mode that a machine was adopted in. The answer is a PreviewResult with only the losses.
 type Enforce struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -3164,7 +3424,7 @@ type Enforce struct {
 
 func (x *Enforce) Reset() {
 	*x = Enforce{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3436,7 @@ func (x *Enforce) String() string {
 func (*Enforce) ProtoMessage() {}
 
 func (x *Enforce) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3449,7 @@ func (x *Enforce) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enforce.ProtoReflect.Descriptor instead.
 func (*Enforce) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Enforce) GetDryRun() bool {
@@ -3215,7 +3475,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3227,7 +3487,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +3500,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 type LeaveResult struct {
@@ -3253,7 +3513,7 @@ type LeaveResult struct {
 
 func (x *LeaveResult) Reset() {
 	*x = LeaveResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3525,7 @@ func (x *LeaveResult) String() string {
 func (*LeaveResult) ProtoMessage() {}
 
 func (x *LeaveResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3538,7 @@ func (x *LeaveResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResult.ProtoReflect.Descriptor instead.
 func (*LeaveResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LeaveResult) GetNotes() []string {
@@ -3297,7 +3557,7 @@ type ListResources struct {
 
 func (x *ListResources) Reset() {
 	*x = ListResources{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3309,7 +3569,7 @@ func (x *ListResources) String() string {
 func (*ListResources) ProtoMessage() {}
 
 func (x *ListResources) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3322,7 +3582,7 @@ func (x *ListResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
 func (*ListResources) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 type ResourceList struct {
@@ -3335,7 +3595,7 @@ type ResourceList struct {
 
 func (x *ResourceList) Reset() {
 	*x = ResourceList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3347,7 +3607,7 @@ func (x *ResourceList) String() string {
 func (*ResourceList) ProtoMessage() {}
 
 func (x *ResourceList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3360,7 +3620,7 @@ func (x *ResourceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
 func (*ResourceList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ResourceList) GetResources() []*ResourceChange {
@@ -3382,7 +3642,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3394,7 +3654,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3407,7 +3667,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -3436,7 +3696,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3708,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3721,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Reboot) GetReason() string {
@@ -3507,7 +3767,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3519,7 +3779,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3532,7 +3792,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Task) GetId() string {
@@ -3647,7 +3907,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +3919,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +3932,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TaskResult) GetState() string {
@@ -3775,7 +4035,7 @@ type UnmaskedOutput struct {
 
 func (x *UnmaskedOutput) Reset() {
 	*x = UnmaskedOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3787,7 +4047,7 @@ func (x *UnmaskedOutput) String() string {
 func (*UnmaskedOutput) ProtoMessage() {}
 
 func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3800,7 +4060,7 @@ func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnmaskedOutput.ProtoReflect.Descriptor instead.
 func (*UnmaskedOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *UnmaskedOutput) GetOutput() []byte {
@@ -3849,7 +4109,7 @@ type Mask struct {
 
 func (x *Mask) Reset() {
 	*x = Mask{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3861,7 +4121,7 @@ func (x *Mask) String() string {
 func (*Mask) ProtoMessage() {}
 
 func (x *Mask) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3874,7 +4134,7 @@ func (x *Mask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mask.ProtoReflect.Descriptor instead.
 func (*Mask) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Mask) GetText() []byte {
@@ -3908,7 +4168,7 @@ type ReadOutput struct {
 
 func (x *ReadOutput) Reset() {
 	*x = ReadOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3920,7 +4180,7 @@ func (x *ReadOutput) String() string {
 func (*ReadOutput) ProtoMessage() {}
 
 func (x *ReadOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3933,7 +4193,7 @@ func (x *ReadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutput.ProtoReflect.Descriptor instead.
 func (*ReadOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReadOutput) GetTask() string {
@@ -3982,7 +4242,7 @@ type OutputPart struct {
 
 func (x *OutputPart) Reset() {
 	*x = OutputPart{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4254,7 @@ func (x *OutputPart) String() string {
 func (*OutputPart) ProtoMessage() {}
 
 func (x *OutputPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4267,7 @@ func (x *OutputPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputPart.ProtoReflect.Descriptor instead.
 func (*OutputPart) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *OutputPart) GetChunks() []*OutputChunk {
@@ -4060,7 +4320,7 @@ type OutputChunk struct {
 
 func (x *OutputChunk) Reset() {
 	*x = OutputChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4072,7 +4332,7 @@ func (x *OutputChunk) String() string {
 func (*OutputChunk) ProtoMessage() {}
 
 func (x *OutputChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4085,7 +4345,7 @@ func (x *OutputChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
 func (*OutputChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *OutputChunk) GetData() []byte {
@@ -4128,7 +4388,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4140,7 +4400,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4153,7 +4413,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -4196,7 +4456,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4468,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4481,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -4250,7 +4510,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4522,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4535,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -4306,7 +4566,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4318,7 +4578,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4331,7 +4591,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -4382,7 +4642,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4394,7 +4654,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4407,7 +4667,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Check) GetName() string {
@@ -4498,7 +4758,7 @@ type Hello struct {
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4510,7 +4770,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4523,7 +4783,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -4600,7 +4860,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4612,7 +4872,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4625,7 +4885,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Welcome) GetServer() string {
@@ -4670,7 +4930,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4682,7 +4942,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4695,7 +4955,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -4752,7 +5012,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4764,7 +5024,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4777,7 +5037,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Update) GetHash() []byte {
@@ -4837,7 +5097,7 @@ type MemberUpdate struct {
 
 func (x *MemberUpdate) Reset() {
 	*x = MemberUpdate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4849,7 +5109,7 @@ func (x *MemberUpdate) String() string {
 func (*MemberUpdate) ProtoMessage() {}
 
 func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4862,7 +5122,7 @@ func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberUpdate.ProtoReflect.Descriptor instead.
 func (*MemberUpdate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MemberUpdate) GetPool() string {
@@ -4901,7 +5161,7 @@ type MemberChanges struct {
 
 func (x *MemberChanges) Reset() {
 	*x = MemberChanges{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4913,7 +5173,7 @@ func (x *MemberChanges) String() string {
 func (*MemberChanges) ProtoMessage() {}
 
 func (x *MemberChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4926,7 +5186,7 @@ func (x *MemberChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChanges.ProtoReflect.Descriptor instead.
 func (*MemberChanges) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MemberChanges) GetPut() []*Member {
@@ -4965,7 +5225,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4977,7 +5237,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4990,7 +5250,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Hold) GetReason() string {
@@ -5027,7 +5287,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5039,7 +5299,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5052,7 +5312,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -5083,7 +5343,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5095,7 +5355,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5108,7 +5368,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -5136,7 +5396,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5148,7 +5408,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5161,7 +5421,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Component) GetHash() []byte {
@@ -5247,7 +5507,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5519,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5532,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -5525,7 +5785,7 @@ type Copy struct {
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5537,7 +5797,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5550,7 +5810,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Copy) GetPaths() []string {
@@ -5603,7 +5863,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5615,7 +5875,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5628,7 +5888,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -5697,7 +5957,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5709,7 +5969,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5722,7 +5982,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *VpnMember) GetName() string {
@@ -5813,7 +6073,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5825,7 +6085,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5838,7 +6098,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -5877,7 +6137,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5889,7 +6149,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5902,7 +6162,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *VpnNode) GetName() string {
@@ -6007,7 +6267,7 @@ type Recipe struct {
 
 func (x *Recipe) Reset() {
 	*x = Recipe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6019,7 +6279,7 @@ func (x *Recipe) String() string {
 func (*Recipe) ProtoMessage() {}
 
 func (x *Recipe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6032,7 +6292,7 @@ func (x *Recipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recipe.ProtoReflect.Descriptor instead.
 func (*Recipe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *Recipe) GetMachine() *MachineComponent {
@@ -6062,7 +6322,7 @@ type BakeResult struct {
 
 func (x *BakeResult) Reset() {
 	*x = BakeResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6074,7 +6334,7 @@ func (x *BakeResult) String() string {
 func (*BakeResult) ProtoMessage() {}
 
 func (x *BakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6087,7 +6347,7 @@ func (x *BakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakeResult.ProtoReflect.Descriptor instead.
 func (*BakeResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *BakeResult) GetError() string {
@@ -6114,7 +6374,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6386,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6399,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -6201,6 +6461,8 @@ type PoolComponent struct {
 	StructuredVariables map[string]string `protobuf:"bytes,32,rep,name=structured_variables,json=structuredVariables,proto3" json:"structured_variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Backups             *Backups          `protobuf:"bytes,33,opt,name=backups,proto3" json:"backups,omitempty"`
 	KeepHostname        bool              `protobuf:"varint,34,opt,name=keep_hostname,json=keepHostname,proto3" json:"keep_hostname,omitempty"`
+	// The type of each variable that a template reads differently than it would read text: boolean, number or null.
+	VariableTypes map[string]string `protobuf:"bytes,39,rep,name=variable_types,json=variableTypes,proto3" json:"variable_types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The ports that the pool publishes as SRV records, each once.
 	PublishedPorts []*PublishedPort `protobuf:"bytes,40,rep,name=published_ports,json=publishedPorts,proto3" json:"published_ports,omitempty"`
 	// Unset if the pool's packages are not locked.
@@ -6211,7 +6473,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6223,7 +6485,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6236,7 +6498,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -6477,6 +6739,13 @@ func (x *PoolComponent) GetKeepHostname() bool {
 	return false
 }
 
+func (x *PoolComponent) GetVariableTypes() map[string]string {
+	if x != nil {
+		return x.VariableTypes
+	}
+	return nil
+}
+
 func (x *PoolComponent) GetPublishedPorts() []*PublishedPort {
 	if x != nil {
 		return x.PublishedPorts
@@ -6505,7 +6774,7 @@ type PublishedPort struct {
 
 func (x *PublishedPort) Reset() {
 	*x = PublishedPort{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6517,7 +6786,7 @@ func (x *PublishedPort) String() string {
 func (*PublishedPort) ProtoMessage() {}
 
 func (x *PublishedPort) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6530,7 +6799,7 @@ func (x *PublishedPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishedPort.ProtoReflect.Descriptor instead.
 func (*PublishedPort) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PublishedPort) GetAssumption() string {
@@ -6603,7 +6872,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6615,7 +6884,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6628,7 +6897,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Backups) GetPaths() []string {
@@ -6842,7 +7111,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6854,7 +7123,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6867,7 +7136,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BackupReport) GetSnapshot() string {
@@ -6930,16 +7199,18 @@ type Command struct {
 	After  []string `protobuf:"bytes,9,rep,name=after,proto3" json:"after,omitempty"`
 	Before []string `protobuf:"bytes,10,rep,name=before,proto3" json:"before,omitempty"`
 	// True if only the pool's first machine runs the command.
-	FirstOnly     bool                 `protobuf:"varint,11,opt,name=first_only,json=firstOnly,proto3" json:"first_only,omitempty"`
-	Timeout       *durationpb.Duration `protobuf:"bytes,12,opt,name=timeout,proto3" json:"timeout,omitempty"`
-	Render        bool                 `protobuf:"varint,13,opt,name=render,proto3" json:"render,omitempty"`
+	FirstOnly bool                 `protobuf:"varint,11,opt,name=first_only,json=firstOnly,proto3" json:"first_only,omitempty"`
+	Timeout   *durationpb.Duration `protobuf:"bytes,12,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	Render    bool                 `protobuf:"varint,13,opt,name=render,proto3" json:"render,omitempty"`
+	// True if the result of an earlier version of the command is accepted.
+	KeepsResult   bool `protobuf:"varint,16,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6951,7 +7222,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6964,7 +7235,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Command) GetName() string {
@@ -7072,6 +7343,13 @@ func (x *Command) GetRender() bool {
 	return false
 }
 
+func (x *Command) GetKeepsResult() bool {
+	if x != nil {
+		return x.KeepsResult
+	}
+	return false
+}
+
 type Timer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7087,7 +7365,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7099,7 +7377,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7112,7 +7390,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Timer) GetName() string {
@@ -7169,7 +7447,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7181,7 +7459,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7194,7 +7472,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Certificate) GetPath() string {
@@ -7240,7 +7518,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7252,7 +7530,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7265,7 +7543,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Repository) GetName() string {
@@ -7318,19 +7596,21 @@ func (x *Repository) GetSignedBySha256() []byte {
 }
 
 type Package struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Version       string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
-	Absent        bool                   `protobuf:"varint,3,opt,name=absent,proto3" json:"absent,omitempty"`
-	Hold          bool                   `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
-	Repository    string                 `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Version    string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	Absent     bool                   `protobuf:"varint,3,opt,name=absent,proto3" json:"absent,omitempty"`
+	Hold       bool                   `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
+	Repository string                 `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
+	// Templates of the answers, by the name of the question.
+	Debconf       map[string]string `protobuf:"bytes,6,rep,name=debconf,proto3" json:"debconf,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7342,7 +7622,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7355,7 +7635,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Package) GetName() string {
@@ -7393,6 +7673,13 @@ func (x *Package) GetRepository() string {
 	return ""
 }
 
+func (x *Package) GetDebconf() map[string]string {
+	if x != nil {
+		return x.Debconf
+	}
+	return nil
+}
+
 type Download struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Path    string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
@@ -7412,7 +7699,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7424,7 +7711,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7437,7 +7724,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Download) GetPath() string {
@@ -7523,7 +7810,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7535,7 +7822,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7548,7 +7835,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Group) GetName() string {
@@ -7593,7 +7880,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7605,7 +7892,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7618,7 +7905,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -7660,7 +7947,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7672,7 +7959,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7685,7 +7972,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *KernelModule) GetName() string {
@@ -7719,7 +8006,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7731,7 +8018,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7744,7 +8031,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -7777,7 +8064,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7789,7 +8076,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7802,7 +8089,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -7866,7 +8153,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7878,7 +8165,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7891,7 +8178,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -7926,7 +8213,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7938,7 +8225,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7951,7 +8238,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Route) GetTo() string {
@@ -7988,7 +8275,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8000,7 +8287,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8013,7 +8300,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -8072,7 +8359,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8084,7 +8371,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8097,7 +8384,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *File) GetPath() string {
@@ -8275,7 +8562,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8287,7 +8574,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8300,7 +8587,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -8326,7 +8613,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8338,7 +8625,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8351,7 +8638,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Part) GetLine() string {
@@ -8425,7 +8712,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8437,7 +8724,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8450,7 +8737,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *User) GetName() string {
@@ -8553,7 +8840,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8565,7 +8852,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8578,7 +8865,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -8631,7 +8918,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8643,7 +8930,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8656,7 +8943,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -8725,7 +9012,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8737,7 +9024,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8750,7 +9037,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -8786,7 +9073,9 @@ type Service struct {
 	WaitFor    []*Dependency `protobuf:"bytes,8,rep,name=wait_for,json=waitFor,proto3" json:"wait_for,omitempty"`
 	Initialize *Initializer  `protobuf:"bytes,9,opt,name=initialize,proto3" json:"initialize,omitempty"`
 	ReloadOn   []string      `protobuf:"bytes,10,rep,name=reload_on,json=reloadOn,proto3" json:"reload_on,omitempty"`
-	Validate   string        `protobuf:"bytes,11,opt,name=validate,proto3" json:"validate,omitempty"`
+	// The pool's paths that the program rereads by itself, and that the agent therefore does not count among the unit's inputs.
+	Rereads  []string `protobuf:"bytes,16,rep,name=rereads,proto3" json:"rereads,omitempty"`
+	Validate string   `protobuf:"bytes,11,opt,name=validate,proto3" json:"validate,omitempty"`
 	// True if content, override, validate, confirm and initialize.command are templates.
 	Render        bool   `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
 	Confirm       string `protobuf:"bytes,20,opt,name=confirm,proto3" json:"confirm,omitempty"`
@@ -8796,7 +9085,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8808,7 +9097,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8821,7 +9110,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Service) GetName() string {
@@ -8908,6 +9197,13 @@ func (x *Service) GetReloadOn() []string {
 	return nil
 }
 
+func (x *Service) GetRereads() []string {
+	if x != nil {
+		return x.Rereads
+	}
+	return nil
+}
+
 func (x *Service) GetValidate() string {
 	if x != nil {
 		return x.Validate
@@ -8940,7 +9236,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8952,7 +9248,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8965,7 +9261,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Dependency) GetPool() string {
@@ -8989,16 +9285,18 @@ type Initializer struct {
 	Creates string                 `protobuf:"bytes,2,opt,name=creates,proto3" json:"creates,omitempty"`
 	User    string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 	// If false, only the pool's first machine runs the command, and only with the servers' permission.
-	PerMachine    bool                 `protobuf:"varint,4,opt,name=per_machine,json=perMachine,proto3" json:"per_machine,omitempty"`
-	Epoch         uint32               `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Timeout       *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	PerMachine bool                 `protobuf:"varint,4,opt,name=per_machine,json=perMachine,proto3" json:"per_machine,omitempty"`
+	Epoch      uint32               `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Timeout    *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// True if data from an earlier version of the command is accepted.
+	KeepsResult   bool `protobuf:"varint,7,opt,name=keeps_result,json=keepsResult,proto3" json:"keeps_result,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9010,7 +9308,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9023,7 +9321,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -9068,6 +9366,13 @@ func (x *Initializer) GetTimeout() *durationpb.Duration {
 	return nil
 }
 
+func (x *Initializer) GetKeepsResult() bool {
+	if x != nil {
+		return x.KeepsResult
+	}
+	return false
+}
+
 // MemberChunk is a part of a pool's membership: 256 slots by index.
 type MemberChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -9079,7 +9384,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9091,7 +9396,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9104,7 +9409,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -9149,7 +9454,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9161,7 +9466,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9174,7 +9479,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Member) GetName() string {
@@ -9267,7 +9572,9 @@ type Report struct {
 	// The hash of the desired state that was in effect when the latest full round of proofs started. Earlier results that were not
 	// reported again also apply to that state. Empty before the first round.
 	ProvenHash []byte `protobuf:"bytes,10,opt,name=proven_hash,json=provenHash,proto3,oneof" json:"proven_hash,omitempty"`
-	// Up to 16 steps deferred because of Desired.wait, for example "restart zookeeper.service".
+	// Up to 16 steps deferred because of Desired.wait.
+	Interruptions []*Interruption `protobuf:"bytes,16,rep,name=interruptions,proto3" json:"interruptions,omitempty"`
+	// The same as sentences, for example "restart zookeeper.service", for servers of 0.5.0. Agents of 0.5.0 send only these.
 	Interrupts []string `protobuf:"bytes,11,rep,name=interrupts,proto3" json:"interrupts,omitempty"`
 	// True if message describes an error. The agent keeps retrying.
 	Failed bool `protobuf:"varint,12,opt,name=failed,proto3" json:"failed,omitempty"`
@@ -9285,7 +9592,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9297,7 +9604,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9310,7 +9617,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -9383,6 +9690,13 @@ func (x *Report) GetProvenHash() []byte {
 	return nil
 }
 
+func (x *Report) GetInterruptions() []*Interruption {
+	if x != nil {
+		return x.Interruptions
+	}
+	return nil
+}
+
 func (x *Report) GetInterrupts() []string {
 	if x != nil {
 		return x.Interrupts
@@ -9437,7 +9751,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9449,7 +9763,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9462,7 +9776,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -9497,7 +9811,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9509,7 +9823,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9522,7 +9836,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -9587,13 +9901,15 @@ type Facts struct {
 	SshPort uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
 	// The digest of the machine's VersionList. Empty if that is empty or unknown.
 	PackagesDigest string `protobuf:"bytes,70,opt,name=packages_digest,json=packagesDigest,proto3" json:"packages_digest,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The digest of the items of the machine's latest Survey. Empty if there is none.
+	SurveyDigest  string `protobuf:"bytes,71,opt,name=survey_digest,json=surveyDigest,proto3" json:"survey_digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9605,7 +9921,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9618,7 +9934,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -9705,6 +10021,96 @@ func (x *Facts) GetPackagesDigest() string {
 	return ""
 }
 
+func (x *Facts) GetSurveyDigest() string {
+	if x != nil {
+		return x.SurveyDigest
+	}
+	return ""
+}
+
+// TakeSurvey asks the agent for a new Survey.
+type TakeSurvey struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeSurvey) Reset() {
+	*x = TakeSurvey{}
+	mi := &file_agent_v1_agent_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeSurvey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeSurvey) ProtoMessage() {}
+
+func (x *TakeSurvey) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeSurvey.ProtoReflect.Descriptor instead.
+func (*TakeSurvey) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{110}
+}
+
+// Survey has what should be equal on the machines of a pool, whether or not the manifest names it.
+type Survey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A description of each account, listening port and unit, under a key such as accounts/root, ports/80/tcp or units/cron.service.
+	Items         map[string]string `protobuf:"bytes,1,rep,name=items,proto3" json:"items,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Survey) Reset() {
+	*x = Survey{}
+	mi := &file_agent_v1_agent_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Survey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Survey) ProtoMessage() {}
+
+func (x *Survey) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Survey.ProtoReflect.Descriptor instead.
+func (*Survey) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *Survey) GetItems() map[string]string {
+	if x != nil {
+		return x.Items
+	}
+	return nil
+}
+
 type ReportAck struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Sequence uint64                 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
@@ -9717,7 +10123,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9729,7 +10135,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9742,7 +10148,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -9782,7 +10188,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9794,7 +10200,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9807,7 +10213,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -9887,17 +10293,19 @@ type ResourceChange struct {
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	// True if the difference was reported but not corrected.
 	Audit bool `protobuf:"varint,6,opt,name=audit,proto3" json:"audit,omitempty"`
-	// The disruption that the change would cause, if any.
+	// The first of interruptions as a sentence, for servers of 0.5.0. Agents of 0.5.0 send only this.
 	Interrupts string `protobuf:"bytes,7,opt,name=interrupts,proto3" json:"interrupts,omitempty"`
 	// The error in structured form.
-	Failure       *Failure `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure *Failure `protobuf:"bytes,8,opt,name=failure,proto3" json:"failure,omitempty"`
+	// What the change would do to running services. Set only in previews.
+	Interruptions []*Interruption `protobuf:"bytes,9,rep,name=interruptions,proto3" json:"interruptions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[109]
+	mi := &file_agent_v1_agent_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9909,7 +10317,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[109]
+	mi := &file_agent_v1_agent_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9922,7 +10330,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{109}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -9981,6 +10389,85 @@ func (x *ResourceChange) GetFailure() *Failure {
 	return nil
 }
 
+func (x *ResourceChange) GetInterruptions() []*Interruption {
+	if x != nil {
+		return x.Interruptions
+	}
+	return nil
+}
+
+// Interruption is one thing that a change does to running services. Decisions use its action and units. Work and cause are only shown.
+type Interruption struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Action Interruption_Action    `protobuf:"varint,1,opt,name=action,proto3,enum=agent.v1.Interruption_Action" json:"action,omitempty"`
+	// The systemd units that are affected.
+	Units []string `protobuf:"bytes,2,rep,name=units,proto3" json:"units,omitempty"`
+	// What is done to disturb or to upgrade, for example "change packages".
+	Work string `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
+	// Why it is needed, for example "/etc/zookeeper/conf/zoo.cfg changes".
+	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Interruption) Reset() {
+	*x = Interruption{}
+	mi := &file_agent_v1_agent_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Interruption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Interruption) ProtoMessage() {}
+
+func (x *Interruption) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Interruption.ProtoReflect.Descriptor instead.
+func (*Interruption) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *Interruption) GetAction() Interruption_Action {
+	if x != nil {
+		return x.Action
+	}
+	return Interruption_ACTION_UNSPECIFIED
+}
+
+func (x *Interruption) GetUnits() []string {
+	if x != nil {
+		return x.Units
+	}
+	return nil
+}
+
+func (x *Interruption) GetWork() string {
+	if x != nil {
+		return x.Work
+	}
+	return ""
+}
+
+func (x *Interruption) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 type Exec struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -9993,7 +10480,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[110]
+	mi := &file_agent_v1_agent_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10005,7 +10492,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[110]
+	mi := &file_agent_v1_agent_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10018,7 +10505,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{110}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Exec) GetId() string {
@@ -10058,7 +10545,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[111]
+	mi := &file_agent_v1_agent_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10070,7 +10557,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[111]
+	mi := &file_agent_v1_agent_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10083,7 +10570,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{111}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -10109,7 +10596,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[112]
+	mi := &file_agent_v1_agent_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10121,7 +10608,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[112]
+	mi := &file_agent_v1_agent_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10134,7 +10621,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{112}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -10225,7 +10712,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[113]
+	mi := &file_agent_v1_agent_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10237,7 +10724,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[113]
+	mi := &file_agent_v1_agent_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10250,7 +10737,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{113}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Verify) GetId() string {
@@ -10269,7 +10756,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[114]
+	mi := &file_agent_v1_agent_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10281,7 +10768,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[114]
+	mi := &file_agent_v1_agent_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10294,7 +10781,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{114}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -10312,7 +10799,14 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x0eConfirmRequest\x12\x14\n" +
 	"\x05ports\x18\x01 \x03(\rR\x05ports\"<\n" +
 	"\x0fConfirmResponse\x12)\n" +
-	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"\x9d\x01\n" +
+	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\":\n" +
+	"\x0fTryPortsRequest\x12'\n" +
+	"\x06trials\x18\x01 \x03(\v2\x0f.agent.v1.TrialR\x06trials\"7\n" +
+	"\x05Trial\x12\x18\n" +
+	"\awitness\x18\x01 \x01(\tR\awitness\x12\x14\n" +
+	"\x05ports\x18\x02 \x03(\rR\x05ports\"A\n" +
+	"\x10TryPortsResponse\x12-\n" +
+	"\aresults\x18\x01 \x03(\v2\x13.agent.v1.ReachListR\aresults\"\x9d\x01\n" +
 	"\x05Reach\x12\x12\n" +
 	"\x04port\x18\x01 \x01(\rR\x04port\x12\x1a\n" +
 	"\bobserver\x18\x02 \x01(\tR\bobserver\x12\x18\n" +
@@ -10412,7 +10906,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
 	"\aaccount\x18\x02 \x01(\tR\aaccount\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12\x10\n" +
-	"\x03pid\x18\x04 \x01(\rR\x03pid\"\xe0\x06\n" +
+	"\x03pid\x18\x04 \x01(\rR\x03pid\"\x99\a\n" +
 	"\x03Ask\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x05probe\x18\x02 \x01(\v2\x0f.agent.v1.ProbeH\x00R\x05probe\x12-\n" +
@@ -10421,7 +10915,9 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x0elist_resources\x18\x15 \x01(\v2\x17.agent.v1.ListResourcesH\x00R\rlistResources\x12:\n" +
 	"\flist_updates\x18\x1e \x01(\v2\x15.agent.v1.ListUpdatesH\x00R\vlistUpdates\x12F\n" +
 	"\x10resolve_packages\x182 \x01(\v2\x19.agent.v1.ResolvePackagesH\x00R\x0fresolvePackages\x12=\n" +
-	"\rlist_versions\x18F \x01(\v2\x16.agent.v1.ListVersionsH\x00R\flistVersions\x12-\n" +
+	"\rlist_versions\x18F \x01(\v2\x16.agent.v1.ListVersionsH\x00R\flistVersions\x127\n" +
+	"\vtake_survey\x18G \x01(\v2\x14.agent.v1.TakeSurveyH\x00R\n" +
+	"takeSurvey\x12-\n" +
 	"\aupgrade\x18\x04 \x01(\v2\x11.agent.v1.UpgradeH\x00R\aupgrade\x12*\n" +
 	"\x06reboot\x18\x05 \x01(\v2\x10.agent.v1.RebootH\x00R\x06reboot\x12-\n" +
 	"\aexamine\x18\x06 \x01(\v2\x11.agent.v1.ExamineH\x00R\aexamine\x12$\n" +
@@ -10434,7 +10930,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\ameasure\x18\x14 \x01(\v2\x11.agent.v1.MeasureH\x00R\ameasure\x125\n" +
 	"\n" +
 	"ssh_access\x18\xc0\x02 \x01(\v2\x13.agent.v1.SshAccessH\x00R\tsshAccessB\x06\n" +
-	"\x04kind\"\xd6\x05\n" +
+	"\x04kind\"\x82\x06\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05error\x18\x02 \x01(\tR\x05error\x12/\n" +
@@ -10446,7 +10942,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"resolution\x182 \x01(\v2\x14.agent.v1.ResolutionH\x00R\n" +
 	"resolution\x123\n" +
-	"\bversions\x18F \x01(\v2\x15.agent.v1.VersionListH\x00R\bversions\x129\n" +
+	"\bversions\x18F \x01(\v2\x15.agent.v1.VersionListH\x00R\bversions\x12*\n" +
+	"\x06survey\x18G \x01(\v2\x10.agent.v1.SurveyH\x00R\x06survey\x129\n" +
 	"\vexamination\x18\x05 \x01(\v2\x15.agent.v1.ExaminationH\x00R\vexamination\x12*\n" +
 	"\x04task\x18\x06 \x01(\v2\x14.agent.v1.TaskResultH\x00R\x04task\x12.\n" +
 	"\x06output\x18\a \x01(\v2\x14.agent.v1.OutputPartH\x00R\x06output\x12+\n" +
@@ -10484,11 +10981,12 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06inodes\x18\x04 \x01(\x04R\x06inodes\x12)\n" +
 	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"6\n" +
 	"\tReachList\x12)\n" +
-	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"Z\n" +
+	"\areached\x18\x01 \x03(\v2\x0f.agent.v1.ReachR\areached\"\x8f\x01\n" +
 	"\x05Probe\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05ports\x18\x02 \x03(\rR\x05ports\x12!\n" +
-	"\fconnect_only\x18\x03 \x01(\bR\vconnectOnly\"\x8f\x01\n" +
+	"\fconnect_only\x18\x03 \x01(\bR\vconnectOnly\x123\n" +
+	"\atimeout\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x8f\x01\n" +
 	"\aPreview\x12+\n" +
 	"\adesired\x18\x01 \x01(\v2\x11.agent.v1.DesiredR\adesired\x123\n" +
 	"\n" +
@@ -10496,11 +10994,12 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"components\x12\"\n" +
 	"\fconsequences\x18P \x01(\bR\fconsequences\"=\n" +
 	"\fCheckInstall\x12-\n" +
-	"\bpackages\x18\x01 \x03(\v2\x11.agent.v1.PackageR\bpackages\"}\n" +
+	"\bpackages\x18\x01 \x03(\v2\x11.agent.v1.PackageR\bpackages\"\xa0\x01\n" +
 	"\rPreviewResult\x12:\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x18.agent.v1.ResourceChangeR\vdifferences\x12\x18\n" +
 	"\achecked\x18\x02 \x01(\rR\achecked\x12\x16\n" +
-	"\x06losses\x18\x03 \x03(\tR\x06losses\"K\n" +
+	"\x06losses\x18\x03 \x03(\tR\x06losses\x12!\n" +
+	"\funread_files\x18\x04 \x03(\tR\vunreadFiles\"K\n" +
 	"\aEnforce\x12\x17\n" +
 	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12'\n" +
 	"\x0faccepted_losses\x18\x02 \x03(\tR\x0eacceptedLosses\"\a\n" +
@@ -10768,7 +11267,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\bleft_out\x18\x02 \x03(\tR\aleftOut\"O\n" +
 	"\x0fOperatingSystem\x12\"\n" +
 	"\fdistribution\x18\x01 \x01(\tR\fdistribution\x12\x18\n" +
-	"\arelease\x18\x02 \x01(\tR\arelease\"\xc0\x0e\n" +
+	"\arelease\x18\x02 \x01(\tR\arelease\"\xd5\x0f\n" +
 	"\rPoolComponent\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x128\n" +
 	"\frepositories\x18\x02 \x03(\v2\x14.agent.v1.RepositoryR\frepositories\x12-\n" +
@@ -10806,7 +11305,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\fcertificates\x18\x1f \x03(\v2\x15.agent.v1.CertificateR\fcertificates\x12c\n" +
 	"\x14structured_variables\x18  \x03(\v20.agent.v1.PoolComponent.StructuredVariablesEntryR\x13structuredVariables\x12+\n" +
 	"\abackups\x18! \x01(\v2\x11.agent.v1.BackupsR\abackups\x12#\n" +
-	"\rkeep_hostname\x18\" \x01(\bR\fkeepHostname\x12@\n" +
+	"\rkeep_hostname\x18\" \x01(\bR\fkeepHostname\x12Q\n" +
+	"\x0evariable_types\x18' \x03(\v2*.agent.v1.PoolComponent.VariableTypesEntryR\rvariableTypes\x12@\n" +
 	"\x0fpublished_ports\x18( \x03(\v2\x17.agent.v1.PublishedPortR\x0epublishedPorts\x128\n" +
 	"\fpackage_lock\x182 \x01(\v2\x15.agent.v1.PackageLockR\vpackageLock\x1a<\n" +
 	"\x0eVariablesEntry\x12\x10\n" +
@@ -10816,6 +11316,9 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aF\n" +
 	"\x18StructuredVariablesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
+	"\x12VariableTypesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"_\n" +
 	"\rPublishedPort\x12\x1e\n" +
@@ -10872,7 +11375,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"repository\x18\x04 \x01(\tR\n" +
 	"repository\x12\x19\n" +
 	"\asuspect\x18\xdc\x01 \x01(\tR\asuspect\x12\x15\n" +
-	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\"\xfe\x03\n" +
+	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\"\xa1\x04\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x18\n" +
@@ -10890,7 +11393,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"first_only\x18\v \x01(\bR\tfirstOnly\x123\n" +
 	"\atimeout\x18\f \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x16\n" +
-	"\x06render\x18\r \x01(\bR\x06render\x1a>\n" +
+	"\x06render\x18\r \x01(\bR\x06render\x12!\n" +
+	"\fkeeps_result\x18\x10 \x01(\bR\vkeepsResult\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf9\x01\n" +
@@ -10919,7 +11423,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"components\x12\x1b\n" +
 	"\tsigned_by\x18\x05 \x01(\tR\bsignedBy\x12\"\n" +
 	"\rsigned_by_url\x18\x06 \x01(\tR\vsignedByUrl\x12(\n" +
-	"\x10signed_by_sha256\x18\a \x01(\fR\x0esignedBySha256\"\x83\x01\n" +
+	"\x10signed_by_sha256\x18\a \x01(\fR\x0esignedBySha256\"\xf9\x01\n" +
 	"\aPackage\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x16\n" +
@@ -10927,7 +11431,11 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\bR\x04hold\x12\x1e\n" +
 	"\n" +
 	"repository\x18\x05 \x01(\tR\n" +
-	"repository\"\xf2\x01\n" +
+	"repository\x128\n" +
+	"\adebconf\x18\x06 \x03(\v2\x1e.agent.v1.Package.DebconfEntryR\adebconf\x1a:\n" +
+	"\fDebconfEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf2\x01\n" +
 	"\bDownload\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x12\n" +
 	"\x04urls\x18\x02 \x03(\tR\x04urls\x12\x16\n" +
@@ -11044,7 +11552,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x04drop\x18\b \x01(\bR\x04drop\"5\n" +
 	"\tPortRange\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12\x12\n" +
-	"\x04last\x18\x02 \x01(\rR\x04last\"\x82\x04\n" +
+	"\x04last\x18\x02 \x01(\rR\x04last\"\x9c\x04\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x18\n" +
@@ -11061,7 +11569,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"initialize\x18\t \x01(\v2\x15.agent.v1.InitializerR\n" +
 	"initialize\x12\x1b\n" +
 	"\treload_on\x18\n" +
-	" \x03(\tR\breloadOn\x12\x1a\n" +
+	" \x03(\tR\breloadOn\x12\x18\n" +
+	"\arereads\x18\x10 \x03(\tR\arereads\x12\x1a\n" +
 	"\bvalidate\x18\v \x01(\tR\bvalidate\x12\x16\n" +
 	"\x06render\x18\f \x01(\bR\x06render\x12\x18\n" +
 	"\aconfirm\x18\x14 \x01(\tR\aconfirmB\n" +
@@ -11071,7 +11580,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"Dependency\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
-	"\x04port\x18\x02 \x01(\rR\x04port\"\xc1\x01\n" +
+	"\x04port\x18\x02 \x01(\rR\x04port\"\xe4\x01\n" +
 	"\vInitializer\x12\x18\n" +
 	"\acommand\x18\x01 \x03(\tR\acommand\x12\x18\n" +
 	"\acreates\x18\x02 \x01(\tR\acreates\x12\x12\n" +
@@ -11079,7 +11588,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vper_machine\x18\x04 \x01(\bR\n" +
 	"perMachine\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x123\n" +
-	"\atimeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"M\n" +
+	"\atimeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12!\n" +
+	"\fkeeps_result\x18\a \x01(\bR\vkeepsResult\"M\n" +
 	"\vMemberChunk\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12*\n" +
 	"\amembers\x18\x02 \x03(\v2\x10.agent.v1.MemberR\amembers\"\xa6\x02\n" +
@@ -11096,7 +11606,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x11further_addresses\x18\b \x03(\tR\x10furtherAddresses\x12\x18\n" +
 	"\aleaving\x18\t \x01(\bR\aleaving\x12'\n" +
 	"\x0fother_addresses\x18\n" +
-	" \x03(\tR\x0eotherAddresses\"\xf0\x04\n" +
+	" \x03(\tR\x0eotherAddresses\"\xae\x05\n" +
 	"\x06Report\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12!\n" +
 	"\fdesired_hash\x18\x02 \x01(\fR\vdesiredHash\x12'\n" +
@@ -11109,7 +11619,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05facts\x18\t \x01(\v2\x0f.agent.v1.FactsR\x05facts\x12$\n" +
 	"\vproven_hash\x18\n" +
 	" \x01(\fH\x00R\n" +
-	"provenHash\x88\x01\x01\x12\x1e\n" +
+	"provenHash\x88\x01\x01\x12<\n" +
+	"\rinterruptions\x18\x10 \x03(\v2\x16.agent.v1.InterruptionR\rinterruptions\x12\x1e\n" +
 	"\n" +
 	"interrupts\x18\v \x03(\tR\n" +
 	"interrupts\x12\x16\n" +
@@ -11128,7 +11639,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05cause\x18\x03 \x01(\tR\x05cause\x12\x1a\n" +
 	"\bevidence\x18\x04 \x03(\tR\bevidence\x12\x12\n" +
 	"\x04next\x18\x05 \x01(\tR\x04next\x12\x18\n" +
-	"\acommand\x18\x06 \x01(\tR\acommand\"\xb9\x03\n" +
+	"\acommand\x18\x06 \x01(\tR\acommand\"\xde\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -11144,10 +11655,19 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06backup\x18\n" +
 	" \x01(\v2\x16.agent.v1.BackupReportR\x06backup\x12\x19\n" +
 	"\bssh_port\x18\x14 \x01(\rR\asshPort\x12'\n" +
-	"\x0fpackages_digest\x18F \x01(\tR\x0epackagesDigest\"L\n" +
+	"\x0fpackages_digest\x18F \x01(\tR\x0epackagesDigest\x12#\n" +
+	"\rsurvey_digest\x18G \x01(\tR\fsurveyDigest\"\f\n" +
+	"\n" +
+	"TakeSurvey\"u\n" +
+	"\x06Survey\x121\n" +
+	"\x05items\x18\x01 \x03(\v2\x1b.agent.v1.Survey.ItemsEntryR\x05items\x1a8\n" +
+	"\n" +
+	"ItemsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
 	"\tReportAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12#\n" +
-	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\x90\b\n" +
+	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\xa0\b\n" +
 	"\x05Proof\x12\x1e\n" +
 	"\n" +
 	"assumption\x18\x01 \x01(\tR\n" +
@@ -11159,7 +11679,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06remedy\x18\x06 \x01(\tR\x06remedy\x12+\n" +
 	"\afailure\x18\a \x01(\v2\x11.agent.v1.FailureR\afailure\x12\x19\n" +
 	"\x05holds\x18\b \x01(\bH\x00R\x05holds\x88\x01\x01\x12!\n" +
-	"\fstill_serves\x18\t \x01(\bR\vstillServes\"\xe1\x05\n" +
+	"\fstill_serves\x18\t \x01(\bR\vstillServes\"\xf1\x05\n" +
 	"\x04Name\x12\x14\n" +
 	"\x10NAME_UNSPECIFIED\x10\x00\x12\x06\n" +
 	"\x02OS\x10\x01\x12\f\n" +
@@ -11211,8 +11731,10 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\aSTARTUP\x10+\x12\f\n" +
 	"\bCOMMANDS\x10,\x12\x10\n" +
 	"\fCERTIFICATES\x10-\x12\t\n" +
-	"\x05DISKS\x10.B\b\n" +
-	"\x06_holds\"\xfb\x01\n" +
+	"\x05DISKS\x10.\x12\x0e\n" +
+	"\n" +
+	"PEER_PORTS\x10/B\b\n" +
+	"\x06_holds\"\xb9\x02\n" +
 	"\x0eResourceChange\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
 	"\x04diff\x18\x02 \x01(\tR\x04diff\x12\x14\n" +
@@ -11223,7 +11745,20 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"interrupts\x18\a \x01(\tR\n" +
 	"interrupts\x12+\n" +
-	"\afailure\x18\b \x01(\v2\x11.agent.v1.FailureR\afailure\"{\n" +
+	"\afailure\x18\b \x01(\v2\x11.agent.v1.FailureR\afailure\x12<\n" +
+	"\rinterruptions\x18\t \x03(\v2\x16.agent.v1.InterruptionR\rinterruptions\"\x88\x02\n" +
+	"\fInterruption\x125\n" +
+	"\x06action\x18\x01 \x01(\x0e2\x1d.agent.v1.Interruption.ActionR\x06action\x12\x14\n" +
+	"\x05units\x18\x02 \x03(\tR\x05units\x12\x12\n" +
+	"\x04work\x18\x03 \x01(\tR\x04work\x12\x14\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\"\x80\x01\n" +
+	"\x06Action\x12\x16\n" +
+	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eACTION_RESTART\x10\x01\x12\x0f\n" +
+	"\vACTION_STOP\x10\x02\x12\x11\n" +
+	"\rACTION_RELOAD\x10\x03\x12\x12\n" +
+	"\x0eACTION_DISTURB\x10\x04\x12\x12\n" +
+	"\x0eACTION_UPGRADE\x10\x05\"{\n" +
 	"\x04Exec\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x03(\tR\acommand\x12\x14\n" +
@@ -11260,12 +11795,13 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x17PROOF_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PROOF_STATE_PROVEN\x10\x01\x12\x16\n" +
 	"\x12PROOF_STATE_FAILED\x10\x02\x12\x1a\n" +
-	"\x16PROOF_STATE_UNPROVABLE\x10\x032\xe4\x04\n" +
+	"\x16PROOF_STATE_UNPROVABLE\x10\x032\xa7\x05\n" +
 	"\fAgentService\x125\n" +
 	"\x04Join\x12\x15.agent.v1.JoinRequest\x1a\x16.agent.v1.JoinResponse\x127\n" +
 	"\x05Renew\x12\x16.agent.v1.RenewRequest\x1a\x16.agent.v1.JoinResponse\x12>\n" +
 	"\aSession\x12\x16.agent.v1.AgentMessage\x1a\x17.agent.v1.ServerMessage(\x010\x01\x12>\n" +
-	"\aConfirm\x12\x18.agent.v1.ConfirmRequest\x1a\x19.agent.v1.ConfirmResponse\x12>\n" +
+	"\aConfirm\x12\x18.agent.v1.ConfirmRequest\x1a\x19.agent.v1.ConfirmResponse\x12A\n" +
+	"\bTryPorts\x12\x19.agent.v1.TryPortsRequest\x1a\x1a.agent.v1.TryPortsResponse\x12>\n" +
 	"\aSecrets\x12\x18.agent.v1.SecretsRequest\x1a\x19.agent.v1.SecretsResponse\x12G\n" +
 	"\n" +
 	"Initialize\x12\x1b.agent.v1.InitializeRequest\x1a\x1c.agent.v1.InitializeResponse\x12J\n" +
@@ -11285,332 +11821,355 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 	return file_agent_v1_agent_proto_rawDescData
 }
 
-var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
 	(Proof_Name)(0),                // 2: agent.v1.Proof.Name
-	(*ConfirmRequest)(nil),         // 3: agent.v1.ConfirmRequest
-	(*ConfirmResponse)(nil),        // 4: agent.v1.ConfirmResponse
-	(*Reach)(nil),                  // 5: agent.v1.Reach
-	(*SecretsRequest)(nil),         // 6: agent.v1.SecretsRequest
-	(*SecretRef)(nil),              // 7: agent.v1.SecretRef
-	(*SecretsResponse)(nil),        // 8: agent.v1.SecretsResponse
-	(*InitializeRequest)(nil),      // 9: agent.v1.InitializeRequest
-	(*InitializeResponse)(nil),     // 10: agent.v1.InitializeResponse
-	(*CertifyHostRequest)(nil),     // 11: agent.v1.CertifyHostRequest
-	(*CertifyHostResponse)(nil),    // 12: agent.v1.CertifyHostResponse
-	(*CertifyServiceRequest)(nil),  // 13: agent.v1.CertifyServiceRequest
-	(*CertifyServiceResponse)(nil), // 14: agent.v1.CertifyServiceResponse
-	(*FetchRequest)(nil),           // 15: agent.v1.FetchRequest
-	(*FetchResponse)(nil),          // 16: agent.v1.FetchResponse
-	(*JoinRequest)(nil),            // 17: agent.v1.JoinRequest
-	(*RenewRequest)(nil),           // 18: agent.v1.RenewRequest
-	(*JoinResponse)(nil),           // 19: agent.v1.JoinResponse
-	(*Trust)(nil),                  // 20: agent.v1.Trust
-	(*AgentMessage)(nil),           // 21: agent.v1.AgentMessage
-	(*ServerMessage)(nil),          // 22: agent.v1.ServerMessage
-	(*SshAccess)(nil),              // 23: agent.v1.SshAccess
-	(*SshRevocation)(nil),          // 24: agent.v1.SshRevocation
-	(*SshStatus)(nil),              // 25: agent.v1.SshStatus
-	(*SshLogin)(nil),               // 26: agent.v1.SshLogin
-	(*Ask)(nil),                    // 27: agent.v1.Ask
-	(*Answer)(nil),                 // 28: agent.v1.Answer
-	(*Measure)(nil),                // 29: agent.v1.Measure
-	(*Measurement)(nil),            // 30: agent.v1.Measurement
-	(*UnitActivity)(nil),           // 31: agent.v1.UnitActivity
-	(*FilesystemUsage)(nil),        // 32: agent.v1.FilesystemUsage
-	(*ReachList)(nil),              // 33: agent.v1.ReachList
-	(*Probe)(nil),                  // 34: agent.v1.Probe
-	(*Preview)(nil),                // 35: agent.v1.Preview
-	(*CheckInstall)(nil),           // 36: agent.v1.CheckInstall
-	(*PreviewResult)(nil),          // 37: agent.v1.PreviewResult
-	(*Enforce)(nil),                // 38: agent.v1.Enforce
-	(*Leave)(nil),                  // 39: agent.v1.Leave
-	(*LeaveResult)(nil),            // 40: agent.v1.LeaveResult
-	(*ListResources)(nil),          // 41: agent.v1.ListResources
-	(*ResourceList)(nil),           // 42: agent.v1.ResourceList
-	(*Upgrade)(nil),                // 43: agent.v1.Upgrade
-	(*Reboot)(nil),                 // 44: agent.v1.Reboot
-	(*Task)(nil),                   // 45: agent.v1.Task
-	(*TaskResult)(nil),             // 46: agent.v1.TaskResult
-	(*UnmaskedOutput)(nil),         // 47: agent.v1.UnmaskedOutput
-	(*Mask)(nil),                   // 48: agent.v1.Mask
-	(*ReadOutput)(nil),             // 49: agent.v1.ReadOutput
-	(*OutputPart)(nil),             // 50: agent.v1.OutputPart
-	(*OutputChunk)(nil),            // 51: agent.v1.OutputChunk
-	(*TaskFile)(nil),               // 52: agent.v1.TaskFile
-	(*Examine)(nil),                // 53: agent.v1.Examine
-	(*Examination)(nil),            // 54: agent.v1.Examination
-	(*CheckOutcome)(nil),           // 55: agent.v1.CheckOutcome
-	(*Check)(nil),                  // 56: agent.v1.Check
-	(*Hello)(nil),                  // 57: agent.v1.Hello
-	(*Welcome)(nil),                // 58: agent.v1.Welcome
-	(*Desired)(nil),                // 59: agent.v1.Desired
-	(*Update)(nil),                 // 60: agent.v1.Update
-	(*MemberUpdate)(nil),           // 61: agent.v1.MemberUpdate
-	(*MemberChanges)(nil),          // 62: agent.v1.MemberChanges
-	(*Hold)(nil),                   // 63: agent.v1.Hold
-	(*ComponentRef)(nil),           // 64: agent.v1.ComponentRef
-	(*Want)(nil),                   // 65: agent.v1.Want
-	(*Component)(nil),              // 66: agent.v1.Component
-	(*MachineComponent)(nil),       // 67: agent.v1.MachineComponent
-	(*Copy)(nil),                   // 68: agent.v1.Copy
-	(*CopyProgress)(nil),           // 69: agent.v1.CopyProgress
-	(*VpnMember)(nil),              // 70: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 71: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 72: agent.v1.VpnNode
-	(*Recipe)(nil),                 // 73: agent.v1.Recipe
-	(*BakeResult)(nil),             // 74: agent.v1.BakeResult
-	(*OperatingSystem)(nil),        // 75: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 76: agent.v1.PoolComponent
-	(*PublishedPort)(nil),          // 77: agent.v1.PublishedPort
-	(*Backups)(nil),                // 78: agent.v1.Backups
-	(*BackupReport)(nil),           // 79: agent.v1.BackupReport
-	(*Command)(nil),                // 80: agent.v1.Command
-	(*Timer)(nil),                  // 81: agent.v1.Timer
-	(*Certificate)(nil),            // 82: agent.v1.Certificate
-	(*Repository)(nil),             // 83: agent.v1.Repository
-	(*Package)(nil),                // 84: agent.v1.Package
-	(*Download)(nil),               // 85: agent.v1.Download
-	(*Group)(nil),                  // 86: agent.v1.Group
-	(*Ssh)(nil),                    // 87: agent.v1.Ssh
-	(*KernelModule)(nil),           // 88: agent.v1.KernelModule
-	(*Swap)(nil),                   // 89: agent.v1.Swap
-	(*Filesystem)(nil),             // 90: agent.v1.Filesystem
-	(*Networking)(nil),             // 91: agent.v1.Networking
-	(*Route)(nil),                  // 92: agent.v1.Route
-	(*OsPolicy)(nil),               // 93: agent.v1.OsPolicy
-	(*File)(nil),                   // 94: agent.v1.File
-	(*Parts)(nil),                  // 95: agent.v1.Parts
-	(*Part)(nil),                   // 96: agent.v1.Part
-	(*User)(nil),                   // 97: agent.v1.User
-	(*Firewall)(nil),               // 98: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 99: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 100: agent.v1.PortRange
-	(*Service)(nil),                // 101: agent.v1.Service
-	(*Dependency)(nil),             // 102: agent.v1.Dependency
-	(*Initializer)(nil),            // 103: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 104: agent.v1.MemberChunk
-	(*Member)(nil),                 // 105: agent.v1.Member
-	(*Report)(nil),                 // 106: agent.v1.Report
-	(*Reclaim)(nil),                // 107: agent.v1.Reclaim
-	(*Failure)(nil),                // 108: agent.v1.Failure
-	(*Facts)(nil),                  // 109: agent.v1.Facts
-	(*ReportAck)(nil),              // 110: agent.v1.ReportAck
-	(*Proof)(nil),                  // 111: agent.v1.Proof
-	(*ResourceChange)(nil),         // 112: agent.v1.ResourceChange
-	(*Exec)(nil),                   // 113: agent.v1.Exec
-	(*ExecCancel)(nil),             // 114: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 115: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 116: agent.v1.Verify
-	(*VerifyDone)(nil),             // 117: agent.v1.VerifyDone
-	nil,                            // 118: agent.v1.Task.EnvironmentEntry
-	nil,                            // 119: agent.v1.Task.SecretsEntry
-	nil,                            // 120: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 121: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 122: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 123: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 124: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 125: agent.v1.Backups.EnvironmentEntry
-	nil,                            // 126: agent.v1.Backups.KeepEntry
-	nil,                            // 127: agent.v1.Command.EnvironmentEntry
-	nil,                            // 128: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 129: agent.v1.Ssh.SettingsEntry
-	(*timestamppb.Timestamp)(nil),  // 130: google.protobuf.Timestamp
-	(*ListUpdates)(nil),            // 131: agent.v1.ListUpdates
-	(*ResolvePackages)(nil),        // 132: agent.v1.ResolvePackages
-	(*ListVersions)(nil),           // 133: agent.v1.ListVersions
-	(*UpdateList)(nil),             // 134: agent.v1.UpdateList
-	(*Resolution)(nil),             // 135: agent.v1.Resolution
-	(*VersionList)(nil),            // 136: agent.v1.VersionList
-	(*durationpb.Duration)(nil),    // 137: google.protobuf.Duration
-	(*PackageLock)(nil),            // 138: agent.v1.PackageLock
+	(Interruption_Action)(0),       // 3: agent.v1.Interruption.Action
+	(*ConfirmRequest)(nil),         // 4: agent.v1.ConfirmRequest
+	(*ConfirmResponse)(nil),        // 5: agent.v1.ConfirmResponse
+	(*TryPortsRequest)(nil),        // 6: agent.v1.TryPortsRequest
+	(*Trial)(nil),                  // 7: agent.v1.Trial
+	(*TryPortsResponse)(nil),       // 8: agent.v1.TryPortsResponse
+	(*Reach)(nil),                  // 9: agent.v1.Reach
+	(*SecretsRequest)(nil),         // 10: agent.v1.SecretsRequest
+	(*SecretRef)(nil),              // 11: agent.v1.SecretRef
+	(*SecretsResponse)(nil),        // 12: agent.v1.SecretsResponse
+	(*InitializeRequest)(nil),      // 13: agent.v1.InitializeRequest
+	(*InitializeResponse)(nil),     // 14: agent.v1.InitializeResponse
+	(*CertifyHostRequest)(nil),     // 15: agent.v1.CertifyHostRequest
+	(*CertifyHostResponse)(nil),    // 16: agent.v1.CertifyHostResponse
+	(*CertifyServiceRequest)(nil),  // 17: agent.v1.CertifyServiceRequest
+	(*CertifyServiceResponse)(nil), // 18: agent.v1.CertifyServiceResponse
+	(*FetchRequest)(nil),           // 19: agent.v1.FetchRequest
+	(*FetchResponse)(nil),          // 20: agent.v1.FetchResponse
+	(*JoinRequest)(nil),            // 21: agent.v1.JoinRequest
+	(*RenewRequest)(nil),           // 22: agent.v1.RenewRequest
+	(*JoinResponse)(nil),           // 23: agent.v1.JoinResponse
+	(*Trust)(nil),                  // 24: agent.v1.Trust
+	(*AgentMessage)(nil),           // 25: agent.v1.AgentMessage
+	(*ServerMessage)(nil),          // 26: agent.v1.ServerMessage
+	(*SshAccess)(nil),              // 27: agent.v1.SshAccess
+	(*SshRevocation)(nil),          // 28: agent.v1.SshRevocation
+	(*SshStatus)(nil),              // 29: agent.v1.SshStatus
+	(*SshLogin)(nil),               // 30: agent.v1.SshLogin
+	(*Ask)(nil),                    // 31: agent.v1.Ask
+	(*Answer)(nil),                 // 32: agent.v1.Answer
+	(*Measure)(nil),                // 33: agent.v1.Measure
+	(*Measurement)(nil),            // 34: agent.v1.Measurement
+	(*UnitActivity)(nil),           // 35: agent.v1.UnitActivity
+	(*FilesystemUsage)(nil),        // 36: agent.v1.FilesystemUsage
+	(*ReachList)(nil),              // 37: agent.v1.ReachList
+	(*Probe)(nil),                  // 38: agent.v1.Probe
+	(*Preview)(nil),                // 39: agent.v1.Preview
+	(*CheckInstall)(nil),           // 40: agent.v1.CheckInstall
+	(*PreviewResult)(nil),          // 41: agent.v1.PreviewResult
+	(*Enforce)(nil),                // 42: agent.v1.Enforce
+	(*Leave)(nil),                  // 43: agent.v1.Leave
+	(*LeaveResult)(nil),            // 44: agent.v1.LeaveResult
+	(*ListResources)(nil),          // 45: agent.v1.ListResources
+	(*ResourceList)(nil),           // 46: agent.v1.ResourceList
+	(*Upgrade)(nil),                // 47: agent.v1.Upgrade
+	(*Reboot)(nil),                 // 48: agent.v1.Reboot
+	(*Task)(nil),                   // 49: agent.v1.Task
+	(*TaskResult)(nil),             // 50: agent.v1.TaskResult
+	(*UnmaskedOutput)(nil),         // 51: agent.v1.UnmaskedOutput
+	(*Mask)(nil),                   // 52: agent.v1.Mask
+	(*ReadOutput)(nil),             // 53: agent.v1.ReadOutput
+	(*OutputPart)(nil),             // 54: agent.v1.OutputPart
+	(*OutputChunk)(nil),            // 55: agent.v1.OutputChunk
+	(*TaskFile)(nil),               // 56: agent.v1.TaskFile
+	(*Examine)(nil),                // 57: agent.v1.Examine
+	(*Examination)(nil),            // 58: agent.v1.Examination
+	(*CheckOutcome)(nil),           // 59: agent.v1.CheckOutcome
+	(*Check)(nil),                  // 60: agent.v1.Check
+	(*Hello)(nil),                  // 61: agent.v1.Hello
+	(*Welcome)(nil),                // 62: agent.v1.Welcome
+	(*Desired)(nil),                // 63: agent.v1.Desired
+	(*Update)(nil),                 // 64: agent.v1.Update
+	(*MemberUpdate)(nil),           // 65: agent.v1.MemberUpdate
+	(*MemberChanges)(nil),          // 66: agent.v1.MemberChanges
+	(*Hold)(nil),                   // 67: agent.v1.Hold
+	(*ComponentRef)(nil),           // 68: agent.v1.ComponentRef
+	(*Want)(nil),                   // 69: agent.v1.Want
+	(*Component)(nil),              // 70: agent.v1.Component
+	(*MachineComponent)(nil),       // 71: agent.v1.MachineComponent
+	(*Copy)(nil),                   // 72: agent.v1.Copy
+	(*CopyProgress)(nil),           // 73: agent.v1.CopyProgress
+	(*VpnMember)(nil),              // 74: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 75: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 76: agent.v1.VpnNode
+	(*Recipe)(nil),                 // 77: agent.v1.Recipe
+	(*BakeResult)(nil),             // 78: agent.v1.BakeResult
+	(*OperatingSystem)(nil),        // 79: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 80: agent.v1.PoolComponent
+	(*PublishedPort)(nil),          // 81: agent.v1.PublishedPort
+	(*Backups)(nil),                // 82: agent.v1.Backups
+	(*BackupReport)(nil),           // 83: agent.v1.BackupReport
+	(*Command)(nil),                // 84: agent.v1.Command
+	(*Timer)(nil),                  // 85: agent.v1.Timer
+	(*Certificate)(nil),            // 86: agent.v1.Certificate
+	(*Repository)(nil),             // 87: agent.v1.Repository
+	(*Package)(nil),                // 88: agent.v1.Package
+	(*Download)(nil),               // 89: agent.v1.Download
+	(*Group)(nil),                  // 90: agent.v1.Group
+	(*Ssh)(nil),                    // 91: agent.v1.Ssh
+	(*KernelModule)(nil),           // 92: agent.v1.KernelModule
+	(*Swap)(nil),                   // 93: agent.v1.Swap
+	(*Filesystem)(nil),             // 94: agent.v1.Filesystem
+	(*Networking)(nil),             // 95: agent.v1.Networking
+	(*Route)(nil),                  // 96: agent.v1.Route
+	(*OsPolicy)(nil),               // 97: agent.v1.OsPolicy
+	(*File)(nil),                   // 98: agent.v1.File
+	(*Parts)(nil),                  // 99: agent.v1.Parts
+	(*Part)(nil),                   // 100: agent.v1.Part
+	(*User)(nil),                   // 101: agent.v1.User
+	(*Firewall)(nil),               // 102: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 103: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 104: agent.v1.PortRange
+	(*Service)(nil),                // 105: agent.v1.Service
+	(*Dependency)(nil),             // 106: agent.v1.Dependency
+	(*Initializer)(nil),            // 107: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 108: agent.v1.MemberChunk
+	(*Member)(nil),                 // 109: agent.v1.Member
+	(*Report)(nil),                 // 110: agent.v1.Report
+	(*Reclaim)(nil),                // 111: agent.v1.Reclaim
+	(*Failure)(nil),                // 112: agent.v1.Failure
+	(*Facts)(nil),                  // 113: agent.v1.Facts
+	(*TakeSurvey)(nil),             // 114: agent.v1.TakeSurvey
+	(*Survey)(nil),                 // 115: agent.v1.Survey
+	(*ReportAck)(nil),              // 116: agent.v1.ReportAck
+	(*Proof)(nil),                  // 117: agent.v1.Proof
+	(*ResourceChange)(nil),         // 118: agent.v1.ResourceChange
+	(*Interruption)(nil),           // 119: agent.v1.Interruption
+	(*Exec)(nil),                   // 120: agent.v1.Exec
+	(*ExecCancel)(nil),             // 121: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 122: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 123: agent.v1.Verify
+	(*VerifyDone)(nil),             // 124: agent.v1.VerifyDone
+	nil,                            // 125: agent.v1.Task.EnvironmentEntry
+	nil,                            // 126: agent.v1.Task.SecretsEntry
+	nil,                            // 127: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 128: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 129: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 130: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 131: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 132: agent.v1.PoolComponent.VariableTypesEntry
+	nil,                            // 133: agent.v1.Backups.EnvironmentEntry
+	nil,                            // 134: agent.v1.Backups.KeepEntry
+	nil,                            // 135: agent.v1.Command.EnvironmentEntry
+	nil,                            // 136: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 137: agent.v1.Package.DebconfEntry
+	nil,                            // 138: agent.v1.Ssh.SettingsEntry
+	nil,                            // 139: agent.v1.Survey.ItemsEntry
+	(*timestamppb.Timestamp)(nil),  // 140: google.protobuf.Timestamp
+	(*ListUpdates)(nil),            // 141: agent.v1.ListUpdates
+	(*ResolvePackages)(nil),        // 142: agent.v1.ResolvePackages
+	(*ListVersions)(nil),           // 143: agent.v1.ListVersions
+	(*UpdateList)(nil),             // 144: agent.v1.UpdateList
+	(*Resolution)(nil),             // 145: agent.v1.Resolution
+	(*VersionList)(nil),            // 146: agent.v1.VersionList
+	(*durationpb.Duration)(nil),    // 147: google.protobuf.Duration
+	(*PackageLock)(nil),            // 148: agent.v1.PackageLock
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
-	5,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
-	7,   // 1: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	130, // 2: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	130, // 3: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 4: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	57,  // 5: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	65,  // 6: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	106, // 7: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	115, // 8: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	117, // 9: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
-	28,  // 10: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	58,  // 11: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	59,  // 12: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	66,  // 13: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	113, // 14: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	114, // 15: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	116, // 16: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	110, // 17: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
-	20,  // 18: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
-	27,  // 19: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	60,  // 20: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
-	23,  // 21: agent.v1.ServerMessage.ssh_access:type_name -> agent.v1.SshAccess
-	24,  // 22: agent.v1.SshAccess.revoked:type_name -> agent.v1.SshRevocation
-	130, // 23: agent.v1.SshRevocation.until:type_name -> google.protobuf.Timestamp
-	26,  // 24: agent.v1.SshStatus.logins:type_name -> agent.v1.SshLogin
-	34,  // 25: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	35,  // 26: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	36,  // 27: agent.v1.Ask.check_install:type_name -> agent.v1.CheckInstall
-	41,  // 28: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	131, // 29: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
-	132, // 30: agent.v1.Ask.resolve_packages:type_name -> agent.v1.ResolvePackages
-	133, // 31: agent.v1.Ask.list_versions:type_name -> agent.v1.ListVersions
-	43,  // 32: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	44,  // 33: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	53,  // 34: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	45,  // 35: agent.v1.Ask.task:type_name -> agent.v1.Task
-	49,  // 36: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
-	38,  // 37: agent.v1.Ask.enforce:type_name -> agent.v1.Enforce
-	39,  // 38: agent.v1.Ask.leave:type_name -> agent.v1.Leave
-	29,  // 39: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	23,  // 40: agent.v1.Ask.ssh_access:type_name -> agent.v1.SshAccess
-	33,  // 41: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	37,  // 42: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	42,  // 43: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	134, // 44: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
-	135, // 45: agent.v1.Answer.resolution:type_name -> agent.v1.Resolution
-	136, // 46: agent.v1.Answer.versions:type_name -> agent.v1.VersionList
-	54,  // 47: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	46,  // 48: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	50,  // 49: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
-	40,  // 50: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
-	30,  // 51: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	25,  // 52: agent.v1.Answer.ssh_status:type_name -> agent.v1.SshStatus
-	130, // 53: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	32,  // 54: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	31,  // 55: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	134, // 56: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
-	130, // 57: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
-	5,   // 58: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	59,  // 59: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	66,  // 60: agent.v1.Preview.components:type_name -> agent.v1.Component
-	84,  // 61: agent.v1.CheckInstall.packages:type_name -> agent.v1.Package
-	112, // 62: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	112, // 63: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	118, // 64: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	137, // 65: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	137, // 66: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	119, // 67: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	48,  // 68: agent.v1.Task.masks:type_name -> agent.v1.Mask
-	52,  // 69: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	130, // 70: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	130, // 71: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	47,  // 72: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
-	48,  // 73: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
-	137, // 74: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	51,  // 75: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	56,  // 76: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	55,  // 77: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	137, // 78: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	130, // 79: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	130, // 80: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	20,  // 81: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	64,  // 82: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	63,  // 83: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	64,  // 84: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
-	63,  // 85: agent.v1.Update.hold:type_name -> agent.v1.Hold
-	61,  // 86: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	105, // 87: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	130, // 88: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	75,  // 89: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	120, // 90: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	70,  // 91: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	121, // 92: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	68,  // 93: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
-	72,  // 94: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	67,  // 95: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
-	76,  // 96: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	83,  // 97: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	84,  // 98: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	94,  // 99: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	97,  // 100: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	137, // 101: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	98,  // 102: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	101, // 103: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	122, // 104: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	85,  // 105: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	86,  // 106: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	87,  // 107: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	123, // 108: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	88,  // 109: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	89,  // 110: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	90,  // 111: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	91,  // 112: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	93,  // 113: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	7,   // 114: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	56,  // 115: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	80,  // 116: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	81,  // 117: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	82,  // 118: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	124, // 119: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	78,  // 120: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
-	77,  // 121: agent.v1.PoolComponent.published_ports:type_name -> agent.v1.PublishedPort
-	138, // 122: agent.v1.PoolComponent.package_lock:type_name -> agent.v1.PackageLock
-	125, // 123: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
-	126, // 124: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
-	137, // 125: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
-	137, // 126: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
-	137, // 127: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
-	56,  // 128: agent.v1.Backups.drill_checks:type_name -> agent.v1.Check
-	130, // 129: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	127, // 130: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	137, // 131: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	128, // 132: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	137, // 133: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	129, // 134: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	92,  // 135: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	95,  // 136: agent.v1.File.parts:type_name -> agent.v1.Parts
-	96,  // 137: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	99,  // 138: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	99,  // 139: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	100, // 140: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	102, // 141: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	103, // 142: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	137, // 143: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	105, // 144: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	111, // 145: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	112, // 146: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	109, // 147: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	108, // 148: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	107, // 149: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	69,  // 150: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 151: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	32,  // 152: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	79,  // 153: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
-	1,   // 154: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	108, // 155: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	130, // 156: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	108, // 157: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	137, // 158: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	17,  // 159: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	18,  // 160: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	21,  // 161: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	3,   // 162: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 163: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	9,   // 164: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	11,  // 165: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	13,  // 166: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	15,  // 167: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	19,  // 168: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	19,  // 169: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	22,  // 170: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	4,   // 171: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 172: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	10,  // 173: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	12,  // 174: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	14,  // 175: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	16,  // 176: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	168, // [168:177] is the sub-list for method output_type
-	159, // [159:168] is the sub-list for method input_type
-	159, // [159:159] is the sub-list for extension type_name
-	159, // [159:159] is the sub-list for extension extendee
-	0,   // [0:159] is the sub-list for field type_name
+	9,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
+	7,   // 1: agent.v1.TryPortsRequest.trials:type_name -> agent.v1.Trial
+	37,  // 2: agent.v1.TryPortsResponse.results:type_name -> agent.v1.ReachList
+	11,  // 3: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
+	140, // 4: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	140, // 5: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	24,  // 6: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
+	61,  // 7: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	69,  // 8: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	110, // 9: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	122, // 10: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	124, // 11: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	32,  // 12: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
+	62,  // 13: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	63,  // 14: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	70,  // 15: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	120, // 16: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	121, // 17: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	123, // 18: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	116, // 19: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	24,  // 20: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
+	31,  // 21: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
+	64,  // 22: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
+	27,  // 23: agent.v1.ServerMessage.ssh_access:type_name -> agent.v1.SshAccess
+	28,  // 24: agent.v1.SshAccess.revoked:type_name -> agent.v1.SshRevocation
+	140, // 25: agent.v1.SshRevocation.until:type_name -> google.protobuf.Timestamp
+	30,  // 26: agent.v1.SshStatus.logins:type_name -> agent.v1.SshLogin
+	38,  // 27: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	39,  // 28: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	40,  // 29: agent.v1.Ask.check_install:type_name -> agent.v1.CheckInstall
+	45,  // 30: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	141, // 31: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
+	142, // 32: agent.v1.Ask.resolve_packages:type_name -> agent.v1.ResolvePackages
+	143, // 33: agent.v1.Ask.list_versions:type_name -> agent.v1.ListVersions
+	114, // 34: agent.v1.Ask.take_survey:type_name -> agent.v1.TakeSurvey
+	47,  // 35: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	48,  // 36: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	57,  // 37: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	49,  // 38: agent.v1.Ask.task:type_name -> agent.v1.Task
+	53,  // 39: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	42,  // 40: agent.v1.Ask.enforce:type_name -> agent.v1.Enforce
+	43,  // 41: agent.v1.Ask.leave:type_name -> agent.v1.Leave
+	33,  // 42: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	27,  // 43: agent.v1.Ask.ssh_access:type_name -> agent.v1.SshAccess
+	37,  // 44: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	41,  // 45: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	46,  // 46: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	144, // 47: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
+	145, // 48: agent.v1.Answer.resolution:type_name -> agent.v1.Resolution
+	146, // 49: agent.v1.Answer.versions:type_name -> agent.v1.VersionList
+	115, // 50: agent.v1.Answer.survey:type_name -> agent.v1.Survey
+	58,  // 51: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	50,  // 52: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	54,  // 53: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	44,  // 54: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
+	34,  // 55: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	29,  // 56: agent.v1.Answer.ssh_status:type_name -> agent.v1.SshStatus
+	140, // 57: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	36,  // 58: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	35,  // 59: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
+	144, // 60: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
+	140, // 61: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	9,   // 62: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	147, // 63: agent.v1.Probe.timeout:type_name -> google.protobuf.Duration
+	63,  // 64: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	70,  // 65: agent.v1.Preview.components:type_name -> agent.v1.Component
+	88,  // 66: agent.v1.CheckInstall.packages:type_name -> agent.v1.Package
+	118, // 67: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	118, // 68: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	125, // 69: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	147, // 70: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	147, // 71: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	126, // 72: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	52,  // 73: agent.v1.Task.masks:type_name -> agent.v1.Mask
+	56,  // 74: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	140, // 75: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	140, // 76: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	51,  // 77: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
+	52,  // 78: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
+	147, // 79: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	55,  // 80: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	60,  // 81: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	59,  // 82: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	147, // 83: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	140, // 84: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	140, // 85: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	24,  // 86: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	68,  // 87: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	67,  // 88: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	68,  // 89: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	67,  // 90: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	65,  // 91: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	109, // 92: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	140, // 93: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	79,  // 94: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	127, // 95: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	74,  // 96: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	128, // 97: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	72,  // 98: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
+	76,  // 99: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	71,  // 100: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
+	80,  // 101: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
+	87,  // 102: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	88,  // 103: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	98,  // 104: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	101, // 105: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	147, // 106: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	102, // 107: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	105, // 108: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	129, // 109: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	89,  // 110: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	90,  // 111: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	91,  // 112: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	130, // 113: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	92,  // 114: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	93,  // 115: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	94,  // 116: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	95,  // 117: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	97,  // 118: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	11,  // 119: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	60,  // 120: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	84,  // 121: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	85,  // 122: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	86,  // 123: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	131, // 124: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	82,  // 125: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
+	132, // 126: agent.v1.PoolComponent.variable_types:type_name -> agent.v1.PoolComponent.VariableTypesEntry
+	81,  // 127: agent.v1.PoolComponent.published_ports:type_name -> agent.v1.PublishedPort
+	148, // 128: agent.v1.PoolComponent.package_lock:type_name -> agent.v1.PackageLock
+	133, // 129: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
+	134, // 130: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
+	147, // 131: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	147, // 132: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	147, // 133: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
+	60,  // 134: agent.v1.Backups.drill_checks:type_name -> agent.v1.Check
+	140, // 135: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	135, // 136: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	147, // 137: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	136, // 138: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	147, // 139: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	137, // 140: agent.v1.Package.debconf:type_name -> agent.v1.Package.DebconfEntry
+	138, // 141: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	96,  // 142: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	99,  // 143: agent.v1.File.parts:type_name -> agent.v1.Parts
+	100, // 144: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	103, // 145: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	103, // 146: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	104, // 147: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	106, // 148: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	107, // 149: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	147, // 150: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	109, // 151: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	117, // 152: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	118, // 153: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	113, // 154: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	119, // 155: agent.v1.Report.interruptions:type_name -> agent.v1.Interruption
+	112, // 156: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	111, // 157: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	73,  // 158: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 159: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	36,  // 160: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	83,  // 161: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	139, // 162: agent.v1.Survey.items:type_name -> agent.v1.Survey.ItemsEntry
+	1,   // 163: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	112, // 164: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	140, // 165: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	112, // 166: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	119, // 167: agent.v1.ResourceChange.interruptions:type_name -> agent.v1.Interruption
+	3,   // 168: agent.v1.Interruption.action:type_name -> agent.v1.Interruption.Action
+	147, // 169: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	21,  // 170: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	22,  // 171: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	25,  // 172: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	4,   // 173: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 174: agent.v1.AgentService.TryPorts:input_type -> agent.v1.TryPortsRequest
+	10,  // 175: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	13,  // 176: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	15,  // 177: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	17,  // 178: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	19,  // 179: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	23,  // 180: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	23,  // 181: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	26,  // 182: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	5,   // 183: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 184: agent.v1.AgentService.TryPorts:output_type -> agent.v1.TryPortsResponse
+	12,  // 185: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	14,  // 186: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	16,  // 187: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	18,  // 188: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	20,  // 189: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	180, // [180:190] is the sub-list for method output_type
+	170, // [170:180] is the sub-list for method input_type
+	170, // [170:170] is the sub-list for extension type_name
+	170, // [170:170] is the sub-list for extension extendee
+	0,   // [0:170] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -11621,7 +12180,7 @@ func file_agent_v1_agent_proto_init() {
 	file_agent_v1_lock_proto_init()
 	file_agent_v1_resolve_proto_init()
 	file_agent_v1_updates_proto_init()
-	file_agent_v1_agent_proto_msgTypes[18].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[21].OneofWrappers = []any{
 		(*AgentMessage_Hello)(nil),
 		(*AgentMessage_Want)(nil),
 		(*AgentMessage_Report)(nil),
@@ -11629,7 +12188,7 @@ func file_agent_v1_agent_proto_init() {
 		(*AgentMessage_VerifyDone)(nil),
 		(*AgentMessage_Answer)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[19].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[22].OneofWrappers = []any{
 		(*ServerMessage_Welcome)(nil),
 		(*ServerMessage_Desired)(nil),
 		(*ServerMessage_Component)(nil),
@@ -11643,7 +12202,7 @@ func file_agent_v1_agent_proto_init() {
 		(*ServerMessage_Receipt)(nil),
 		(*ServerMessage_SshAccess)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[24].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[27].OneofWrappers = []any{
 		(*Ask_Probe)(nil),
 		(*Ask_Preview)(nil),
 		(*Ask_CheckInstall)(nil),
@@ -11651,6 +12210,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_ListUpdates)(nil),
 		(*Ask_ResolvePackages)(nil),
 		(*Ask_ListVersions)(nil),
+		(*Ask_TakeSurvey)(nil),
 		(*Ask_Upgrade)(nil),
 		(*Ask_Reboot)(nil),
 		(*Ask_Examine)(nil),
@@ -11661,7 +12221,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_Measure)(nil),
 		(*Ask_SshAccess)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[25].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[28].OneofWrappers = []any{
 		(*Answer_Reached)(nil),
 		(*Answer_InstallObstacle)(nil),
 		(*Answer_Preview)(nil),
@@ -11669,6 +12229,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Updates)(nil),
 		(*Answer_Resolution)(nil),
 		(*Answer_Versions)(nil),
+		(*Answer_Survey)(nil),
 		(*Answer_Examination)(nil),
 		(*Answer_Task)(nil),
 		(*Answer_Output)(nil),
@@ -11676,9 +12237,9 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Measurement)(nil),
 		(*Answer_SshStatus)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[27].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[54].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[91].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[30].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[57].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[94].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -11687,11 +12248,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[94].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[98].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[103].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[108].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[112].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[97].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[101].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[106].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[113].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[118].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -11702,8 +12263,8 @@ func file_agent_v1_agent_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   127,
+			NumEnums:      4,
+			NumMessages:   136,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

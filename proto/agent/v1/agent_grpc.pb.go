@@ -26,6 +26,7 @@ const (
 	AgentService_Renew_FullMethodName          = "/agent.v1.AgentService/Renew"
 	AgentService_Session_FullMethodName        = "/agent.v1.AgentService/Session"
 	AgentService_Confirm_FullMethodName        = "/agent.v1.AgentService/Confirm"
+	AgentService_TryPorts_FullMethodName       = "/agent.v1.AgentService/TryPorts"
 	AgentService_Secrets_FullMethodName        = "/agent.v1.AgentService/Secrets"
 	AgentService_Initialize_FullMethodName     = "/agent.v1.AgentService/Initialize"
 	AgentService_CertifyHost_FullMethodName    = "/agent.v1.AgentService/CertifyHost"
@@ -56,6 +57,9 @@ type AgentServiceClient interface {
 	// Confirm checks connectivity after a risky change. The agent calls it on a new connection, and the server probes the requested
 	// ports on the machine, directly or through the machine's peers.
 	Confirm(ctx context.Context, in *ConfirmRequest, opts ...grpc.CallOption) (*ConfirmResponse, error)
+	// TryPorts has other machines, or this server, connect to TCP ports at the caller's own address. It fails with UNIMPLEMENTED below
+	// feature level 9.
+	TryPorts(ctx context.Context, in *TryPortsRequest, opts ...grpc.CallOption) (*TryPortsResponse, error)
 	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(ctx context.Context, in *SecretsRequest, opts ...grpc.CallOption) (*SecretsResponse, error)
 	// Initialize asks for permission to initialize a service once for the machine's pool, or records that its data exists.
@@ -113,6 +117,16 @@ func (c *agentServiceClient) Confirm(ctx context.Context, in *ConfirmRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ConfirmResponse)
 	err := c.cc.Invoke(ctx, AgentService_Confirm_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) TryPorts(ctx context.Context, in *TryPortsRequest, opts ...grpc.CallOption) (*TryPortsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TryPortsResponse)
+	err := c.cc.Invoke(ctx, AgentService_TryPorts_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -201,6 +215,9 @@ type AgentServiceServer interface {
 	// Confirm checks connectivity after a risky change. The agent calls it on a new connection, and the server probes the requested
 	// ports on the machine, directly or through the machine's peers.
 	Confirm(context.Context, *ConfirmRequest) (*ConfirmResponse, error)
+	// TryPorts has other machines, or this server, connect to TCP ports at the caller's own address. It fails with UNIMPLEMENTED below
+	// feature level 9.
+	TryPorts(context.Context, *TryPortsRequest) (*TryPortsResponse, error)
 	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(context.Context, *SecretsRequest) (*SecretsResponse, error)
 	// Initialize asks for permission to initialize a service once for the machine's pool, or records that its data exists.
@@ -232,6 +249,9 @@ func (UnimplementedAgentServiceServer) Session(grpc.BidiStreamingServer[AgentMes
 }
 func (UnimplementedAgentServiceServer) Confirm(context.Context, *ConfirmRequest) (*ConfirmResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Confirm not implemented")
+}
+func (UnimplementedAgentServiceServer) TryPorts(context.Context, *TryPortsRequest) (*TryPortsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TryPorts not implemented")
 }
 func (UnimplementedAgentServiceServer) Secrets(context.Context, *SecretsRequest) (*SecretsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Secrets not implemented")
@@ -326,6 +346,24 @@ func _AgentService_Confirm_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AgentServiceServer).Confirm(ctx, req.(*ConfirmRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AgentService_TryPorts_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TryPortsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).TryPorts(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_TryPorts_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).TryPorts(ctx, req.(*TryPortsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -431,6 +469,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Confirm",
 			Handler:    _AgentService_Confirm_Handler,
+		},
+		{
+			MethodName: "TryPorts",
+			Handler:    _AgentService_TryPorts_Handler,
 		},
 		{
 			MethodName: "Secrets",

@@ -136,7 +136,10 @@ type Package struct {
 	// Hold the package at its installed version, so that system upgrades skip it. The manifest can still change the version.
 	Hold bool `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The name of the entry in repositories to install the package from. Default: any repository.
-	Repository    string `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
+	Repository string `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
+	// Answers to the package's debconf questions, such as postfix/relayhost, on Debian and Ubuntu. The values are templates. They are
+	// given before the package is installed, and an installed package is reconfigured with them.
+	Debconf       map[string]string `protobuf:"bytes,6,rep,name=debconf,proto3" json:"debconf,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +207,13 @@ func (x *Package) GetRepository() string {
 		return x.Repository
 	}
 	return ""
+}
+
+func (x *Package) GetDebconf() map[string]string {
+	if x != nil {
+		return x.Debconf
+	}
+	return nil
 }
 
 // Download is a binary or archive that is downloaded and verified by its hash.
@@ -1680,8 +1690,9 @@ type Service struct {
 	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	// Whether the unit starts at boot. Default: true if state is running, otherwise false.
 	Enabled *bool `protobuf:"varint,3,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
-	// Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all such
-	// paths below it, including links and absent paths. A link also matches its target.
+	// Also restart the unit when one of these paths from the pool's files, downloads or certificates changes. The agent itself finds
+	// those that the unit names, and its package's configuration. A directory matches all such paths below it, including links and
+	// absent paths. A link also matches its target.
 	RestartOn []string `protobuf:"bytes,4,rep,name=restart_on,json=restartOn,proto3" json:"restart_on,omitempty"`
 	// The complete unit file (systemd.unit(5)). Default: the unit installed on the system.
 	Content *string `protobuf:"bytes,5,opt,name=content,proto3,oneof" json:"content,omitempty"`
@@ -1694,10 +1705,14 @@ type Service struct {
 	// A command that creates the service's data before its first start.
 	Initialize *ServiceInitializer `protobuf:"bytes,9,opt,name=initialize,proto3" json:"initialize,omitempty"`
 	// Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If
-	// systemd propagates the reload to other units, it must succeed in each of them.
+	// systemd propagates the reload to other units, it must succeed in each of them. Without confirm, the unit is restarted in the
+	// machine's turn unless the agent sees the reload take effect.
 	ReloadOn []string `protobuf:"bytes,10,rep,name=reload_on,json=reloadOn,proto3" json:"reload_on,omitempty"`
-	// A shell command, such as nginx -t, that must accept the new files of restartOn and reloadOn before they are written. It sees them at
-	// their real paths.
+	// Paths that the program rereads by itself, so that their change neither restarts nor reloads the unit. They match as in restartOn.
+	// If restartOn or reloadOn covers a path too, that applies.
+	Rereads []string `protobuf:"bytes,16,rep,name=rereads,proto3" json:"rereads,omitempty"`
+	// A shell command, such as nginx -t, that must accept the service's new files before they are written. It sees them at their real
+	// paths.
 	Validate string `protobuf:"bytes,11,opt,name=validate,proto3" json:"validate,omitempty"`
 	// Treat content, override, validate, confirm and initialize.command as templates.
 	Render bool `protobuf:"varint,12,opt,name=render,proto3" json:"render,omitempty"`
@@ -1809,6 +1824,13 @@ func (x *Service) GetReloadOn() []string {
 	return nil
 }
 
+func (x *Service) GetRereads() []string {
+	if x != nil {
+		return x.Rereads
+	}
+	return nil
+}
+
 func (x *Service) GetValidate() string {
 	if x != nil {
 		return x.Validate
@@ -1843,7 +1865,6 @@ type Command struct {
 	// A guard: a script that changes nothing, and exits with 0 if the work is done.
 	Test string `protobuf:"bytes,4,opt,name=test,proto3" json:"test,omitempty"`
 	// Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service's restartOn.
-	// Default: run only while the guard fails.
 	RunOn []string `protobuf:"bytes,5,rep,name=run_on,json=runOn,proto3" json:"run_on,omitempty"`
 	// The account that runs the scripts. Default: root.
 	User string `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
@@ -1860,7 +1881,10 @@ type Command struct {
 	// The time limit of the script. Default: 600s.
 	Timeout *durationpb.Duration `protobuf:"bytes,12,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Treat run, test and the values of environment as templates.
-	Render        bool `protobuf:"varint,13,opt,name=render,proto3" json:"render,omitempty"`
+	Render bool `protobuf:"varint,13,opt,name=render,proto3" json:"render,omitempty"`
+	// What a machine that has done the work does when the command is edited and its guard still passes. With run, the script runs again,
+	// so it must be safe to repeat. With keep, the earlier result stays. Default: run if runOn is set; otherwise the edit is refused.
+	OnEdit        string `protobuf:"bytes,14,opt,name=on_edit,json=onEdit,proto3" json:"on_edit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1986,6 +2010,13 @@ func (x *Command) GetRender() bool {
 	return false
 }
 
+func (x *Command) GetOnEdit() string {
+	if x != nil {
+		return x.OnEdit
+	}
+	return ""
+}
+
 // Timer is a scheduled job. It becomes a systemd timer, and a failed run is reported as a warning on the machine.
 type Timer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2099,8 +2130,8 @@ func (x *Timer) GetRender() bool {
 // machine and its pool. The key never leaves the machine. The authority that signs it gives no access to Provisionr.
 type ServiceCertificate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The directory for key.pem, cert.pem, ca.pem (the authorities to trust) and combined.pem (key and certificate). Name it in a
-	// service's reloadOn or restartOn.
+	// The directory for key.pem, cert.pem, ca.pem (the authorities to trust) and combined.pem (key and certificate). A renewal
+	// restarts the services that read it, unless they list it in reloadOn or rereads.
 	Path string `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// The user who may read the key, by name or numeric ID. Default: root.
 	Owner string `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
@@ -2241,7 +2272,9 @@ type ServiceInitializer struct {
 	// Increase this number to let a command with oncePer: pool run once more, after its data was lost for good.
 	Epoch uint32 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// The time limit of the command. Default: 600s.
-	Timeout       *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	Timeout *durationpb.Duration `protobuf:"bytes,6,opt,name=timeout,proto3" json:"timeout,omitempty"`
+	// Set this to keep to accept data that was created before the command was edited. Default: a machine with such data refuses the edit.
+	OnEdit        string `protobuf:"bytes,7,opt,name=on_edit,json=onEdit,proto3" json:"on_edit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2318,6 +2351,13 @@ func (x *ServiceInitializer) GetTimeout() *durationpb.Duration {
 	return nil
 }
 
+func (x *ServiceInitializer) GetOnEdit() string {
+	if x != nil {
+		return x.OnEdit
+	}
+	return ""
+}
+
 var File_provisionr_v1_assumptions_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_assumptions_proto_rawDesc = "" +
@@ -2334,7 +2374,7 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\tsigned_by\x18\x05 \x01(\tB;\xbaH8r6(\x80\x80\x0420^(-----BEGIN PGP PUBLIC KEY BLOCK-----[\\s\\S]*)?$R\bsignedBy\x12B\n" +
 	"\rsigned_by_url\x18\x06 \x01(\tB\x1e\xbaH\x1br\x19\x18\x80\x102\x14^(https?://[^\\s]+)?$R\vsignedByUrl\x12B\n" +
 	"\x10signed_by_sha256\x18\a \x01(\tB\x18\xbaH\x15r\x132\x11^([0-9a-f]{64})?$R\x0esignedBySha256:\xdb\x01\xbaH\xd7\x01\x1a\xd4\x01\n" +
-	"\x0erepository.key\x127give either signedBy, or signedByUrl and signedBySha256\x1a\x88\x01this.signed_by != '' ? this.signed_by_url == '' && this.signed_by_sha256 == '' : this.signed_by_url != '' && this.signed_by_sha256 != ''\"\xd8\x01\n" +
+	"\x0erepository.key\x127give either signedBy, or signedByUrl and signedBySha256\x1a\x88\x01this.signed_by != '' ? this.signed_by_url == '' && this.signed_by_sha256 == '' : this.signed_by_url != '' && this.signed_by_sha256 != ''\"\xa5\x03\n" +
 	"\aPackage\x12:\n" +
 	"\x04name\x18\x01 \x01(\tB&\xbaH#\xc8\x01\x01r\x1e2\x1c^[a-z0-9][a-z0-9+.-]{1,127}$R\x04name\x12<\n" +
 	"\aversion\x18\x02 \x01(\tB\"\xbaH\x1fr\x1d2\x1b^([0-9][A-Za-z0-9.+:~-]*)?$R\aversion\x12\x16\n" +
@@ -2342,7 +2382,11 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\x04hold\x18\x04 \x01(\bR\x04hold\x12'\n" +
 	"\n" +
 	"repository\x18\x05 \x01(\tB\a\xbaH\x04r\x02\x18?R\n" +
-	"repository\"\x90\x04\n" +
+	"repository\x12\x8e\x01\n" +
+	"\adebconf\x18\x06 \x03(\v2#.provisionr.v1.Package.DebconfEntryBO\xbaHH\x9a\x01E\x10d\"9r7\x18\xff\x0122^[A-Za-z0-9][A-Za-z0-9+._-]*(/[A-Za-z0-9+._:-]+)+$*\x06r\x04(\x80\x80\x01\xb0\xed\x18\tR\adebconf\x1a:\n" +
+	"\fDebconfEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x90\x04\n" +
 	"\bDownload\x12D\n" +
 	"\x04path\x18\x01 \x01(\tB0\xbaH-\xc8\x01\x01r(\x18\x80\b2#^/([^/\\x00-\\x1f]+/)*[^/\\x00-\\x1f]+$R\x04path\x128\n" +
 	"\x04urls\x18\x02 \x03(\tB$\xbaH!\x92\x01\x1e\b\x01\x10\b\"\x18r\x16\x18\x80\x102\x11^https?://[^\\s]+$R\x04urls\x120\n" +
@@ -2491,7 +2535,7 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\bprotocol\x18\x02 \x01(\tB\x15\xbaH\x12r\x10\x18\x102\f^[a-z0-9-]*$R\bprotocol\x12>\n" +
 	"\x05ports\x18\x03 \x03(\tB(\xbaH%\x92\x01\"\x10@\"\x1er\x1c2\x1a^[0-9]{1,5}(-[0-9]{1,5})?$R\x05ports\x12'\n" +
 	"\x04from\x18\x04 \x03(\tB\x13\xbaH\x10\x92\x01\r\b\x01\x10@\"\ar\x05\x10\x01\x18\x80\x01R\x04from\x12\x12\n" +
-	"\x04drop\x18\x05 \x01(\bR\x04drop\"\x90\x05\n" +
+	"\x04drop\x18\x05 \x01(\bR\x04drop\"\xc3\x05\n" +
 	"\aService\x124\n" +
 	"\x04name\x18\x01 \x01(\tB \xbaH\x1d\xc8\x01\x01r\x18\x18\xff\x012\x13^[A-Za-z0-9:_.@-]+$R\x04name\x12/\n" +
 	"\x05state\x18\x02 \x01(\tB\x19\xbaH\x16r\x14R\x00R\arunningR\astoppedR\x05state\x12\x1d\n" +
@@ -2508,7 +2552,8 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\astartupR\n" +
 	"initialize\x120\n" +
 	"\treload_on\x18\n" +
-	" \x03(\tB\x13\xbaH\x10\x92\x01\r\x10@\"\tr\a2\x05^/.+$R\breloadOn\x12$\n" +
+	" \x03(\tB\x13\xbaH\x10\x92\x01\r\x10@\"\tr\a2\x05^/.+$R\breloadOn\x121\n" +
+	"\arereads\x18\x10 \x03(\tB\x17\xbaH\x10\x92\x01\r\x10@\"\tr\a2\x05^/.+$\xb0\xed\x18\tR\arereads\x12$\n" +
 	"\bvalidate\x18\v \x01(\tB\b\xbaH\x05r\x03(\x80 R\bvalidate\x12\x16\n" +
 	"\x06render\x18\f \x01(\bR\x06render\x12\"\n" +
 	"\aconfirm\x18\r \x01(\tB\b\xbaH\x05r\x03(\x80 R\aconfirmB\n" +
@@ -2516,7 +2561,7 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\b_enabledB\n" +
 	"\n" +
 	"\b_contentB\v\n" +
-	"\t_override\"\xed\x05\n" +
+	"\t_override\"\x9e\x06\n" +
 	"\aCommand\x12?\n" +
 	"\x04name\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04name\x12\x1e\n" +
 	"\x03run\x18\x02 \x01(\tB\f\xbaH\t\xc8\x01\x01r\x04(\x80\x80\x04R\x03run\x12\"\n" +
@@ -2533,7 +2578,8 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\xbaH\a\x92\x01\x04\x10\x10\x18\x01R\x06before\x121\n" +
 	"\bonce_per\x18\v \x01(\tB\x16\xbaH\x13r\x11R\x00R\x04poolR\amachineR\aoncePer\x12D\n" +
 	"\atimeout\x18\f \x01(\v2\x19.google.protobuf.DurationB\x0f\xbaH\f\xaa\x01\t\"\x03\b\xdc\v2\x02\b\x01R\atimeout\x12\x16\n" +
-	"\x06render\x18\r \x01(\bR\x06render\x1a>\n" +
+	"\x06render\x18\r \x01(\bR\x06render\x12/\n" +
+	"\aon_edit\x18\x0e \x01(\tB\x16\xbaH\x0fr\rR\x00R\x03runR\x04keep\xb0\xed\x18\tR\x06onEdit\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb3\x04\n" +
@@ -2559,14 +2605,16 @@ const file_provisionr_v1_assumptions_proto_rawDesc = "" +
 	"\x11ServiceDependency\x12\x1e\n" +
 	"\x04pool\x18\x01 \x01(\tB\n" +
 	"\xbaH\a\xc8\x01\x01r\x02\x18?R\x04pool\x12\x1f\n" +
-	"\x04port\x18\x02 \x01(\rB\v\xbaH\b*\x06\x18\xff\xff\x03(\x01R\x04port\"\xb6\x02\n" +
+	"\x04port\x18\x02 \x01(\rB\v\xbaH\b*\x06\x18\xff\xff\x03(\x01R\x04port\"\xe2\x02\n" +
 	"\x12ServiceInitializer\x12+\n" +
 	"\acommand\x18\x01 \x03(\tB\x11\xbaH\x0e\x92\x01\v\b\x01\x10@\"\x05r\x03(\x80 R\acommand\x12%\n" +
 	"\acreates\x18\x02 \x01(\tB\v\xbaH\b\xc8\x01\x01r\x03\x18\x80\bR\acreates\x12=\n" +
 	"\x04user\x18\x03 \x01(\tB)\xbaH&r$2\"^([A-Za-z_][A-Za-z0-9_.-]{0,31})?$R\x04user\x121\n" +
 	"\bonce_per\x18\x04 \x01(\tB\x16\xbaH\x13r\x11R\x00R\x04poolR\amachineR\aoncePer\x12\x14\n" +
 	"\x05epoch\x18\x05 \x01(\rR\x05epoch\x12D\n" +
-	"\atimeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationB\x0f\xbaH\f\xaa\x01\t\"\x03\b\xdc\v2\x02\b\x01R\atimeoutBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\atimeout\x18\x06 \x01(\v2\x19.google.protobuf.DurationB\x0f\xbaH\f\xaa\x01\t\"\x03\b\xdc\v2\x02\b\x01R\atimeout\x12*\n" +
+	"\aon_edit\x18\a \x01(\tB\x11\xbaH\n" +
+	"r\bR\x00R\x04keep\xb0\xed\x18\tR\x06onEditBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_assumptions_proto_rawDescOnce sync.Once
@@ -2580,7 +2628,7 @@ func file_provisionr_v1_assumptions_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_assumptions_proto_rawDescData
 }
 
-var file_provisionr_v1_assumptions_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_provisionr_v1_assumptions_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_provisionr_v1_assumptions_proto_goTypes = []any{
 	(*Repository)(nil),          // 0: provisionr.v1.Repository
 	(*Package)(nil),             // 1: provisionr.v1.Package
@@ -2606,33 +2654,35 @@ var file_provisionr_v1_assumptions_proto_goTypes = []any{
 	(*ServiceCertificate)(nil),  // 21: provisionr.v1.ServiceCertificate
 	(*ServiceDependency)(nil),   // 22: provisionr.v1.ServiceDependency
 	(*ServiceInitializer)(nil),  // 23: provisionr.v1.ServiceInitializer
-	nil,                         // 24: provisionr.v1.UserAccount.LimitsEntry
-	nil,                         // 25: provisionr.v1.Ssh.SettingsEntry
-	nil,                         // 26: provisionr.v1.Command.EnvironmentEntry
-	nil,                         // 27: provisionr.v1.Timer.EnvironmentEntry
-	(*durationpb.Duration)(nil), // 28: google.protobuf.Duration
+	nil,                         // 24: provisionr.v1.Package.DebconfEntry
+	nil,                         // 25: provisionr.v1.UserAccount.LimitsEntry
+	nil,                         // 26: provisionr.v1.Ssh.SettingsEntry
+	nil,                         // 27: provisionr.v1.Command.EnvironmentEntry
+	nil,                         // 28: provisionr.v1.Timer.EnvironmentEntry
+	(*durationpb.Duration)(nil), // 29: google.protobuf.Duration
 }
 var file_provisionr_v1_assumptions_proto_depIdxs = []int32{
-	24, // 0: provisionr.v1.UserAccount.limits:type_name -> provisionr.v1.UserAccount.LimitsEntry
-	25, // 1: provisionr.v1.Ssh.settings:type_name -> provisionr.v1.Ssh.SettingsEntry
-	11, // 2: provisionr.v1.Networking.routes:type_name -> provisionr.v1.Route
-	28, // 3: provisionr.v1.Ntp.max_offset:type_name -> google.protobuf.Duration
-	17, // 4: provisionr.v1.Firewall.rules:type_name -> provisionr.v1.FirewallRule
-	16, // 5: provisionr.v1.Firewall.egress:type_name -> provisionr.v1.EgressRule
-	22, // 6: provisionr.v1.Service.wait_for:type_name -> provisionr.v1.ServiceDependency
-	23, // 7: provisionr.v1.Service.initialize:type_name -> provisionr.v1.ServiceInitializer
-	26, // 8: provisionr.v1.Command.environment:type_name -> provisionr.v1.Command.EnvironmentEntry
-	28, // 9: provisionr.v1.Command.timeout:type_name -> google.protobuf.Duration
-	27, // 10: provisionr.v1.Timer.environment:type_name -> provisionr.v1.Timer.EnvironmentEntry
-	28, // 11: provisionr.v1.Timer.timeout:type_name -> google.protobuf.Duration
-	28, // 12: provisionr.v1.Timer.spread:type_name -> google.protobuf.Duration
-	28, // 13: provisionr.v1.ServiceCertificate.lifetime:type_name -> google.protobuf.Duration
-	28, // 14: provisionr.v1.ServiceInitializer.timeout:type_name -> google.protobuf.Duration
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	24, // 0: provisionr.v1.Package.debconf:type_name -> provisionr.v1.Package.DebconfEntry
+	25, // 1: provisionr.v1.UserAccount.limits:type_name -> provisionr.v1.UserAccount.LimitsEntry
+	26, // 2: provisionr.v1.Ssh.settings:type_name -> provisionr.v1.Ssh.SettingsEntry
+	11, // 3: provisionr.v1.Networking.routes:type_name -> provisionr.v1.Route
+	29, // 4: provisionr.v1.Ntp.max_offset:type_name -> google.protobuf.Duration
+	17, // 5: provisionr.v1.Firewall.rules:type_name -> provisionr.v1.FirewallRule
+	16, // 6: provisionr.v1.Firewall.egress:type_name -> provisionr.v1.EgressRule
+	22, // 7: provisionr.v1.Service.wait_for:type_name -> provisionr.v1.ServiceDependency
+	23, // 8: provisionr.v1.Service.initialize:type_name -> provisionr.v1.ServiceInitializer
+	27, // 9: provisionr.v1.Command.environment:type_name -> provisionr.v1.Command.EnvironmentEntry
+	29, // 10: provisionr.v1.Command.timeout:type_name -> google.protobuf.Duration
+	28, // 11: provisionr.v1.Timer.environment:type_name -> provisionr.v1.Timer.EnvironmentEntry
+	29, // 12: provisionr.v1.Timer.timeout:type_name -> google.protobuf.Duration
+	29, // 13: provisionr.v1.Timer.spread:type_name -> google.protobuf.Duration
+	29, // 14: provisionr.v1.ServiceCertificate.lifetime:type_name -> google.protobuf.Duration
+	29, // 15: provisionr.v1.ServiceInitializer.timeout:type_name -> google.protobuf.Duration
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_assumptions_proto_init() }
@@ -2651,7 +2701,7 @@ func file_provisionr_v1_assumptions_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_assumptions_proto_rawDesc), len(file_provisionr_v1_assumptions_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

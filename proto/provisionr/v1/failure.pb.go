@@ -55,7 +55,8 @@ const (
 	FailureKind_FAILURE_KIND_NOTICE FailureKind = 13
 	// A key or certificate that Provisionr does not renew expires soon, or has expired. The machine stays in service.
 	FailureKind_FAILURE_KIND_EXPIRY FailureKind = 14
-	// A port in the pool's endpoints listens only on other addresses than the published one. The machine stays in service.
+	// Clients cannot reach a port of the machine, which listens on another address or is blocked, or the machine cannot use one of its name
+	// servers. The machine stays in service.
 	FailureKind_FAILURE_KIND_ENDPOINT FailureKind = 20
 )
 

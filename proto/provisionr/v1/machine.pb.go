@@ -1298,8 +1298,10 @@ type Facts struct {
 	SshPort uint32 `protobuf:"varint,20,opt,name=ssh_port,json=sshPort,proto3" json:"ssh_port,omitempty"`
 	// A digest of the installed versions of the pool's listed packages and their dependencies. Empty if there are none, or they are unknown.
 	PackagesDigest string `protobuf:"bytes,70,opt,name=packages_digest,json=packagesDigest,proto3" json:"packages_digest,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// A digest of the machine's accounts, listening ports and units. Empty if they are unknown.
+	SurveyDigest  string `protobuf:"bytes,71,opt,name=survey_digest,json=surveyDigest,proto3" json:"survey_digest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Facts) Reset() {
@@ -1412,6 +1414,13 @@ func (x *Facts) GetSshPort() uint32 {
 func (x *Facts) GetPackagesDigest() string {
 	if x != nil {
 		return x.PackagesDigest
+	}
+	return ""
+}
+
+func (x *Facts) GetSurveyDigest() string {
+	if x != nil {
+		return x.SurveyDigest
 	}
 	return ""
 }
@@ -3419,7 +3428,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xbd\x03\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xe8\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -3435,7 +3444,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x06backup\x18\n" +
 	" \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\x12\x19\n" +
 	"\bssh_port\x18\x14 \x01(\rR\asshPort\x12'\n" +
-	"\x0fpackages_digest\x18F \x01(\tR\x0epackagesDigest\"\xaa\x01\n" +
+	"\x0fpackages_digest\x18F \x01(\tR\x0epackagesDigest\x12)\n" +
+	"\rsurvey_digest\x18G \x01(\tB\x04\xb0\xed\x18\tR\fsurveyDigest\"\xaa\x01\n" +
 	"\tDiskUsage\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1d\n" +
 	"\n" +

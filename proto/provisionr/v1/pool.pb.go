@@ -984,7 +984,7 @@ type Revision struct {
 	// after it.
 	OpenEndpoints []string `protobuf:"bytes,40,rep,name=open_endpoints,json=openEndpoints,proto3" json:"open_endpoints,omitempty"`
 	// The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may
-	// already have had this problem before the change are exempt.
+	// already have had this problem before the change are exempt. The list also has peer.ports if no port may be cut off from its clients.
 	EnforcedEndpoints []string `protobuf:"bytes,41,rep,name=enforced_endpoints,json=enforcedEndpoints,proto3" json:"enforced_endpoints,omitempty"`
 	// The ID of the generation's package lock. Empty if the pool has none, or if its packages have yet to be resolved.
 	PackageLock string `protobuf:"bytes,50,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
@@ -1277,7 +1277,8 @@ type PoolSpec struct {
 	// The systemd units to keep running or stopped.
 	Services []*Service `protobuf:"bytes,16,rep,name=services,proto3" json:"services,omitempty"`
 	// Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in
-	// structuredVariables. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.
+	// structuredVariables, and the types of the other values in variableTypes. Numbers keep all their digits: 1.10 stays 1.10, and 0644
+	// is a string. A null prints as nothing.
 	Variables map[string]string `protobuf:"bytes,17,rep,name=variables,proto3" json:"variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// Additional DNS names that resolve to the pool's in-service machines, as the pool's own name always does.
 	Aliases []string `protobuf:"bytes,18,rep,name=aliases,proto3" json:"aliases,omitempty"`
@@ -1356,8 +1357,10 @@ type PoolSpec struct {
 	Certificates []*ServiceCertificate `protobuf:"bytes,59,rep,name=certificates,proto3" json:"certificates,omitempty"`
 	// The variables that are lists or maps, each as JSON. In a manifest, write them under variables.
 	StructuredVariables map[string]string `protobuf:"bytes,60,rep,name=structured_variables,json=structuredVariables,proto3" json:"structured_variables,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The type of each entry of variables that is not text: boolean, number or null. In a manifest, write the value without quotes instead.
+	VariableTypes map[string]string `protobuf:"bytes,61,rep,name=variable_types,json=variableTypes,proto3" json:"variable_types,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PoolSpec) Reset() {
@@ -1806,6 +1809,13 @@ func (x *PoolSpec) GetCertificates() []*ServiceCertificate {
 func (x *PoolSpec) GetStructuredVariables() map[string]string {
 	if x != nil {
 		return x.StructuredVariables
+	}
+	return nil
+}
+
+func (x *PoolSpec) GetVariableTypes() map[string]string {
+	if x != nil {
+		return x.VariableTypes
 	}
 	return nil
 }
@@ -2766,7 +2776,7 @@ type PoolStatus struct {
 	Conditions []*Condition `protobuf:"bytes,30,rep,name=conditions,proto3" json:"conditions,omitempty"`
 	// Set if the pool has a package lock.
 	PackageLock *PackageLockStatus `protobuf:"bytes,40,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
-	// Where the pool's machines differ in their packages or running kernels. Empty while the pool changes, and in watches.
+	// Where the pool's machines differ from each other. Empty while the pool changes, and in watches.
 	Differences   []*VersionDifference `protobuf:"bytes,70,rep,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2907,18 +2917,18 @@ func (x *PoolStatus) GetDifferences() []*VersionDifference {
 	return nil
 }
 
-// VersionDifference reports that a pool's machines have different package or kernel versions. It does not cause a proof to fail.
+// VersionDifference reports that a pool's machines differ from each other. It does not cause a proof to fail.
 type VersionDifference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Either packages or kernel.
+	// One of packages, kernel, accounts, ports and units.
 	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The difference in one sentence.
 	Summary string `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
-	// Which machines have which version, one line for each package or kernel. Long lists are shortened.
+	// Which machines have what, one line for each package, kernel, account, port or unit. Long lists are shortened.
 	Details []string `protobuf:"bytes,3,rep,name=details,proto3" json:"details,omitempty"`
 	// A command that aligns the versions or, if there is none, a command that shows details.
 	Command string `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
-	// True if the difference comes with the providers' images, so that there is nothing to do.
+	// True if the difference comes with the providers' images or with a machine's part as the leader, so that there is nothing to do.
 	Expected      bool `protobuf:"varint,5,opt,name=expected,proto3" json:"expected,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3288,7 +3298,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
 	"\x04slot\x18\x03 \x01(\tR\x04slot\x120\n" +
-	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xab(\n" +
+	"\afailure\x18\x04 \x01(\v2\x16.provisionr.v1.FailureR\afailure\"\xee)\n" +
 	"\bPoolSpec\x12 \n" +
 	"\x04size\x18\x01 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01R\x04size\x12,\n" +
 	"\bmin_size\x18\x02 \x01(\rB\f\xbaH\x05*\x03\x18\x90N\xd0\xf1\x18\x01H\x00R\aminSize\x88\x01\x01\x12\x18\n" +
@@ -3371,7 +3381,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\abackups\x18X \x01(\v2\x16.provisionr.v1.BackupsB9\xda\xf1\x185:3the pool is no longer backed up; its snapshots stayR\abackups\x12\x94\x01\n" +
 	"\fcertificates\x18; \x03(\v2!.provisionr.v1.ServiceCertificateBM\xbaH\x05\x92\x01\x02\x10\x10\xd0\xf1\x18\x01\xda\xf1\x18=\n" +
 	"\fcertificates:-the key and certificate in {path} are removedR\fcertificates\x12\xa3\x01\n" +
-	"\x14structured_variables\x18< \x03(\v20.provisionr.v1.PoolSpec.StructuredVariablesEntryB>\xbaH1\x9a\x01.\x10\xf4\x03\"!r\x1f2\x1d^[A-Za-z_][A-Za-z0-9_]{0,62}$*\x06r\x04(\x80\x80\x04\xd0\xf1\x18\x01\xda\xf1\x18\x02\x18\x01R\x13structuredVariables\x1a_\n" +
+	"\x14structured_variables\x18< \x03(\v20.provisionr.v1.PoolSpec.StructuredVariablesEntryB>\xbaH1\x9a\x01.\x10\xf4\x03\"!r\x1f2\x1d^[A-Za-z_][A-Za-z0-9_]{0,62}$*\x06r\x04(\x80\x80\x04\xd0\xf1\x18\x01\xda\xf1\x18\x02\x18\x01R\x13structuredVariables\x12\x7f\n" +
+	"\x0evariable_types\x18= \x03(\v2*.provisionr.v1.PoolSpec.VariableTypesEntryB,\xbaH!\x9a\x01\x1e\x10\xf4\x03*\x19r\x17R\abooleanR\x06numberR\x04null\xb0\xed\x18\t\xd0\xf1\x18\x01R\rvariableTypes\x1a_\n" +
 	"\x10PerProviderEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x125\n" +
 	"\x05value\x18\x02 \x01(\v2\x1f.provisionr.v1.ProviderSettingsR\x05value:\x028\x01\x1a<\n" +
@@ -3382,6 +3393,9 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aF\n" +
 	"\x18StructuredVariablesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a@\n" +
+	"\x12VariableTypesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\v\n" +
 	"\t_min_sizeB\a\n" +
@@ -3562,7 +3576,7 @@ func file_provisionr_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_provisionr_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_provisionr_v1_pool_proto_goTypes = []any{
 	(WaitKind)(0),                 // 0: provisionr.v1.WaitKind
 	(ConditionType)(0),            // 1: provisionr.v1.ConditionType
@@ -3597,139 +3611,141 @@ var file_provisionr_v1_pool_proto_goTypes = []any{
 	nil,                           // 30: provisionr.v1.PoolSpec.VariablesEntry
 	nil,                           // 31: provisionr.v1.PoolSpec.SysctlEntry
 	nil,                           // 32: provisionr.v1.PoolSpec.StructuredVariablesEntry
-	(*Metadata)(nil),              // 33: provisionr.v1.Metadata
-	(*FleetStatus)(nil),           // 34: provisionr.v1.FleetStatus
-	(*DefaultRepository)(nil),     // 35: provisionr.v1.DefaultRepository
-	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
-	(*Failure)(nil),               // 37: provisionr.v1.Failure
-	(*Caller)(nil),                // 38: provisionr.v1.Caller
-	(*NetworkSpec)(nil),           // 39: provisionr.v1.NetworkSpec
-	(*Consents)(nil),              // 40: provisionr.v1.Consents
-	(*durationpb.Duration)(nil),   // 41: google.protobuf.Duration
-	(*LoadBalancer)(nil),          // 42: provisionr.v1.LoadBalancer
-	(*Repository)(nil),            // 43: provisionr.v1.Repository
-	(*Package)(nil),               // 44: provisionr.v1.Package
-	(*File)(nil),                  // 45: provisionr.v1.File
-	(*UserAccount)(nil),           // 46: provisionr.v1.UserAccount
-	(*Ntp)(nil),                   // 47: provisionr.v1.Ntp
-	(*Firewall)(nil),              // 48: provisionr.v1.Firewall
-	(*Service)(nil),               // 49: provisionr.v1.Service
-	(*Jobs)(nil),                  // 50: provisionr.v1.Jobs
-	(*Scaling)(nil),               // 51: provisionr.v1.Scaling
-	(*Download)(nil),              // 52: provisionr.v1.Download
-	(*Group)(nil),                 // 53: provisionr.v1.Group
-	(*Ssh)(nil),                   // 54: provisionr.v1.Ssh
-	(*KernelModule)(nil),          // 55: provisionr.v1.KernelModule
-	(*Swap)(nil),                  // 56: provisionr.v1.Swap
-	(*Filesystem)(nil),            // 57: provisionr.v1.Filesystem
-	(*Networking)(nil),            // 58: provisionr.v1.Networking
-	(*PoolVpn)(nil),               // 59: provisionr.v1.PoolVpn
-	(*OsPolicy)(nil),              // 60: provisionr.v1.OsPolicy
-	(*StaticRecord)(nil),          // 61: provisionr.v1.StaticRecord
-	(*RolloutPolicy)(nil),         // 62: provisionr.v1.RolloutPolicy
-	(*Check)(nil),                 // 63: provisionr.v1.Check
-	(*Command)(nil),               // 64: provisionr.v1.Command
-	(*Timer)(nil),                 // 65: provisionr.v1.Timer
-	(*Backups)(nil),               // 66: provisionr.v1.Backups
-	(*ServiceCertificate)(nil),    // 67: provisionr.v1.ServiceCertificate
-	(*BackupStatus)(nil),          // 68: provisionr.v1.BackupStatus
-	(*PackageLockStatus)(nil),     // 69: provisionr.v1.PackageLockStatus
+	nil,                           // 33: provisionr.v1.PoolSpec.VariableTypesEntry
+	(*Metadata)(nil),              // 34: provisionr.v1.Metadata
+	(*FleetStatus)(nil),           // 35: provisionr.v1.FleetStatus
+	(*DefaultRepository)(nil),     // 36: provisionr.v1.DefaultRepository
+	(*timestamppb.Timestamp)(nil), // 37: google.protobuf.Timestamp
+	(*Failure)(nil),               // 38: provisionr.v1.Failure
+	(*Caller)(nil),                // 39: provisionr.v1.Caller
+	(*NetworkSpec)(nil),           // 40: provisionr.v1.NetworkSpec
+	(*Consents)(nil),              // 41: provisionr.v1.Consents
+	(*durationpb.Duration)(nil),   // 42: google.protobuf.Duration
+	(*LoadBalancer)(nil),          // 43: provisionr.v1.LoadBalancer
+	(*Repository)(nil),            // 44: provisionr.v1.Repository
+	(*Package)(nil),               // 45: provisionr.v1.Package
+	(*File)(nil),                  // 46: provisionr.v1.File
+	(*UserAccount)(nil),           // 47: provisionr.v1.UserAccount
+	(*Ntp)(nil),                   // 48: provisionr.v1.Ntp
+	(*Firewall)(nil),              // 49: provisionr.v1.Firewall
+	(*Service)(nil),               // 50: provisionr.v1.Service
+	(*Jobs)(nil),                  // 51: provisionr.v1.Jobs
+	(*Scaling)(nil),               // 52: provisionr.v1.Scaling
+	(*Download)(nil),              // 53: provisionr.v1.Download
+	(*Group)(nil),                 // 54: provisionr.v1.Group
+	(*Ssh)(nil),                   // 55: provisionr.v1.Ssh
+	(*KernelModule)(nil),          // 56: provisionr.v1.KernelModule
+	(*Swap)(nil),                  // 57: provisionr.v1.Swap
+	(*Filesystem)(nil),            // 58: provisionr.v1.Filesystem
+	(*Networking)(nil),            // 59: provisionr.v1.Networking
+	(*PoolVpn)(nil),               // 60: provisionr.v1.PoolVpn
+	(*OsPolicy)(nil),              // 61: provisionr.v1.OsPolicy
+	(*StaticRecord)(nil),          // 62: provisionr.v1.StaticRecord
+	(*RolloutPolicy)(nil),         // 63: provisionr.v1.RolloutPolicy
+	(*Check)(nil),                 // 64: provisionr.v1.Check
+	(*Command)(nil),               // 65: provisionr.v1.Command
+	(*Timer)(nil),                 // 66: provisionr.v1.Timer
+	(*Backups)(nil),               // 67: provisionr.v1.Backups
+	(*ServiceCertificate)(nil),    // 68: provisionr.v1.ServiceCertificate
+	(*BackupStatus)(nil),          // 69: provisionr.v1.BackupStatus
+	(*PackageLockStatus)(nil),     // 70: provisionr.v1.PackageLockStatus
 }
 var file_provisionr_v1_pool_proto_depIdxs = []int32{
-	33, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
+	34, // 0: provisionr.v1.Pool.metadata:type_name -> provisionr.v1.Metadata
 	12, // 1: provisionr.v1.Pool.spec:type_name -> provisionr.v1.PoolSpec
 	9,  // 2: provisionr.v1.Pool.initializations:type_name -> provisionr.v1.Initialization
 	23, // 3: provisionr.v1.Pool.status:type_name -> provisionr.v1.PoolStatus
 	7,  // 4: provisionr.v1.Pool.rollout:type_name -> provisionr.v1.Rollout
-	34, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
-	35, // 6: provisionr.v1.Pool.default_repository:type_name -> provisionr.v1.DefaultRepository
+	35, // 5: provisionr.v1.Pool.fleet:type_name -> provisionr.v1.FleetStatus
+	36, // 6: provisionr.v1.Pool.default_repository:type_name -> provisionr.v1.DefaultRepository
 	5,  // 7: provisionr.v1.Pool.images:type_name -> provisionr.v1.PinnedImage
 	4,  // 8: provisionr.v1.Pool.origin:type_name -> provisionr.v1.Origin
-	36, // 9: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
+	37, // 9: provisionr.v1.Origin.at:type_name -> google.protobuf.Timestamp
 	6,  // 10: provisionr.v1.PinnedImage.selector:type_name -> provisionr.v1.ImageSelector
 	15, // 11: provisionr.v1.ImageSelector.os:type_name -> provisionr.v1.OperatingSystem
 	18, // 12: provisionr.v1.ImageSelector.image:type_name -> provisionr.v1.Image
-	36, // 13: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
-	37, // 14: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
+	37, // 13: provisionr.v1.Rollout.since:type_name -> google.protobuf.Timestamp
+	38, // 14: provisionr.v1.Rollout.failure:type_name -> provisionr.v1.Failure
 	8,  // 15: provisionr.v1.Rollout.wait:type_name -> provisionr.v1.RolloutWait
 	0,  // 16: provisionr.v1.RolloutWait.kind:type_name -> provisionr.v1.WaitKind
-	36, // 17: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
-	36, // 18: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
-	36, // 19: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
+	37, // 17: provisionr.v1.RolloutWait.since:type_name -> google.protobuf.Timestamp
+	37, // 18: provisionr.v1.RolloutWait.until:type_name -> google.protobuf.Timestamp
+	37, // 19: provisionr.v1.Initialization.completed:type_name -> google.protobuf.Timestamp
 	12, // 20: provisionr.v1.Revision.spec:type_name -> provisionr.v1.PoolSpec
-	36, // 21: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
-	38, // 22: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
+	37, // 21: provisionr.v1.Revision.at:type_name -> google.protobuf.Timestamp
+	39, // 22: provisionr.v1.Revision.caller:type_name -> provisionr.v1.Caller
 	11, // 23: provisionr.v1.Revision.undo:type_name -> provisionr.v1.Undo
 	28, // 24: provisionr.v1.Revision.secrets:type_name -> provisionr.v1.Revision.SecretsEntry
-	39, // 25: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
-	40, // 26: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
-	37, // 27: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
+	40, // 25: provisionr.v1.Revision.network:type_name -> provisionr.v1.NetworkSpec
+	41, // 26: provisionr.v1.Revision.consents:type_name -> provisionr.v1.Consents
+	38, // 27: provisionr.v1.Undo.failure:type_name -> provisionr.v1.Failure
 	29, // 28: provisionr.v1.PoolSpec.per_provider:type_name -> provisionr.v1.PoolSpec.PerProviderEntry
 	15, // 29: provisionr.v1.PoolSpec.os:type_name -> provisionr.v1.OperatingSystem
 	16, // 30: provisionr.v1.PoolSpec.hardware:type_name -> provisionr.v1.Hardware
 	18, // 31: provisionr.v1.PoolSpec.image:type_name -> provisionr.v1.Image
-	41, // 32: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
+	42, // 32: provisionr.v1.PoolSpec.rebake_after:type_name -> google.protobuf.Duration
 	19, // 33: provisionr.v1.PoolSpec.placement:type_name -> provisionr.v1.Placement
-	42, // 34: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	43, // 35: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
-	44, // 36: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
-	45, // 37: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
-	46, // 38: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
-	47, // 39: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
-	48, // 40: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
-	49, // 41: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
+	43, // 34: provisionr.v1.PoolSpec.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	44, // 35: provisionr.v1.PoolSpec.repositories:type_name -> provisionr.v1.Repository
+	45, // 36: provisionr.v1.PoolSpec.packages:type_name -> provisionr.v1.Package
+	46, // 37: provisionr.v1.PoolSpec.files:type_name -> provisionr.v1.File
+	47, // 38: provisionr.v1.PoolSpec.users:type_name -> provisionr.v1.UserAccount
+	48, // 39: provisionr.v1.PoolSpec.ntp:type_name -> provisionr.v1.Ntp
+	49, // 40: provisionr.v1.PoolSpec.firewall:type_name -> provisionr.v1.Firewall
+	50, // 41: provisionr.v1.PoolSpec.services:type_name -> provisionr.v1.Service
 	30, // 42: provisionr.v1.PoolSpec.variables:type_name -> provisionr.v1.PoolSpec.VariablesEntry
 	20, // 43: provisionr.v1.PoolSpec.spot:type_name -> provisionr.v1.Spot
-	41, // 44: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
-	41, // 45: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
-	50, // 46: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
-	51, // 47: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
+	42, // 44: provisionr.v1.PoolSpec.ttl:type_name -> google.protobuf.Duration
+	42, // 45: provisionr.v1.PoolSpec.machine_ttl:type_name -> google.protobuf.Duration
+	51, // 46: provisionr.v1.PoolSpec.jobs:type_name -> provisionr.v1.Jobs
+	52, // 47: provisionr.v1.PoolSpec.scaling:type_name -> provisionr.v1.Scaling
 	21, // 48: provisionr.v1.PoolSpec.safety:type_name -> provisionr.v1.Safety
 	22, // 49: provisionr.v1.PoolSpec.verify:type_name -> provisionr.v1.VerifyPolicy
-	52, // 50: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
-	53, // 51: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
-	54, // 52: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
+	53, // 50: provisionr.v1.PoolSpec.downloads:type_name -> provisionr.v1.Download
+	54, // 51: provisionr.v1.PoolSpec.groups:type_name -> provisionr.v1.Group
+	55, // 52: provisionr.v1.PoolSpec.ssh:type_name -> provisionr.v1.Ssh
 	31, // 53: provisionr.v1.PoolSpec.sysctl:type_name -> provisionr.v1.PoolSpec.SysctlEntry
-	55, // 54: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
-	56, // 55: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
-	57, // 56: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
-	58, // 57: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
-	59, // 58: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
-	60, // 59: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
-	61, // 60: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
+	56, // 54: provisionr.v1.PoolSpec.modules:type_name -> provisionr.v1.KernelModule
+	57, // 55: provisionr.v1.PoolSpec.swap:type_name -> provisionr.v1.Swap
+	58, // 56: provisionr.v1.PoolSpec.filesystems:type_name -> provisionr.v1.Filesystem
+	59, // 57: provisionr.v1.PoolSpec.networking:type_name -> provisionr.v1.Networking
+	60, // 58: provisionr.v1.PoolSpec.vpn:type_name -> provisionr.v1.PoolVpn
+	61, // 59: provisionr.v1.PoolSpec.os_policy:type_name -> provisionr.v1.OsPolicy
+	62, // 60: provisionr.v1.PoolSpec.records:type_name -> provisionr.v1.StaticRecord
 	14, // 61: provisionr.v1.PoolSpec.endpoints:type_name -> provisionr.v1.PoolEndpoint
-	62, // 62: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
-	63, // 63: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
-	64, // 64: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
-	65, // 65: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
-	66, // 66: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
-	67, // 67: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
+	63, // 62: provisionr.v1.PoolSpec.rollout:type_name -> provisionr.v1.RolloutPolicy
+	64, // 63: provisionr.v1.PoolSpec.checks:type_name -> provisionr.v1.Check
+	65, // 64: provisionr.v1.PoolSpec.commands:type_name -> provisionr.v1.Command
+	66, // 65: provisionr.v1.PoolSpec.timers:type_name -> provisionr.v1.Timer
+	67, // 66: provisionr.v1.PoolSpec.backups:type_name -> provisionr.v1.Backups
+	68, // 67: provisionr.v1.PoolSpec.certificates:type_name -> provisionr.v1.ServiceCertificate
 	32, // 68: provisionr.v1.PoolSpec.structured_variables:type_name -> provisionr.v1.PoolSpec.StructuredVariablesEntry
-	18, // 69: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
-	19, // 70: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
-	20, // 71: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
-	42, // 72: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	17, // 73: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
-	17, // 74: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
-	41, // 75: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
-	41, // 76: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
-	41, // 77: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
-	41, // 78: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
-	27, // 79: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
-	26, // 80: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
-	68, // 81: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
-	25, // 82: provisionr.v1.PoolStatus.conditions:type_name -> provisionr.v1.Condition
-	69, // 83: provisionr.v1.PoolStatus.package_lock:type_name -> provisionr.v1.PackageLockStatus
-	24, // 84: provisionr.v1.PoolStatus.differences:type_name -> provisionr.v1.VersionDifference
-	1,  // 85: provisionr.v1.Condition.type:type_name -> provisionr.v1.ConditionType
-	2,  // 86: provisionr.v1.Condition.reason:type_name -> provisionr.v1.ConditionReason
-	37, // 87: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
-	13, // 88: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
-	89, // [89:89] is the sub-list for method output_type
-	89, // [89:89] is the sub-list for method input_type
-	89, // [89:89] is the sub-list for extension type_name
-	89, // [89:89] is the sub-list for extension extendee
-	0,  // [0:89] is the sub-list for field type_name
+	33, // 69: provisionr.v1.PoolSpec.variable_types:type_name -> provisionr.v1.PoolSpec.VariableTypesEntry
+	18, // 70: provisionr.v1.ProviderSettings.image:type_name -> provisionr.v1.Image
+	19, // 71: provisionr.v1.ProviderSettings.placement:type_name -> provisionr.v1.Placement
+	20, // 72: provisionr.v1.ProviderSettings.spot:type_name -> provisionr.v1.Spot
+	43, // 73: provisionr.v1.ProviderSettings.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	17, // 74: provisionr.v1.Hardware.root_disk:type_name -> provisionr.v1.Disk
+	17, // 75: provisionr.v1.Hardware.disks:type_name -> provisionr.v1.Disk
+	42, // 76: provisionr.v1.Spot.return_after:type_name -> google.protobuf.Duration
+	42, // 77: provisionr.v1.Safety.silent_after:type_name -> google.protobuf.Duration
+	42, // 78: provisionr.v1.Safety.boot_deadline:type_name -> google.protobuf.Duration
+	42, // 79: provisionr.v1.Safety.converge_deadline:type_name -> google.protobuf.Duration
+	27, // 80: provisionr.v1.PoolStatus.failures:type_name -> provisionr.v1.SlotFailure
+	26, // 81: provisionr.v1.PoolStatus.places:type_name -> provisionr.v1.PoolPlace
+	69, // 82: provisionr.v1.PoolStatus.backups:type_name -> provisionr.v1.BackupStatus
+	25, // 83: provisionr.v1.PoolStatus.conditions:type_name -> provisionr.v1.Condition
+	70, // 84: provisionr.v1.PoolStatus.package_lock:type_name -> provisionr.v1.PackageLockStatus
+	24, // 85: provisionr.v1.PoolStatus.differences:type_name -> provisionr.v1.VersionDifference
+	1,  // 86: provisionr.v1.Condition.type:type_name -> provisionr.v1.ConditionType
+	2,  // 87: provisionr.v1.Condition.reason:type_name -> provisionr.v1.ConditionReason
+	38, // 88: provisionr.v1.SlotFailure.failure:type_name -> provisionr.v1.Failure
+	13, // 89: provisionr.v1.PoolSpec.PerProviderEntry.value:type_name -> provisionr.v1.ProviderSettings
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_pool_proto_init() }
@@ -3757,7 +3773,7 @@ func file_provisionr_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_pool_proto_rawDesc), len(file_provisionr_v1_pool_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -281,7 +281,9 @@ type MachinePlan struct {
 	// Why the machine could not be queried. Empty on success.
 	Error string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
 	// For a machine in audit mode: the listening ports and the logins that it would lose in enforce mode, one sentence each.
-	Losses        []string `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
+	Losses []string `protobuf:"bytes,6,rep,name=losses,proto3" json:"losses,omitempty"`
+	// The configuration files that would change, and that no service is known to read.
+	UnreadFiles   []string `protobuf:"bytes,7,rep,name=unread_files,json=unreadFiles,proto3" json:"unread_files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -354,6 +356,13 @@ func (x *MachinePlan) GetError() string {
 func (x *MachinePlan) GetLosses() []string {
 	if x != nil {
 		return x.Losses
+	}
+	return nil
+}
+
+func (x *MachinePlan) GetUnreadFiles() []string {
+	if x != nil {
+		return x.UnreadFiles
 	}
 	return nil
 }
@@ -1900,7 +1909,7 @@ type ListProofsResponse struct {
 	Proofs   []*Proof               `protobuf:"bytes,1,rep,name=proofs,proto3" json:"proofs,omitempty"`
 	Machines []*Machine             `protobuf:"bytes,2,rep,name=machines,proto3" json:"machines,omitempty"`
 	Version  *Version               `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Where the pool's machines differ in their packages or running kernels. Empty if one machine was requested.
+	// Where the pool's machines differ from each other. Empty if one machine was requested.
 	Differences   []*VersionDifference `protobuf:"bytes,70,rep,name=differences,proto3" json:"differences,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -13204,14 +13213,15 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\atimeout\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\atimeout\"\x80\x01\n" +
 	"\x14PlanMachinesResponse\x126\n" +
 	"\bmachines\x18\x01 \x03(\v2\x1a.provisionr.v1.MachinePlanR\bmachines\x120\n" +
-	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xba\x01\n" +
+	"\aversion\x18\x02 \x01(\v2\x16.provisionr.v1.VersionR\aversion\"\xdd\x01\n" +
 	"\vMachinePlan\x12\x18\n" +
 	"\amachine\x18\x01 \x01(\tR\amachine\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x129\n" +
 	"\tresources\x18\x03 \x03(\v2\x1b.provisionr.v1.ResourcePlanR\tresources\x12\x18\n" +
 	"\achecked\x18\x04 \x01(\rR\achecked\x12\x14\n" +
 	"\x05error\x18\x05 \x01(\tR\x05error\x12\x16\n" +
-	"\x06losses\x18\x06 \x03(\tR\x06losses\"t\n" +
+	"\x06losses\x18\x06 \x03(\tR\x06losses\x12!\n" +
+	"\funread_files\x18\a \x03(\tR\vunreadFiles\"t\n" +
 	"\fResourcePlan\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
 	"\x04diff\x18\x02 \x01(\tR\x04diff\x12\x14\n" +

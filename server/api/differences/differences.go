@@ -1,7 +1,8 @@
-// Package differences finds where the machines of a pool differ in their packages or running kernels.
+// Package differences finds where the machines of a pool differ: in their packages, running kernels, accounts, listening ports or units.
 //
-// The state stores only a digest of each machine's package versions. If a pool has several digests, one machine per digest is queried
-// for its full list, which is cached in memory. If all machines have the same digest, no agent is queried.
+// The state stores only a digest of each machine's package versions, and one of its survey, which has the accounts, ports and units. If
+// a pool has several digests, one machine per digest is queried for its full list, which is cached in memory. If all machines have the
+// same digests, no agent is queried.
 package differences
 
 import (
@@ -39,7 +40,11 @@ func (f *Finder) In(ctx context.Context, snapshot *state.Snapshot, pool *provisi
 			ready = append(ready, m)
 		}
 	}
-	return append(f.packageDifferences(ctx, pool, ready), kernelDifferences(snapshot, pool.GetMetadata().GetName(), ready)...)
+	return slices.Concat(
+		f.packageDifferences(ctx, pool, ready),
+		kernelDifferences(snapshot, pool.GetMetadata().GetName(), ready),
+		f.surveyDifferences(ctx, snapshot, pool, ready),
+	)
 }
 
 // groupBy groups machines in the order of their keys, and leaves out those whose key is empty.
@@ -73,11 +78,11 @@ func describeVersions(machines []*provisionrv1.Machine, version func(*provisionr
 	return strings.Join(truncateList(parts, maxVersions), ", ")
 }
 
-func truncateList(list []string, limit int) []string {
-	if len(list) <= limit {
-		return list
+func truncateList(lines []string, limit int) []string {
+	if len(lines) <= limit {
+		return lines
 	}
-	return append(list[:limit], fmt.Sprintf("and %d more", len(list)-limit))
+	return append(lines[:limit], fmt.Sprintf("and %d more", len(lines)-limit))
 }
 
 // workflowCommand returns the command that runs a built-in workflow on a pool.

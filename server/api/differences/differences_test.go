@@ -20,34 +20,38 @@ type fleet struct {
 	finder   *Finder
 	pool     *provisionrv1.Pool
 	machines []*provisionrv1.Machine
-	lists    map[string]versions
+	lists    map[string]list
+	proofs   []*provisionrv1.Proof
 	asked    atomic.Int32
 }
 
-func newFleet(lists ...versions) *fleet {
-	f := &fleet{lists: map[string]versions{}, pool: &provisionrv1.Pool{
+func newFleet(lists ...list) *fleet {
+	f := &fleet{lists: map[string]list{}, pool: &provisionrv1.Pool{
 		Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Packages: []*provisionrv1.Package{{Name: "shop"}}},
 	}}
 	f.finder = NewFinder(f)
-	for i, list := range lists {
+	for i, versions := range lists {
 		name := fmt.Sprint("web-", i+1)
-		f.lists[name] = list
+		f.lists[name] = versions
 		f.machines = append(f.machines, &provisionrv1.Machine{
 			Metadata: &provisionrv1.Metadata{Name: name}, Spec: &provisionrv1.MachineSpec{Pool: "web", Slot: name, Provider: "east"},
 			Status: &provisionrv1.MachineStatus{
 				Phase: provisionrv1.Phase_PHASE_READY,
-				Facts: &provisionrv1.Facts{Architecture: "amd64", Kernel: "6.1.0-9-amd64", PackagesDigest: pkgsum.Of(list)},
+				Facts: &provisionrv1.Facts{Architecture: "amd64", Kernel: "6.1.0-9-amd64", PackagesDigest: pkgsum.Of(versions)},
 			},
 		})
 	}
 	return f
 }
 
-func (f *fleet) Ask(ctx context.Context, id string, _ *agentv1.Ask) (*agentv1.Answer, error) {
+func (f *fleet) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
 	f.asked.Add(1)
 	if f.lists[id] == nil {
 		<-ctx.Done()
 		return nil, ctx.Err()
+	}
+	if ask.GetTakeSurvey() != nil {
+		return &agentv1.Answer{Kind: &agentv1.Answer_Survey{Survey: &agentv1.Survey{Items: f.lists[id]}}}, nil
 	}
 	return &agentv1.Answer{Kind: &agentv1.Answer_Versions{Versions: &agentv1.VersionList{Versions: f.lists[id]}}}, nil
 }
@@ -59,6 +63,9 @@ func (f *fleet) expect(t *testing.T, want string) {
 	for _, m := range f.machines {
 		tx.Put(m)
 	}
+	for _, p := range f.proofs {
+		tx.Put(p)
+	}
 	for _, d := range f.finder.In(t.Context(), &tx.Snapshot, f.pool) {
 		got += fmt.Sprintf("%s|%s|%s|expected=%t", d.Summary, strings.Join(d.Details, "|"), d.Command, d.Expected)
 	}
@@ -68,7 +75,7 @@ func (f *fleet) expect(t *testing.T, want string) {
 }
 
 func TestOneMachineForEachDigestIsAskedOnce(t *testing.T) {
-	a, b := versions{"shop": "9", "lib": "2", "libc": "1"}, versions{"shop": "10", "lib": "2~rc1", "libc": "1"}
+	a, b := list{"shop": "9", "lib": "2", "libc": "1"}, list{"shop": "10", "lib": "2~rc1", "libc": "1"}
 	f := newFleet(a, a, a, b)
 	f.expect(t, "differ in 2 packages|shop: 10 on web-4, 9 on web-[1-3]|lib: 2 on web-[1-3], 2~rc1 on web-4|")
 	f.expect(t, "run level-packages -p pool=web -p packages=shop=10,lib=2|")
@@ -87,7 +94,7 @@ func TestNoAgentIsQueriedIfMachinesAreEqualOrNotComparable(t *testing.T) {
 		"architecture": func(f *fleet) { f.machines[0].Status.Facts.Architecture = "arm64" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFleet(versions{"shop": "1"}, versions{"shop": "2"})
+			f := newFleet(list{"shop": "1"}, list{"shop": "2"})
 			change(f)
 			f.expect(t, "")
 			if f.asked.Load() > 0 {
@@ -98,20 +105,20 @@ func TestNoAgentIsQueriedIfMachinesAreEqualOrNotComparable(t *testing.T) {
 }
 
 func TestAlternativeDependenciesAreNoDifference(t *testing.T) {
-	newFleet(versions{"shop": "1", "mawk": "1"}, versions{"shop": "1", "gawk": "5"}).expect(t, "")
+	newFleet(list{"shop": "1", "mawk": "1"}, list{"shop": "1", "gawk": "5"}).expect(t, "")
 }
 
 // If an agent's list is malformed, missing or does not match its digest, the difference is still reported, with unknown versions. The
 // query is repeated only after retryAfter.
 func TestUnusableAnswersHideNoDifference(t *testing.T) {
 	const unknown = "differ in their packages|the versions on web-2 are not known"
-	newFleet(versions{"shop": "1"}, versions{"shop": "2,other=3"}).expect(t, unknown)
-	for _, answer := range []versions{nil, {"shop": "1"}} {
+	newFleet(list{"shop": "1"}, list{"shop": "2,other=3"}).expect(t, unknown)
+	for _, answer := range []list{nil, {"shop": "1"}} {
 		synctest.Test(t, func(t *testing.T) {
-			f := newFleet(versions{"shop": "1"}, versions{"shop": "2"})
+			f := newFleet(list{"shop": "1"}, list{"shop": "2"})
 			f.lists["web-2"] = answer
 			f.expect(t, unknown)
-			f.lists["web-2"] = versions{"shop": "2"}
+			f.lists["web-2"] = list{"shop": "2"}
 			f.expect(t, unknown)
 			time.Sleep(retryAfter)
 			f.expect(t, "shop: 1 on web-1, 2 on web-2")

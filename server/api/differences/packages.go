@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -12,11 +13,29 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/debindex"
 	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 // maxParameter is the maximum size of a workflow's parameter, in bytes. Packages that do not fit are left for a second run.
 const maxParameter = 4096
+
+// packageWord matches a valid package name or version. These are validated because they come from machines, and end up in a command
+// that a person runs.
+var packageWord = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._+:~^-]{0,199}$`)
+
+var packageVersions = &source{
+	digest: digestOf,
+	ask:    &agentv1.Ask{Kind: &agentv1.Ask_ListVersions{ListVersions: &agentv1.ListVersions{}}},
+	list: func(a *agentv1.Answer) list {
+		for name, version := range a.GetVersions().GetVersions() {
+			if !packageWord.MatchString(name) || !packageWord.MatchString(version) {
+				return nil
+			}
+		}
+		return a.GetVersions().GetVersions()
+	},
+}
 
 func digestOf(m *provisionrv1.Machine) string { return m.GetStatus().GetFacts().GetPackagesDigest() }
 
@@ -27,7 +46,7 @@ func (f *Finder) packageDifferences(
 ) []*provisionrv1.VersionDifference {
 	for _, sameArch := range groupBy(machines, func(m *provisionrv1.Machine) string { return m.GetStatus().GetFacts().GetArchitecture() }) {
 		if groups := groupBy(sameArch, digestOf); len(groups) > 1 {
-			if d := comparePackages(pool, slices.Concat(groups...), f.listsOf(ctx, groups)); d != nil {
+			if d := comparePackages(pool, slices.Concat(groups...), f.listsOf(ctx, packageVersions, groups)); d != nil {
 				return []*provisionrv1.VersionDifference{d}
 			}
 		}
@@ -37,7 +56,7 @@ func (f *Finder) packageDifferences(
 
 // comparePackages describes how the machines' packages differ, given the known version lists by digest. It returns nil if all lists are
 // known and no package has two versions, as when machines satisfy a dependency with different packages.
-func comparePackages(pool *provisionrv1.Pool, machines []*provisionrv1.Machine, lists map[string]versions) *provisionrv1.VersionDifference {
+func comparePackages(pool *provisionrv1.Pool, machines []*provisionrv1.Machine, lists map[string]list) *provisionrv1.VersionDifference {
 	poolName := pool.GetMetadata().GetName()
 	names, newest := differingPackages(pool.GetSpec(), lists)
 	unknown := slices.DeleteFunc(slices.Clone(machines), func(m *provisionrv1.Machine) bool { return lists[digestOf(m)] != nil })
@@ -65,10 +84,10 @@ func comparePackages(pool *provisionrv1.Pool, machines []*provisionrv1.Machine, 
 
 // differingPackages returns the packages that have several versions, with those that the spec lists first, and the newest version of
 // every package.
-func differingPackages(spec *provisionrv1.PoolSpec, lists map[string]versions) (names []string, newest versions) {
-	newest, differs := versions{}, map[string]bool{}
-	for _, list := range lists {
-		for name, version := range list {
+func differingPackages(spec *provisionrv1.PoolSpec, lists map[string]list) (names []string, newest list) {
+	newest, differs := list{}, map[string]bool{}
+	for _, versions := range lists {
+		for name, version := range versions {
 			if other, seen := newest[name]; seen && other != version {
 				differs[name] = true
 				if isNewer(spec.GetOs().GetDistribution(), other, version) {
@@ -95,7 +114,7 @@ func isNewer(distribution, a, b string) bool {
 }
 
 // levelCommand returns the CLI command that brings the named packages to their newest version on all machines of a pool.
-func levelCommand(pool string, names []string, newest versions) string {
+func levelCommand(pool string, names []string, newest list) string {
 	var targets []string
 	size := 0
 	for _, name := range names {

@@ -6406,6 +6406,9 @@ components:
         name:
           description: The name shown in plans and proofs.
           type: string
+        onEdit:
+          description: 'What a machine that has done the work does when the command is edited and its guard still passes. With run, the script runs again, so it must be safe to repeat. With keep, the earlier result stays. Default: run if runOn is set; otherwise the edit is refused.'
+          type: string
         oncePer:
           description: 'Either machine or pool. With pool, only the pool''s first machine runs and proves the command. Default: machine.'
           type: string
@@ -6416,7 +6419,7 @@ components:
           description: 'The script. It runs with sh -e, or with the interpreter of its #! line.'
           type: string
         runOn:
-          description: 'Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service''s restartOn. Default: run only while the guard fails.'
+          description: Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service's restartOn.
           items:
             type: string
           type: array
@@ -6443,6 +6446,7 @@ components:
         - before
         - oncePer
         - render
+        - onEdit
       type: object
     CommandInput:
       additionalProperties: false
@@ -6493,6 +6497,15 @@ components:
           maxLength: 63
           pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
           type: string
+        onEdit:
+          anyOf:
+            - enum:
+                - ""
+                - run
+                - keep
+              type: string
+            - type: "null"
+          description: 'What a machine that has done the work does when the command is edited and its guard still passes. With run, the script runs again, so it must be safe to repeat. With keep, the earlier result stays. Default: run if runOn is set; otherwise the edit is refused.'
         oncePer:
           anyOf:
             - enum:
@@ -6512,7 +6525,7 @@ components:
           maxLength: 65536
           type: string
         runOn:
-          description: 'Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service''s restartOn. Default: run only while the guard fails.'
+          description: Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service's restartOn.
           items:
             pattern: ^/.+$
             type: string
@@ -8005,6 +8018,9 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        surveyDigest:
+          description: A digest of the machine's accounts, listening ports and units. Empty if they are unknown.
+          type: string
         vpnPublicKey:
           description: The machine's WireGuard public key, in base64.
           type: string
@@ -8020,6 +8036,7 @@ components:
         - filesystems
         - sshPort
         - packagesDigest
+        - surveyDigest
       type: object
     FactsInput:
       additionalProperties: false
@@ -8090,6 +8107,11 @@ components:
           minimum: 0
           type:
             - integer
+            - "null"
+        surveyDigest:
+          description: A digest of the machine's accounts, listening ports and units. Empty if they are unknown.
+          type:
+            - string
             - "null"
         vpnPublicKey:
           description: The machine's WireGuard public key, in base64.
@@ -10341,7 +10363,7 @@ components:
     ListProofsResponse:
       properties:
         differences:
-          description: Where the pool's machines differ in their packages or running kernels. Empty if one machine was requested.
+          description: Where the pool's machines differ from each other. Empty if one machine was requested.
           items:
             $ref: '#/components/schemas/VersionDifference'
           type: array
@@ -10787,6 +10809,11 @@ components:
           items:
             $ref: '#/components/schemas/ResourcePlan'
           type: array
+        unreadFiles:
+          description: The configuration files that would change, and that no service is known to read.
+          items:
+            type: string
+          type: array
       required:
         - machine
         - id
@@ -10794,6 +10821,7 @@ components:
         - checked
         - error
         - losses
+        - unreadFiles
       type: object
     MachineRun:
       description: MachineRun is the progress of a machine in a step.
@@ -13132,6 +13160,11 @@ components:
         absent:
           description: Remove the package.
           type: boolean
+        debconf:
+          additionalProperties:
+            type: string
+          description: Answers to the package's debconf questions, such as postfix/relayhost, on Debian and Ubuntu. The values are templates. They are given before the package is installed, and an installed package is reconfigured with them.
+          type: object
         hold:
           description: Hold the package at its installed version, so that system upgrades skip it. The manifest can still change the version.
           type: boolean
@@ -13150,6 +13183,7 @@ components:
         - absent
         - hold
         - repository
+        - debconf
       type: object
     PackageInput:
       additionalProperties: false
@@ -13159,6 +13193,15 @@ components:
           description: Remove the package.
           type:
             - boolean
+            - "null"
+        debconf:
+          additionalProperties:
+            maxLength: 16384
+            type: string
+          description: Answers to the package's debconf questions, such as postfix/relayhost, on Debian and Ubuntu. The values are templates. They are given before the package is installed, and an installed package is reconfigured with them.
+          maxProperties: 100
+          type:
+            - object
             - "null"
         hold:
           description: Hold the package at its installed version, so that system upgrades skip it. The manifest can still change the version.
@@ -14259,10 +14302,15 @@ components:
           items:
             $ref: '#/components/schemas/UserAccount'
           type: array
+        variableTypes:
+          additionalProperties:
+            type: string
+          description: 'The type of each entry of variables that is not text: boolean, number or null. In a manifest, write the value without quotes instead.'
+          type: object
         variables:
           additionalProperties:
             type: string
-          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in structuredVariables. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
+          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in structuredVariables, and the types of the other values in variableTypes. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
           type: object
         verify:
           $ref: '#/components/schemas/VerifyPolicy'
@@ -14311,6 +14359,7 @@ components:
         - timers
         - certificates
         - structuredVariables
+        - variableTypes
       type: object
     PoolSpecInput:
       additionalProperties: false
@@ -14700,11 +14749,23 @@ components:
           type:
             - array
             - "null"
+        variableTypes:
+          additionalProperties:
+            enum:
+              - boolean
+              - number
+              - "null"
+            type: string
+          description: 'The type of each entry of variables that is not text: boolean, number or null. In a manifest, write the value without quotes instead.'
+          maxProperties: 500
+          type:
+            - object
+            - "null"
         variables:
           additionalProperties:
             maxLength: 16384
             type: string
-          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in structuredVariables. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
+          description: 'Values that templates read as {{ .Vars.NAME }}. A manifest may also give lists and maps here; the API stores those in structuredVariables, and the types of the other values in variableTypes. Numbers keep all their digits: 1.10 stays 1.10, and 0644 is a string. A null prints as nothing.'
           maxProperties: 500
           type:
             - object
@@ -14757,7 +14818,7 @@ components:
             $ref: '#/components/schemas/Condition'
           type: array
         differences:
-          description: Where the pool's machines differ in their packages or running kernels. Empty while the pool changes, and in watches.
+          description: Where the pool's machines differ from each other. Empty while the pool changes, and in watches.
           items:
             $ref: '#/components/schemas/VersionDifference'
           type: array
@@ -14858,7 +14919,7 @@ components:
             - array
             - "null"
         differences:
-          description: Where the pool's machines differ in their packages or running kernels. Empty while the pool changes, and in watches.
+          description: Where the pool's machines differ from each other. Empty while the pool changes, and in watches.
           items:
             $ref: '#/components/schemas/VersionDifferenceInput'
           type:
@@ -16229,7 +16290,7 @@ components:
           $ref: '#/components/schemas/Consents'
           description: The losses of machines and disks that were approved for this generation. Unset if an earlier release stored the generation, in which case every loss that it causes is allowed.
         enforcedEndpoints:
-          description: The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may already have had this problem before the change are exempt.
+          description: The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may already have had this problem before the change are exempt. The list also has peer.ports if no port may be cut off from its clients.
           items:
             type: string
           type: array
@@ -16353,7 +16414,7 @@ components:
             - type: "null"
           description: The losses of machines and disks that were approved for this generation. Unset if an earlier release stored the generation, in which case every loss that it causes is allowed.
         enforcedEndpoints:
-          description: The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may already have had this problem before the change are exempt.
+          description: The proof names of the endpoints that must not listen exclusively on addresses other than the published one. Endpoints that may already have had this problem before the change are exempt. The list also has peer.ports if no port may be cut off from its clients.
           items:
             type: string
           type:
@@ -17764,15 +17825,20 @@ components:
           description: The content of a drop-in file that overrides settings of the unit.
           type: string
         reloadOn:
-          description: Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If systemd propagates the reload to other units, it must succeed in each of them.
+          description: Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If systemd propagates the reload to other units, it must succeed in each of them. Without confirm, the unit is restarted in the machine's turn unless the agent sees the reload take effect.
           items:
             type: string
           type: array
         render:
           description: Treat content, override, validate, confirm and initialize.command as templates.
           type: boolean
+        rereads:
+          description: Paths that the program rereads by itself, so that their change neither restarts nor reloads the unit. They match as in restartOn. If restartOn or reloadOn covers a path too, that applies.
+          items:
+            type: string
+          type: array
         restartOn:
-          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all such paths below it, including links and absent paths. A link also matches its target.
+          description: Also restart the unit when one of these paths from the pool's files, downloads or certificates changes. The agent itself finds those that the unit names, and its package's configuration. A directory matches all such paths below it, including links and absent paths. A link also matches its target.
           items:
             type: string
           type: array
@@ -17780,7 +17846,7 @@ components:
           description: 'Either running or stopped. Default: running.'
           type: string
         validate:
-          description: A shell command, such as nginx -t, that must accept the new files of restartOn and reloadOn before they are written. It sees them at their real paths.
+          description: A shell command, such as nginx -t, that must accept the service's new files before they are written. It sees them at their real paths.
           type: string
         waitFor:
           description: Ports on other machines that must accept connections before the service is initialized or started for the first time.
@@ -17794,6 +17860,7 @@ components:
         - masked
         - waitFor
         - reloadOn
+        - rereads
         - validate
         - render
         - confirm
@@ -17812,7 +17879,7 @@ components:
           description: 'The user who may read the key, by name or numeric ID. Default: root.'
           type: string
         path:
-          description: The directory for key.pem, cert.pem, ca.pem (the authorities to trust) and combined.pem (key and certificate). Name it in a service's reloadOn or restartOn.
+          description: The directory for key.pem, cert.pem, ca.pem (the authorities to trust) and combined.pem (key and certificate). A renewal restarts the services that read it, unless they list it in reloadOn or rereads.
           type: string
       required:
         - path
@@ -17842,7 +17909,7 @@ components:
             - string
             - "null"
         path:
-          description: The directory for key.pem, cert.pem, ca.pem (the authorities to trust) and combined.pem (key and certificate). Name it in a service's reloadOn or restartOn.
+          description: The directory for key.pem, cert.pem, ca.pem (the authorities to trust) and combined.pem (key and certificate). A renewal restarts the services that read it, unless they list it in reloadOn or rereads.
           maxLength: 1024
           pattern: ^/([^/\x00-\x1f]+/)*[^/\x00-\x1f]+$
           type: string
@@ -17901,6 +17968,9 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        onEdit:
+          description: 'Set this to keep to accept data that was created before the command was edited. Default: a machine with such data refuses the edit.'
+          type: string
         oncePer:
           description: 'Either pool or machine. With pool, the command runs once in the pool''s life, on its first machine; if that machine later has no data, the service is not started. With machine, it runs on every machine that has no data. Default: pool.'
           type: string
@@ -17917,6 +17987,7 @@ components:
         - user
         - oncePer
         - epoch
+        - onEdit
       type: object
     ServiceInitializerInput:
       additionalProperties: false
@@ -17942,6 +18013,14 @@ components:
           type:
             - integer
             - "null"
+        onEdit:
+          anyOf:
+            - enum:
+                - ""
+                - keep
+              type: string
+            - type: "null"
+          description: 'Set this to keep to accept data that was created before the command was edited. Default: a machine with such data refuses the edit.'
         oncePer:
           anyOf:
             - enum:
@@ -18010,7 +18089,7 @@ components:
             - string
             - "null"
         reloadOn:
-          description: Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If systemd propagates the reload to other units, it must succeed in each of them.
+          description: Like restartOn, but reloads the unit. A reload does not count as an interruption, so the machine does not wait for its turn. If systemd propagates the reload to other units, it must succeed in each of them. Without confirm, the unit is restarted in the machine's turn unless the agent sees the reload take effect.
           items:
             pattern: ^/.+$
             type: string
@@ -18023,8 +18102,17 @@ components:
           type:
             - boolean
             - "null"
+        rereads:
+          description: Paths that the program rereads by itself, so that their change neither restarts nor reloads the unit. They match as in restartOn. If restartOn or reloadOn covers a path too, that applies.
+          items:
+            pattern: ^/.+$
+            type: string
+          maxItems: 64
+          type:
+            - array
+            - "null"
         restartOn:
-          description: Restart the unit when one of these paths from the pool's files, downloads or certificates changes. A directory matches all such paths below it, including links and absent paths. A link also matches its target.
+          description: Also restart the unit when one of these paths from the pool's files, downloads or certificates changes. The agent itself finds those that the unit names, and its package's configuration. A directory matches all such paths below it, including links and absent paths. A link also matches its target.
           items:
             pattern: ^/.+$
             type: string
@@ -18042,7 +18130,7 @@ components:
             - type: "null"
           description: 'Either running or stopped. Default: running.'
         validate:
-          description: A shell command, such as nginx -t, that must accept the new files of restartOn and reloadOn before they are written. It sees them at their real paths.
+          description: A shell command, such as nginx -t, that must accept the service's new files before they are written. It sees them at their real paths.
           maxLength: 4096
           type:
             - string
@@ -20403,21 +20491,21 @@ components:
         - sub
       type: object
     VersionDifference:
-      description: VersionDifference reports that a pool's machines have different package or kernel versions. It does not cause a proof to fail.
+      description: VersionDifference reports that a pool's machines differ from each other. It does not cause a proof to fail.
       properties:
         command:
           description: A command that aligns the versions or, if there is none, a command that shows details.
           type: string
         details:
-          description: Which machines have which version, one line for each package or kernel. Long lists are shortened.
+          description: Which machines have what, one line for each package, kernel, account, port or unit. Long lists are shortened.
           items:
             type: string
           type: array
         expected:
-          description: True if the difference comes with the providers' images, so that there is nothing to do.
+          description: True if the difference comes with the providers' images or with a machine's part as the leader, so that there is nothing to do.
           type: boolean
         subject:
-          description: Either packages or kernel.
+          description: One of packages, kernel, accounts, ports and units.
           type: string
         summary:
           description: The difference in one sentence.
@@ -20431,7 +20519,7 @@ components:
       type: object
     VersionDifferenceInput:
       additionalProperties: false
-      description: VersionDifference reports that a pool's machines have different package or kernel versions. It does not cause a proof to fail.
+      description: VersionDifference reports that a pool's machines differ from each other. It does not cause a proof to fail.
       properties:
         command:
           description: A command that aligns the versions or, if there is none, a command that shows details.
@@ -20439,19 +20527,19 @@ components:
             - string
             - "null"
         details:
-          description: Which machines have which version, one line for each package or kernel. Long lists are shortened.
+          description: Which machines have what, one line for each package, kernel, account, port or unit. Long lists are shortened.
           items:
             type: string
           type:
             - array
             - "null"
         expected:
-          description: True if the difference comes with the providers' images, so that there is nothing to do.
+          description: True if the difference comes with the providers' images or with a machine's part as the leader, so that there is nothing to do.
           type:
             - boolean
             - "null"
         subject:
-          description: Either packages or kernel.
+          description: One of packages, kernel, accounts, ports and units.
           type:
             - string
             - "null"

@@ -124,7 +124,8 @@ func (a *applier) rememberRepository(p *provisionrv1.Pool) {
 		Metadata: &provisionrv1.Metadata{Name: name}, DefaultRepository: p.DefaultRepository,
 		Spec: &provisionrv1.PoolSpec{
 			Provider: spec.Providers(p.Spec)[0], Zone: p.Spec.Zone, Variables: p.Spec.Variables, StructuredVariables: p.Spec.StructuredVariables,
-			Backups: &provisionrv1.Backups{Repository: b.Repository, Secret: b.Secret, Environment: b.Environment},
+			VariableTypes: p.Spec.VariableTypes,
+			Backups:       &provisionrv1.Backups{Repository: b.Repository, Secret: b.Secret, Environment: b.Environment},
 		},
 	}
 	cluster := state.ShallowCopy(a.Cluster())

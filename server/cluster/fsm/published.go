@@ -24,6 +24,9 @@ func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1
 		return
 	}
 	current := a.CurrentRevision(present)
+	if !a.Replays(replay.PortsUntried) && a.enforcesPorts(current, next) {
+		next.EnforcedEndpoints = append(next.EnforcedEndpoints, state.PortsAssumption)
+	}
 	for _, e := range next.GetSpec().GetEndpoints() {
 		// A check name identifies the port and protocol, as in "endpoint.53.udp". EndpointName is the DNS name of the service.
 		checkName := state.EndpointAssumption(e)
@@ -40,6 +43,26 @@ func (a *applier) recordEndpoints(present *provisionrv1.Pool, next *provisionrv1
 			}
 		}
 	}
+}
+
+// enforcesPorts reports whether the next revision is to blame for a port that is cut off from clients and has never been reached. It is not
+// if one of the serving machines has such a port already, or has not had its ports tried.
+func (a *applier) enforcesPorts(current, next *provisionrv1.Revision) bool {
+	enforced := current == nil || slices.Contains(current.GetEnforcedEndpoints(), state.PortsAssumption)
+	if enforced && !current.GetProven() {
+		return true
+	}
+	for m := range a.MachinesOf(next.GetPool()) {
+		if !poolview.Serves(m) {
+			continue
+		}
+		id := m.GetMetadata().GetName()
+		if proof := a.Proof(id, state.PortsAssumption, id); proof == nil || proof.GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED {
+			return false
+		}
+		enforced = true
+	}
+	return enforced
 }
 
 // enforcesEndpoint reports whether the next revision is to blame if a port listens only on wrong addresses.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -100,6 +101,7 @@ func repositoryOf(p *provisionrv1.Pool) string {
 		return text
 	}
 	data := tmpl.Sample(p.GetMetadata().GetName(), p.GetSpec().GetZone(), 1, p.GetSpec().GetVariables())
+	data.Types = sites.NeededTypes(p.GetSpec())
 	data.Secret = func(name string) (string, error) { return name, nil }
 	if rendered, err := tmpl.Render(text, data); err == nil {
 		return string(rendered)

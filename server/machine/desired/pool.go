@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -59,7 +60,7 @@ func poolComponent(p *provisionrv1.Pool, in networkRanges, poolsOf func(role str
 		},
 		Profiles: slices.Clone(spec.GetVerify().GetProfiles()), Checks: state.ChecksForAgent(spec.GetChecks()),
 		HadoopConfig: spec.GetVerify().GetHadoopConfig(),
-		Certificates: Certificates(spec),
+		Certificates: Certificates(spec), VariableTypes: sites.NeededTypes(spec),
 	}
 	c.Firewall.OtherNetworks = in.others
 	if offset := spec.GetNtp().GetMaxOffset(); offset != nil {

@@ -1,6 +1,7 @@
 package desired
 
 import (
+	"maps"
 	"net/url"
 	"regexp"
 	"slices"
@@ -31,6 +32,13 @@ func Recipe(p *provisionrv1.Pool, lock *provisionrv1.PackageLock, mirrors map[st
 	for _, mirror := range mirrors {
 		if mayContainSecret(mirror) {
 			return nil, errs.New(errs.Unsupported, "the URL of a package mirror may hold a secret")
+		}
+	}
+	for _, listed := range whole.GetPackages() {
+		for _, question := range slices.Sorted(maps.Keys(listed.GetDebconf())) {
+			if strings.Contains(listed.Debconf[question], "{{") || secretQuestion.MatchString(question) {
+				return nil, errs.New(errs.Unsupported, "the answer to %s is a template or may hold a secret", question)
+			}
 		}
 	}
 	os := p.GetSpec().GetOs()
@@ -76,6 +84,9 @@ func errNotShareable(path string) error {
 
 // credentials matches a password, a private key, and a URL with a user or a query. The queries of dnf's mirror lists are public.
 var credentials = regexp.MustCompile(`(?im)password|private key|://[^/\s]*@|^\s*(deb|uris|baseurl).*\?`)
+
+// secretQuestion matches the names that packages give to debconf questions for passwords and keys.
+var secretQuestion = regexp.MustCompile(`(?i)/.*(pass|pw|secret|token|key)`)
 
 // shareable reports whether a file is the same on all machines, and may be read by whoever can read an image.
 func shareable(f *agentv1.File) bool {

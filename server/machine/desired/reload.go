@@ -42,8 +42,9 @@ func watchedIn(pool *provisionrv1.PoolSpec) watchable {
 	return w
 }
 
-// addTo compiles restartOn and reloadOn. A path that both cover restarts the unit.
+// addTo compiles restartOn, reloadOn and rereads. A path that restartOn and reloadOn cover restarts the unit.
 func (w watchable) addTo(c *agentv1.Service, s *provisionrv1.Service) {
+	c.Rereads = w.all.Covered(s.GetRereads())
 	c.RestartOn, c.AlsoRestartOn = w.expand(s.GetRestartOn(), w.contents)
 	reloadOn, also := w.expand(s.GetReloadOn(), w.entries)
 	c.ReloadOn, c.AlsoReloadOn = exceptPaths(reloadOn, c.RestartOn), exceptPaths(also, c.RestartOn)

@@ -33,7 +33,7 @@ func addCommands(c *agentv1.PoolComponent, pool *provisionrv1.PoolSpec, watched 
 		runOn, also := watched.expand(v.RunOn, watched.contents)
 		c.Commands = append(c.Commands, &agentv1.Command{
 			Name: v.Name, Run: v.Run, Creates: v.Creates, Test: v.Test, Render: v.Render,
-			Reruns: len(v.RunOn) > 0, RunOn: runOn, AlsoRunOn: also,
+			Reruns: len(v.RunOn) > 0 || v.OnEdit == "run", KeepsResult: v.OnEdit == "keep", RunOn: runOn, AlsoRunOn: also,
 			User: v.User, Directory: v.Directory, Environment: v.Environment,
 			After: unitNames(v.After), Before: unitNames(v.Before), FirstOnly: v.OncePer == "pool",
 			Timeout: durationpb.New(cmp.Or(v.Timeout.AsDuration(), defaultCommandTimeout)),

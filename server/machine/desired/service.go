@@ -36,7 +36,7 @@ func addStartup(c *agentv1.Service, s *provisionrv1.Service) {
 	if i := s.GetInitialize(); i != nil {
 		c.Initialize = &agentv1.Initializer{
 			Command: i.GetCommand(), Creates: i.GetCreates(), User: i.GetUser(), PerMachine: i.GetOncePer() == "machine", Epoch: i.GetEpoch(),
-			Timeout: durationpb.New(cmp.Or(i.GetTimeout().AsDuration(), defaultInitializeTimeout)),
+			Timeout: durationpb.New(cmp.Or(i.GetTimeout().AsDuration(), defaultInitializeTimeout)), KeepsResult: i.GetOnEdit() == "keep",
 		}
 	}
 }

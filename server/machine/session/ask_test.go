@@ -98,6 +98,27 @@ func TestAsk(t *testing.T) {
 	})
 }
 
+// A server of the previous release would reject the whole report.
+func TestASurveyIsStoredOnlyAfterTheUpgrade(t *testing.T) {
+	for level, want := range map[uint32]string{state.LevelSafeDefaults - 1: "", state.LevelSafeDefaults: "digest"} {
+		m := startServer(t, nil)
+		a := m.join(t, m.log.launch(t, "zk", 1))
+		tx := m.log.store.Begin()
+		cluster := state.ShallowCopy(tx.Cluster())
+		cluster.FeatureLevel = level
+		tx.PutCluster(cluster)
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		a.mustConnect(m)
+		a.send(reportMessage(&agentv1.Report{Sequence: 1, Facts: &agentv1.Facts{Cpus: 2, SurveyDigest: "digest"}}))
+		a.receive(isAck)
+		if got := m.log.store.Read().Machine(a.id).GetStatus().GetFacts(); got.GetCpus() != 2 || got.GetSurveyDigest() != want {
+			t.Errorf("level %d: facts %v, want the digest %q", level, got, want)
+		}
+	}
+}
+
 // Reported facts are truncated, committed only when they change, and replaced as a whole.
 func TestFacts(t *testing.T) {
 	m := startServer(t, nil)

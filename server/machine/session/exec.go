@@ -45,6 +45,9 @@ func (h *Hub) Exec(ctx context.Context, machineID, slot string, req *provisionrv
 	s.out.add(&agentv1.ServerMessage{Kind: &agentv1.ServerMessage_Exec{Exec: &agentv1.Exec{
 		Id: id, Command: req.GetCommand(), Stdin: req.GetStdin(), Timeout: req.GetTimeout(),
 	}}})
+	if command := req.GetCommand(); len(command) > 0 && command[0] == "journalctl" && h.cfg.Secrets != nil {
+		send = maskOutput(h.earlierSecrets(machineID).ForJournal(), slot, send)
+	}
 	for {
 		select {
 		case <-ctx.Done():

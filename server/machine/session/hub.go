@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/api/share"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/halfopen"
 	"github.com/provisionr/provisionr/internal/pki"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -147,8 +148,10 @@ type Hub struct {
 	delays   delayTracker
 	// checked is the state that endOverwritten saw last.
 	checked state.Mark
-	// confirms and fetches limit how many slow agent calls run at once.
-	confirms, fetches *share.Limit
+	// confirms, trials and fetches limit how many slow agent calls run at once.
+	confirms, trials, fetches *share.Limit
+	// dialUnnoticed is like Config.Dial, for connections that are closed at once.
+	dialUnnoticed func(ctx context.Context, network, address string) (net.Conn, error)
 	// Per-machine rate limits.
 	callLimit, reportLimit, eventLimit, factsLimit *rateLimit
 }
@@ -162,10 +165,12 @@ func New(cfg Config) (*Hub, error) {
 	cfg.PushInterval = cmp.Or(cfg.PushInterval, 100*time.Millisecond)
 	cfg.ReportInterval = cmp.Or(cfg.ReportInterval, 50*time.Millisecond)
 	cfg.SendTimeout = cmp.Or(cfg.SendTimeout, 30*time.Second)
+	dialUnnoticed := cfg.Dial
 	if cfg.Dial == nil {
-		cfg.Dial = new(net.Dialer).DialContext
+		cfg.Dial, dialUnnoticed = new(net.Dialer).DialContext, halfopen.Dial
 	}
 	h := &Hub{
+		dialUnnoticed: dialUnnoticed, trials: limitCalls("trials of ports", maxTrialCalls),
 		cfg: cfg, handovers: map[string]bool{}, sentAway: map[string]time.Time{},
 		// A member that restarted must not repeat revisions that others remember.
 		revision: uint64(time.Now().UnixNano()),

@@ -62,7 +62,7 @@ func (h *Hub) Knock(ctx context.Context, machineID string, ports []uint32) (open
 func (h *Hub) connect(ctx context.Context, address string, port uint32) error {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
-	conn, err := h.cfg.Dial(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))
+	conn, err := h.dialUnnoticed(ctx, "tcp", net.JoinHostPort(address, strconv.Itoa(int(port))))
 	if err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
@@ -117,7 +118,8 @@ func (r *reports) add(s *session, in *agentv1.Report, events *rateLimit) {
 
 // convergedCleanly reports whether an agent has converged with no failure, message or pending interruption.
 func convergedCleanly(in *agentv1.Report) bool {
-	return in.GetConverged() && !in.GetFailed() && in.GetFailure() == nil && in.GetMessage() == "" && len(in.GetInterrupts()) == 0
+	waits := len(in.GetInterruptions())+len(in.GetInterrupts()) > 0
+	return in.GetConverged() && !in.GetFailed() && in.GetFailure() == nil && in.GetMessage() == "" && !waits
 }
 
 // awaitsProofs reports whether a report says nothing except that the machine has applied a new desired state and has yet to check it.
@@ -254,13 +256,19 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	// Follows makes the commit conditional on the stored report, so no other report can slip in between the check and the commit, and
 	// this report cannot replace a newer one.
 	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
-	// Backup and package facts have separate rate limits. Otherwise the frequent facts of a disk that is filling up could suppress
+	if c.Facts.GetSurveyDigest() != "" && snapshot.FeatureLevel() < state.LevelSafeDefaults {
+		c.Facts = proto.CloneOf(c.Facts)
+		c.Facts.SurveyDigest = "" // A server of the previous release could not store it.
+	}
+	// Backups, packages and surveys have separate rate limits. Otherwise the frequent facts of a disk that is filling up could suppress
 	// them, and no later report might follow.
 	known, rateLimitKey := snapshot.Machine(s.machine).GetStatus().GetFacts(), s.machine
 	if !proto.Equal(c.Facts.GetBackup(), known.GetBackup()) {
 		rateLimitKey += "/backup"
 	} else if c.Facts.GetPackagesDigest() != known.GetPackagesDigest() {
 		rateLimitKey += "/packages"
+	} else if c.Facts.GetSurveyDigest() != known.GetSurveyDigest() {
+		rateLimitKey += "/survey"
 	}
 	// Omit facts that are unchanged or over the rate limit. The session's next report includes them again.
 	if c.Facts != nil && (proto.Equal(c.Facts, known) || !h.factsLimit.allow(rateLimitKey)) {
@@ -316,7 +324,11 @@ func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
 		Program: s.program, TakesTurns: s.takesTurns, Level: s.level, Failed: in.GetFailed(),
 		Failure: failureOf(in.GetFailure()), StartedServices: in.GetStartedServices(),
 	}
-	for _, what := range in.GetInterrupts()[:min(len(in.GetInterrupts()), maxInterrupts)] {
+	waits := in.GetInterrupts() // Agents of 0.5.0 send only sentences.
+	if list := interruption.List(in.GetInterruptions()); len(list) > 0 {
+		waits = list.Bounded(maxInterrupts).Sentences()
+	}
+	for _, what := range waits[:min(len(waits), maxInterrupts)] {
 		status.Interrupts = append(status.Interrupts, text.Head(what, maxFact))
 	}
 	if c := in.GetCopy(); c != nil {
@@ -345,7 +357,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), maxFact),
 		VpnPublicKey: text.Head(f.GetVpnPublicKey(), maxFact), RebootRequired: text.Head(f.GetRebootRequired(), maxFact),
 		Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Filesystems: disksOf(f.GetFilesystems()), SshPort: f.GetSshPort(),
-		PackagesDigest: text.Head(f.GetPackagesDigest(), maxFact),
+		PackagesDigest: text.Head(f.GetPackagesDigest(), maxFact), SurveyDigest: text.Head(f.GetSurveyDigest(), maxFact),
 	}
 	if b := f.GetBackup(); b != nil {
 		facts.Backup = &provisionrv1.BackupReport{

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -19,6 +20,13 @@ func TestPendingInterruptionsAreStored(t *testing.T) {
 	got := m.log.store.Read().Machine(a.id).GetStatus().GetAgent().GetInterrupts()
 	if len(got) != 2 || got[0] != "restart db.service" || len(got[1]) != 255 {
 		t.Errorf("got %q, want both interruptions, the second cut to 255 bytes", got)
+	}
+}
+
+func TestPendingInterruptionsAreWordedFromTheirValues(t *testing.T) {
+	in := &agentv1.Report{Interruptions: interruption.Restart([]string{"db.service"}, "/etc/db.conf changes"), Interrupts: []string{"other words"}}
+	if got := statusOf(&session{}, in).Interrupts; len(got) != 1 || got[0] != "restart db.service: /etc/db.conf changes" {
+		t.Errorf("got %q, want the restart", got)
 	}
 }
 

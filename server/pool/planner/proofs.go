@@ -161,7 +161,7 @@ func (p *planner) evaluateOwnProofs(pool *provisionrv1.Pool, m *provisionrv1.Mac
 			} else if peers[at].failure == nil {
 				peers[at].failure = bad
 			}
-		case state.IsEndpoint(proof.GetAssumption()):
+		case state.IsEndpoint(proof.GetAssumption()), warnsOfCutPort(proof):
 			if v, f := p.judgeEndpoint(pool, m, proof); v == refuted {
 				refutingFailure = poolview.Root(refutingFailure, f)
 			} else {

@@ -19,11 +19,17 @@ import (
 //
 //   - proven, with a nil failure, in all other cases, including proofs that are not about ports.
 //
+// A port that is cut off from clients and has never been reached is judged like one that listens on the wrong addresses.
+//
 // Only a change can fail in this way: m must not yet have been verified on this generation (version) of the pool, and the generation's
 // stored revision must list the port as enforced or open.
 func (p *planner) judgeEndpoint(pool *provisionrv1.Pool, m *provisionrv1.Machine, proof *provisionrv1.Proof) (verdict, *provisionrv1.Failure) {
 	name, provenGeneration := proof.GetAssumption(), m.GetStatus().GetProvenGeneration()
-	if !state.IsEndpoint(name) || proof.GetHolds() || provenGeneration == pool.GetMetadata().GetGeneration() {
+	if !state.IsEndpoint(name) && !warnsOfCutPort(proof) || proof.GetHolds() || provenGeneration == pool.GetMetadata().GetGeneration() {
+		return proven, nil
+	}
+	// An adopted machine has brought its filters with it.
+	if warnsOfCutPort(proof) && !state.Served(m) && p.adopted(m) {
 		return proven, nil
 	}
 	revision := p.Snapshot.CurrentRevision(pool)

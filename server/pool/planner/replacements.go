@@ -162,6 +162,10 @@ func (p *planner) judgeReplacement(ps *poolState, m *provisionrv1.Machine) (obje
 		if proof.GetObserver() == id && !slices.Contains(nameProofs, proof.GetAssumption()) {
 			objection = poolview.Root(objection, poolview.Objection(proof, ps.pool.GetSpec().GetVerify().GetUnprovable()))
 			proofs++
+			if warnsOfCutPort(proof) {
+				_, cut := p.judgeEndpoint(ps.activePool(p, m), m, proof)
+				objection = poolview.Root(objection, cut)
+			}
 		}
 	}
 	return objection, proofs

@@ -21,8 +21,9 @@ func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, proof
 //	a service is down, or a check fails                    it leaves, and returns when they pass, whatever else still fails
 //	a change moves a published port off its address        it leaves; see [planner.judgeEndpoint]
 //	its peers cannot reach it                              it leaves, unless they cannot reach each other either
+//	a published or checked port is cut off from clients    it leaves, unless its peers have the same fault
 func (p *planner) stillServes(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.ownProofsShowService(ps, m) && (hasObsoleteAgent(m) || !p.cutOffFromPeers(ps, m))
+	return p.ownProofsShowService(ps, m) && !p.lostServedPort(ps, m) && (hasObsoleteAgent(m) || !p.cutOffFromPeers(ps, m))
 }
 
 // ownProofsShowService reports whether a machine was proven once, and its services and checks give no reason to keep clients from it.

@@ -7,6 +7,8 @@
 package feature
 
 import (
+	"github.com/provisionr/provisionr/internal/manifest/since"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -15,7 +17,7 @@ import (
 
 // ServerLevel returns the highest level among the fields and values of a command, or 0 if none has one.
 func ServerLevel(c *raftlogv1.Command) uint32 {
-	level := sinceLevel(c.ProtoReflect())
+	level := since.Level(c.ProtoReflect())
 	for _, o := range c.GetApplyObjects().GetObjects() {
 		if usesNewValues(o.GetPool().GetSpec()) {
 			level = max(level, state.LevelSafeDefaults)
@@ -35,7 +37,12 @@ func usesNewValues(pool *provisionrv1.PoolSpec) bool {
 // AgentLevel returns the level that an agent must report in order to receive a spec. It is at least that of the previous release, so an
 // older agent gets nothing but its upgrade.
 func AgentLevel(spec *provisionrv1.PoolSpec) uint32 {
-	return max(version.Previous.Level, sinceLevel(spec.ProtoReflect()))
+	// An agent gets only the types of variables that its templates need.
+	if len(spec.GetVariableTypes()) > 0 {
+		spec = state.ShallowCopy(spec)
+		spec.VariableTypes = sites.NeededTypes(spec)
+	}
+	return max(version.Previous.Level, since.Level(spec.ProtoReflect()))
 }
 
 // UpgradeCommand returns the command that upgrades the agents of a pool.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -20,8 +21,8 @@ func Objection(proof *provisionrv1.Proof, unprovable []string) *provisionrv1.Fai
 		return nil
 	case state != provisionrv1.ProofState_PROOF_STATE_UNPROVABLE:
 		cause = fmt.Sprintf("expected %s, found %s", proof.GetExpected(), proof.GetFound())
-	// The assumption could not be checked, and the pool accepts that.
-	case slices.Contains(unprovable, proof.GetAssumption()):
+	// The assumption could not be checked, and the pool accepts that or the machine cannot help it.
+	case slices.Contains(unprovable, proof.GetAssumption()), agentv1.NeedsOthers(proof.GetAssumption()):
 		return nil
 	default:
 		cause = "cannot be proven: " + proof.GetFound()

@@ -145,4 +145,6 @@ const (
 	DeletionsHaveNoSubject Rule = 9
 	// ZonesHaveNoAge is the rule that a zone does not record whether it dates from the time of [AddedRecordsUnmarked].
 	ZonesHaveNoAge Rule = 9
+	// PortsUntried is the rule that a revision does not record whether it must leave all ports reachable from outside.
+	PortsUntried Rule = 9
 )

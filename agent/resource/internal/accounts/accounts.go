@@ -4,6 +4,9 @@ package accounts
 
 import (
 	"bytes"
+	"iter"
+	"maps"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +31,11 @@ type User struct {
 	Name        string
 	UID, GID    int
 	Home, Shell string
+}
+
+// RefusesLogin reports whether a shell only turns the user away.
+func RefusesLogin(shell string) bool {
+	return path.Base(shell) == "nologin" || path.Base(shell) == "false"
 }
 
 // Group is a line of group(5).
@@ -103,15 +111,8 @@ func (db *DB) User(name string) (User, bool) {
 	return u, ok
 }
 
-// Taken reports whether a UID is in use.
-func (db *DB) Taken(uid int) bool {
-	for _, u := range db.users {
-		if u.UID == uid {
-			return true
-		}
-	}
-	return uid == 0
-}
+// Users returns all accounts, in no order.
+func (db *DB) Users() iter.Seq[User] { return maps.Values(db.users) }
 
 // Group returns a group.
 func (db *DB) Group(name string) (Group, bool) {

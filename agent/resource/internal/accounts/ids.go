@@ -11,6 +11,8 @@ const (
 	firstSystemID = 100
 	// FirstRegularID is the lowest ID of accounts and groups that do not belong to the system.
 	FirstRegularID = 1000
+	// LastRegularID is the highest that useradd(8) chooses.
+	LastRegularID = 60000
 )
 
 // Numbers maps user names to UIDs, or group names to GIDs.

@@ -9,5 +9,5 @@
 // their numeric IDs. Only the files on the machine's own file systems are changed to the new IDs. The list of changes is saved
 // beforehand, so that they can be repeated after a crash (renumber.go).
 //
-// A machine that has already been in service is never renumbered.
+// A machine that has already been in service renumbers only the accounts and groups that it did not have before the present change.
 package owners

@@ -89,22 +89,64 @@ type matcher struct {
 // Name implements converge.Resource.
 func (matcher) Name() string { return Resource }
 
-// After implements converge.Ordered.
-func (m matcher) After() []string { return append(m.filesystems(), "package") }
+// Traits implements converge.Resource.
+func (m matcher) Traits() converge.Traits {
+	return converge.Traits{After: append(m.filesystems(), "package"), Baseline: m.baseline}
+}
 
-// Baseline implements converge.Baselined. During the first boot, it marks the machine as new, which permits renumbering.
-func (m matcher) Baseline() error {
-	if !conffile.Exists(m.host, cloudinit.FirstBootPath) {
+// baseline records what may be renumbered: everything during the machine's first boot, and later the names that it lacks.
+func (m matcher) baseline() error {
+	s, err := loadState(m.host)
+	if err != nil {
+		return err
+	}
+	db, err := m.accounts.Load()
+	if err != nil {
+		return err
+	}
+	isNew, fresh := conffile.Exists(m.host, cloudinit.FirstBootPath), accounts.NewIDs()
+	for _, kind := range []idKind{uids, gids} {
+		present := kind.of(db.IDs())
+		for name, id := range kind.of(m.manifestIDs()) {
+			if id != 0 && present[name] != id && (present[name] == 0 || kind.of(s.Fresh)[name] != 0) {
+				kind.of(fresh)[name] = id
+			}
+		}
+	}
+	if !isNew && maps.Equal(fresh.Users, s.Fresh.Users) && maps.Equal(fresh.Groups, s.Fresh.Groups) {
 		return nil
 	}
-	return updateState(m.host, func(s *state) { s.New = true })
+	s.New, s.Fresh = s.New || isNew, fresh
+	return conffile.SaveJSON(m.host, statePath, s)
+}
+
+// hasOtherID reports whether one of the names exists with another ID than the given one.
+func (m matcher) hasOtherID(wanted accounts.IDs) (bool, error) {
+	db, err := m.accounts.Load()
+	if err != nil {
+		return false, err
+	}
+	for name, uid := range wanted.Users {
+		if u, _ := db.User(name); u.UID != 0 && u.UID != uid {
+			return true, nil
+		}
+	}
+	for name, gid := range wanted.Groups {
+		if g, _ := db.Group(name); g.GID != 0 && g.GID != gid {
+			return true, nil
+		}
+	}
+	return false, nil
 }
 
 // Check implements converge.Resource.
-func (m matcher) Check(context.Context) (converge.Diff, error) {
-	due := converge.Diff{Text: "the accounts have yet to get the IDs that the manifest and the disks expect", Routine: true}
+func (m matcher) Check(context.Context) (converge.Change, error) {
+	due := converge.Change{Diff: "the accounts have yet to get the IDs that the manifest and the disks expect", Routine: true}
 	s, err := loadState(m.host)
 	if err != nil || s.New || s.Unfinished != nil {
+		return due, err
+	}
+	if differs, err := m.hasOtherID(s.Fresh); err != nil || differs {
 		return due, err
 	}
 	for _, mount := range m.mounts {
@@ -115,7 +157,7 @@ func (m matcher) Check(context.Context) (converge.Diff, error) {
 			return due, err
 		}
 	}
-	return converge.Diff{}, nil
+	return converge.Change{}, nil
 }
 
 // Apply implements converge.Resource.
@@ -165,9 +207,17 @@ func (m matcher) plan(ctx context.Context, s *state) error {
 			return err
 		}
 		maps.Copy(kind.of(s.Reserved), wanted)
+		// The disks may have files of accounts that an earlier machine removed.
+		for _, d := range disks {
+			for name, id := range kind.of(d.recorded) {
+				if accounts.IsPlaceholder(name) && !present.Has(id) && !wanted.Has(id) {
+					kind.of(s.Reserved)[name] = id
+				}
+			}
+		}
 		changes[kind] = changedNumbers(kind, present, wanted, disks)
 		for _, name := range present.Names() {
-			if id := changes[kind][present[name]]; id != 0 && !s.New {
+			if id := changes[kind][present[name]]; id != 0 && !s.New && kind.of(s.Fresh)[name] == 0 {
 				return errs.New(errs.Conflict, "cannot keep the owners of files: %s needs %s %d, but has %d on a machine that is already in use",
 					name, kind, id, present[name]).
 					WithHint("run `provisionr machine replace`, or change the number with usermod(8) or groupmod(8)")

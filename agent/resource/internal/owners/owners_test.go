@@ -82,7 +82,7 @@ func withSwappedDisk(t *testing.T) (*host.Host, *hosttest.Commands, matcher) {
 func TestInterruptedRenumberingIsFinished(t *testing.T) {
 	h, commands, m := withSwappedDisk(t)
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
-	must(t, m.Baseline())
+	must(t, m.Traits().Baseline())
 	commands.Fail("sync", 1, "power cut")
 	if m.Apply(t.Context()) == nil {
 		t.Fatal("the renumbering was not interrupted")
@@ -105,7 +105,7 @@ func TestInterruptedRenumberingIsFinished(t *testing.T) {
 func TestNewAccountsRespectTheDisk(t *testing.T) {
 	h, _, m := withSwappedDisk(t)
 	hosttest.Write(t, *h, cloudinit.FirstBootPath, "")
-	must(t, m.Baseline(), m.Apply(t.Context()))
+	must(t, m.Traits().Baseline(), m.Apply(t.Context()))
 	for name, want := range map[string]int{"app": 1000, "other": 1001} {
 		if got, err := NewUID(h, name, false, 0); got != want {
 			t.Errorf("%s gets UID %d (%v), want %d", name, got, err, want)
@@ -116,7 +116,7 @@ func TestNewAccountsRespectTheDisk(t *testing.T) {
 // Safeguard: The accounts of a machine that has served are never renumbered.
 func TestMachineInUseKeepsItsNumbers(t *testing.T) {
 	h, _, m := withSwappedDisk(t)
-	must(t, m.Baseline()) // Without the first-boot marker, the machine is considered to be in use.
+	must(t, m.Traits().Baseline()) // Without the first-boot marker, the machine is considered to be in use.
 	err := m.Apply(t.Context())
 	if got, _ := h.ReadFile(passwdPath); !errs.Is(err, errs.Conflict) || string(got) != passwd {
 		t.Errorf("want a Conflict and unchanged accounts, got %v and\n%s", err, got)
@@ -130,5 +130,28 @@ func TestFullRecordKeepsSystemAccounts(t *testing.T) {
 	}
 	if record := encode(ids); len(record) > maxRecord || decode(record).Users["zookeeper"] != 999 {
 		t.Errorf("want a record within the limit that includes zookeeper, got %d bytes:\n%s", len(record), record)
+	}
+}
+
+// A machine in use may renumber an account that a package of the present change has created, but no account that it had before.
+func TestOnlyAFreshAccountIsRenumberedLater(t *testing.T) {
+	for before, renumbered := range map[string]bool{"": true, passwd: false} {
+		h, commands, _ := hosttest.New(t)
+		commands.Answer("sync", "")
+		commands.Answer("systemctl", "")
+		hosttest.Write(t, h, passwdPath, before)
+		hosttest.Write(t, h, groupPath, "")
+		hosttest.Write(t, h, "/proc/self/mounts", "")
+		s := &desired.State{Pool: &agentv1.PoolComponent{Users: []*agentv1.User{{Name: "db", Uid: 500}}}}
+		m := New(s, &h, accounts.NewReader(&h), func(string, int) error { return nil })[0]
+		must(t, m.Traits().Baseline())
+		hosttest.Write(t, h, passwdPath, passwd)
+		change, err := m.Check(t.Context())
+		if must(t, err); !change.Empty() {
+			must(t, m.Apply(t.Context()))
+		}
+		if now, _ := h.ReadFile(passwdPath); strings.Contains(string(now), "db:x:500:") != renumbered {
+			t.Errorf("after %q, the accounts are %q", before, now)
+		}
 	}
 }

@@ -91,12 +91,13 @@ type recorder struct{ *machine }
 // Name implements converge.Resource. Services do not depend on this kind, so a full disk does not keep them from starting.
 func (recorder) Name() string { return "mount/owners" }
 
-// After implements converge.Ordered. The previous machine's record must not be overwritten until its accounts exist on this machine.
-func (r recorder) After() []string { return append(r.filesystems(), Resource, "group", "user") }
-
-// Triggers implements converge.Triggered.
-func (recorder) Triggers() []converge.Trigger {
-	return []converge.Trigger{{Kind: converge.OnFile, Name: passwdPath}, {Kind: converge.OnFile, Name: groupPath}}
+// Traits implements converge.Resource.
+func (r recorder) Traits() converge.Traits {
+	return converge.Traits{
+		// The previous machine's record must not be overwritten until its accounts exist on this machine.
+		After:    append(r.filesystems(), Resource, "group", "user"),
+		Triggers: []converge.Trigger{{Kind: converge.OnFile, Name: passwdPath}, {Kind: converge.OnFile, Name: groupPath}},
+	}
 }
 
 // outdated returns this machine's record, and the writable file systems that lack it.
@@ -109,7 +110,16 @@ func (r recorder) outdated() (record string, mounts []string, err error) {
 	if err != nil {
 		return "", nil, err
 	}
-	record = encode(db.IDs())
+	ids := db.IDs()
+	// The placeholders of earlier machines are passed on to the next.
+	for _, kind := range []idKind{uids, gids} {
+		for name, id := range kind.of(s.Reserved) {
+			if accounts.IsPlaceholder(name) && !kind.of(ids).Has(id) {
+				kind.of(ids)[name] = id
+			}
+		}
+	}
+	record = encode(ids)
 	for _, mount := range r.mounts {
 		var status unix.Statfs_t
 		if unix.Statfs(filepath.Join(r.host.Root, mount), &status) != nil || status.Flags&readOnly != 0 {
@@ -128,12 +138,12 @@ func (r recorder) outdated() (record string, mounts []string, err error) {
 }
 
 // Check implements converge.Resource.
-func (r recorder) Check(context.Context) (converge.Diff, error) {
+func (r recorder) Check(context.Context) (converge.Change, error) {
 	_, mounts, err := r.outdated()
 	if err != nil || len(mounts) == 0 {
-		return converge.Diff{}, err
+		return converge.Change{}, err
 	}
-	return converge.Diff{Text: "the IDs of the accounts are not recorded on " + strings.Join(mounts, ", "), Routine: true}, nil
+	return converge.Change{Diff: "the IDs of the accounts are not recorded on " + strings.Join(mounts, ", "), Routine: true}, nil
 }
 
 // Apply implements converge.Resource.

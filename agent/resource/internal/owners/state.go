@@ -1,6 +1,8 @@
 package owners
 
 import (
+	"cmp"
+	"context"
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/host"
@@ -19,6 +21,8 @@ const (
 type state struct {
 	// New means that the accounts may be renumbered. Unlike the first-boot marker file, it survives a reboot.
 	New bool `json:"new,omitempty"`
+	// Fresh has the names with an ID in the manifest that the machine lacked. If a package creates one, it may be renumbered too.
+	Fresh accounts.IDs `json:"fresh,omitzero"`
 	// Adopted lists the mount points whose recorded IDs this machine has taken over, and keeps up to date.
 	Adopted []string `json:"adopted,omitempty"`
 	// Reserved has the IDs that the manifest and the disks expect.
@@ -52,8 +56,17 @@ func NewUID(h *host.Host, name string, system bool, preferred int) (int, error) 
 	return newID(h, uids, name, system, preferred)
 }
 
-// NewGID is NewUID for a group.
-func NewGID(h *host.Host, name string, system bool, preferred int) (int, error) {
+// ClaimGID returns the GID for a group that is about to be created, and frees it if a placeholder has it. That is listed, unless it
+// is 0, or else the GID that the group had before. Otherwise ClaimGID is like NewUID.
+func ClaimGID(ctx context.Context, h *host.Host, name string, system bool, listed, preferred int) (int, error) {
+	reader := accounts.NewReader(h)
+	retired, err := reader.Retired()
+	if err != nil {
+		return 0, err
+	}
+	if gid := cmp.Or(listed, retired.Groups[name]); gid != 0 {
+		return gid, reader.ReleaseGID(ctx, gid)
+	}
 	return newID(h, gids, name, system, preferred)
 }
 
@@ -75,7 +88,9 @@ func newID(h *host.Host, kind idKind, name string, system bool, preferred int) (
 		return 0, nil
 	}
 	taken := func(id int) bool { return present.Has(id) || reserved.Has(id) }
-	if preferred != 0 && !taken(preferred) {
+	// An account prefers the UID that it had, which a placeholder may have kept for it.
+	wasKept := kind == uids && present.Holder(preferred, name) == "" && reserved.Holder(preferred, name) == ""
+	if preferred != 0 && (wasKept || !taken(preferred)) {
 		return preferred, nil
 	}
 	return accounts.FreeID(system, taken), nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,7 +42,7 @@ var updateArgs = []string{"-o", "APT::Update::Error-Mode=any", "update"}
 
 // Run runs apt-get or dpkg. A command that does not finish yields errs.Unavailable.
 func Run(ctx context.Context, h *host.Host, verb string, c host.Command) error {
-	c.Env = aptEnv
+	c.Env = slices.Concat(aptEnv, c.Env)
 	_, err := Output(ctx, h, verb, c)
 	return err
 }

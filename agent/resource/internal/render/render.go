@@ -32,7 +32,7 @@ func New(s *desired.State) *Renderer {
 				Name: m.GetName(), FQDN: m.GetFqdn(), Index: int(m.GetIndex()), Address: m.GetAddress(), Pool: m.GetPool(), ID: m.GetMachineId(),
 			},
 			Pool: tmpl.Pool{Name: m.GetPool(), Domain: m.GetDomain()},
-			Vars: s.Pool.GetVariables(), Hardware: s.Hardware, Zone: m.GetAvailabilityZone(),
+			Vars: s.Pool.GetVariables(), Types: s.Pool.GetVariableTypes(), Hardware: s.Hardware, Zone: m.GetAvailabilityZone(),
 		},
 		secrets: s.Secrets, revisions: make(map[string]uint64),
 	}

@@ -28,9 +28,10 @@ type Database struct {
 }
 
 // Changed returns when the database was last written, or zero if there is none.
-func Changed(h *host.Host) time.Time { return modified(h, dpkg.StatusPath) }
+func Changed(h *host.Host) time.Time { return Modified(h, dpkg.StatusPath) }
 
-func modified(h *host.Host, name string) time.Time {
+// Modified returns when a file was last written, or zero if it is missing.
+func Modified(h *host.Host, name string) time.Time {
 	info, err := os.Stat(filepath.Join(h.Root, name))
 	if err != nil {
 		return time.Time{}
@@ -53,7 +54,7 @@ func Read(h *host.Host) (Database, error) {
 }
 
 func (db Database) infoPath(name, ending string) string {
-	if qualified := infoDir + name + ":" + db.Packages[name].Architecture + ending; !modified(db.host, qualified).IsZero() {
+	if qualified := infoDir + name + ":" + db.Packages[name].Architecture + ending; !Modified(db.host, qualified).IsZero() {
 		return qualified
 	}
 	return infoDir + name + ending
@@ -61,7 +62,7 @@ func (db Database) infoPath(name, ending string) string {
 
 // Unpacked returns when dpkg last unpacked a package. It writes the list of files once they are all in place.
 func (db Database) Unpacked(name string) time.Time {
-	return modified(db.host, db.infoPath(name, ".list"))
+	return Modified(db.host, db.infoPath(name, ".list"))
 }
 
 // Paths returns the files, links and directories of a package.

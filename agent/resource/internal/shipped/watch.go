@@ -114,7 +114,7 @@ func (w *Watch) Compare() (damage []Damage, err error) {
 // statRecord returns the size and mtime of the record's file, to detect that it was rewritten.
 func (w *Watch) statRecord() [2]int64 {
 	st, _ := conffile.Stat(w.host, recordPath) // A missing file reads as zero.
-	return [2]int64{st.Size, modified(w.host, recordPath).UnixNano()}
+	return [2]int64{st.Size, Modified(w.host, recordPath).UnixNano()}
 }
 
 // refresh updates the record from dpkg's database and from this round's sample of files.

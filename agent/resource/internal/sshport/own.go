@@ -83,7 +83,7 @@ func daemonAddresses(s *desired.State, h *host.Host) (addresses []string) {
 	for keyword, value := range s.Pool.GetSsh().GetSettings() {
 		text += keyword + " " + value + "\n"
 	}
-	config := parse(text + withIncludes(h, readAll(h, ConfigDir+"/*.conf", ConfigPath), maxDepth))
+	config := parse(text + Config(h))
 	defaults := parse(readAll(h, "/etc/default/ssh", "/etc/sysconfig/sshd"))
 	var ports []string
 	for _, match := range portOption.FindAllStringSubmatch(strings.Join(append(defaults["sshd_opts"], defaults["options"]...), " "), -1) {
@@ -108,6 +108,11 @@ func daemonAddresses(s *desired.State, h *host.Host) (addresses []string) {
 		}
 	}
 	return addresses
+}
+
+// Config returns the text of all files of sshd's configuration, except the agent's own.
+func Config(h *host.Host) string {
+	return withIncludes(h, readAll(h, ConfigDir+"/*.conf", ConfigPath), maxDepth)
 }
 
 // withIncludes appends the files that a configuration includes.

@@ -44,6 +44,23 @@ func TestExtraPortsFollowTheMachine(t *testing.T) {
 	}
 }
 
+// Safeguard: A port that has left sshd's configuration stays open until sshd has left it too.
+func TestFormerPortStaysOpenWhileSSHDListens(t *testing.T) {
+	for program, want := range map[string][]uint16{"sshd": {2200}, "nginx": nil} {
+		h, _, _ := hosttest.New(t)
+		hosttest.Write(t, h, FirewallRecordPath, `{"sshPorts":[2200,2201]}`)
+		hosttest.Write(t, h, "/proc/net/tcp", "0: 00000000:0898 00000000:0000 0A 0:0 0:0 0 0 0 77\n")
+		hosttest.Write(t, h, "/proc/net/udp", "")
+		hosttest.Write(t, h, "/proc/7/comm", program)
+		if err := conffile.ApplyLink(&h, "/proc/7/fd/3", "socket:[77]", nil); err != nil {
+			t.Fatal(err)
+		}
+		if got := Extra(provetest.State(), &h); !slices.Equal(got, want) {
+			t.Errorf("while %s listens: got %v, want %v", program, got, want)
+		}
+	}
+}
+
 func TestOwnPortIsOpenedUnlessARuleAllowsExactlyIt(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	hosttest.Write(t, h, ConfigPath, "Port 2222")

@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/agent/host"
-	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -39,6 +38,6 @@ func (r *Record) Baseline(want *agentv1.Service) error {
 	}
 	return AddMissingHashes(r.host, r.units[want.Name], want.AlsoRestartOn, func(all map[string]string) error {
 		r.units[want.Name] = all
-		return conffile.SaveJSON(r.host, startsPath, r.units)
+		return r.save(want.Name)
 	})
 }

@@ -2,6 +2,7 @@ package starts
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -18,14 +19,20 @@ const transactionsPath = conffile.StateDir + "/started-after.json"
 type Code struct {
 	host *host.Host
 	unit string
+	// downloads are the paths of the pool's downloads.
+	downloads []string
 
 	mu sync.Mutex
 	// harmless is the time of a transaction that is known not to affect the unit, which makes most checks cheap.
 	harmless time.Time
+	// scanned is when all of the unit's processes were last found to be current, and scannedFor the last installation before that.
+	scanned, scannedFor time.Time
 }
 
 // CodeOf returns the Code of a unit.
-func CodeOf(h *host.Host, unit string) *Code { return &Code{host: h, unit: unit} }
+func CodeOf(h *host.Host, unit string, downloads []string) *Code {
+	return &Code{host: h, unit: unit, downloads: downloads}
+}
 
 func (c *Code) transactions() (map[string]time.Time, error) {
 	all := make(map[string]time.Time)
@@ -53,24 +60,28 @@ func (c *Code) Started() error {
 	return conffile.SaveJSON(c.host, transactionsPath, all)
 }
 
-// Replaced returns a file that the unit runs or depends on and that has been replaced since the unit started, or "". It does not matter
-// who started the unit, so the agent does not restart it again after a package's own script has.
+// Replaced returns a file that any process of the unit runs or depends on, and that has been replaced since the unit started, or "". It
+// does not matter who started the unit, so the agent does not restart it again after a package's own script has.
 func (c *Code) Replaced(ctx context.Context, u host.Unit) (string, error) {
 	if file, err := Replaced(c.host, u.MainPID); err != nil || file != "" || !u.Runs() {
 		return file, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if file, err := c.replacedInChildren(ctx); err != nil || file != "" {
+		return file, err
+	}
 	last := shipped.Changed(c.host)
 	if last.Equal(c.harmless) {
 		return "", nil
 	}
+	upgraded, upgradeErr := upgradeTime(c.host)
 	all, err := c.transactions()
-	if err != nil || all[c.unit].IsZero() {
+	if err := errors.Join(upgradeErr, err); err != nil || all[c.unit].IsZero() {
 		return "", err
 	}
-	if last.After(all[c.unit]) {
-		if file, err := c.upgradedAfter(ctx, u, all[c.unit]); err != nil || file != "" {
+	if since := latest(all[c.unit], upgraded); last.After(since) {
+		if file, err := c.upgradedAfter(ctx, u, since); err != nil || file != "" {
 			return file, err
 		}
 	}

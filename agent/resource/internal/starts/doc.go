@@ -1,5 +1,8 @@
 // Package starts records the file contents that each systemd unit was started with, to determine which units a change would restart.
 //
+// A unit's files are those that its entry in the manifest lists, and those that package inputs derives. The record of a run that the agent
+// did not start follows from the files' change times: see [Record.Infer] and [Pool.NoteEdits].
+//
 // Once a change to a unit's files has begun, it is completed even if the machine loses its turn (its permission to interrupt services),
 // because running with half a change is worse than a restart. The change is therefore recorded on disk before the first file is
 // written. That record expires when the unit is started with the file or the file changes again.

@@ -19,7 +19,11 @@ type edits struct {
 	// Started is when the agent last finished starting the unit. Earlier changes are ignored. Otherwise a program that rewrites its
 	// own files when it stops would be restarted without end.
 	Started time.Time `json:"started,omitzero"`
-	// Files names an edited file for each run that has loaded one. The key is systemd's invocation ID.
+	// Runs are the invocation IDs of the unit's daemons when the agent last compared their files with the record, at the time Seen.
+	// What changes later does not matter to those runs, until they reload.
+	Runs []string  `json:"runs,omitempty"`
+	Seen time.Time `json:"seen,omitzero"`
+	// Files names an edited file for each run that has loaded one, or may have. The key is systemd's invocation ID.
 	Files map[string]string `json:"files,omitempty"`
 }
 
@@ -31,8 +35,20 @@ func editsOf(h *host.Host, unit string) (e edits, err error) {
 }
 
 // ClearEdits records that the agent has just started a unit with the files that are in place.
-func ClearEdits(h *host.Host, unit string) error {
-	return conffile.SaveJSON(h, editsPath(unit), edits{Started: time.Now()})
+func ClearEdits(ctx context.Context, h *host.Host, unit string) error {
+	daemons, err := daemonsOf(ctx, h, unit)
+	now := time.Now()
+	return errors.Join(err, conffile.SaveJSON(h, editsPath(unit), edits{Started: now, Runs: runsOf(daemons), Seen: now}))
+}
+
+// runsOf returns the invocation IDs of the units that are up.
+func runsOf(daemons []host.Detail) (runs []string) {
+	for _, d := range daemons {
+		if d.Runs() && d.Invocation != "" {
+			runs = append(runs, d.Invocation)
+		}
+	}
+	return runs
 }
 
 // RunningEdit returns an edited file that a running unit has loaded and that only a restart takes back, or "".
@@ -50,15 +66,21 @@ func RunningEdit(ctx context.Context, h *host.Host, unit string) (string, error)
 	return "", err
 }
 
-// NoteEdits finds out whether a unit has loaded an edited version of one of the files. If so, the unit is restarted or reloaded once the
-// edit is gone. Call it while the edit may still be in place.
+// NoteEdits finds out whether a unit may have loaded an edited version of one of its files. If so, the unit is restarted or reloaded once
+// the edit is gone. Call it with all of the unit's files, after each start or reload and before any of them is written.
 func (p *Pool) NoteEdits(ctx context.Context, unit string, files []string) error {
+	now := time.Now()
 	e, editsErr := editsOf(p.host, unit)
 	started, startsErr := read(p.host, startsPath)
 	loaded, loadedErr := Loaded(p.host, unit)
-	if err := errors.Join(editsErr, startsErr, loadedErr); err != nil {
+	upgraded, upgradeErr := upgradeTime(p.host)
+	daemons, err := daemonsOf(ctx, p.host, unit)
+	if err := errors.Join(editsErr, startsErr, loadedErr, upgradeErr, err); err != nil || len(started[unit])+len(loaded) == 0 {
 		return err
 	}
+	unseen := slices.DeleteFunc(slices.Clone(daemons), func(d host.Detail) bool {
+		return !d.Runs() || d.Invocation == "" || slices.Contains(e.Runs, d.Invocation) && !d.Configured.After(e.Seen)
+	})
 	for _, file := range files {
 		recorded, restarts := started[unit][file]
 		if !restarts {
@@ -68,7 +90,11 @@ func (p *Pool) NoteEdits(ctx context.Context, unit string, files []string) error
 		if recorded == "" || recorded == rewritten || !changed.After(e.Started) {
 			continue
 		}
-		runs, err := runsThatLoaded(ctx, p.host, unit, file, recorded, changed)
+		runs, err := runsThatLoaded(p.host, daemons, file, recorded, changed)
+		// The time of a missing file or of a directory also changes for other reasons, and one in the future is from a wrong clock.
+		if changed.After(latest(e.Seen, upgraded)) && changed.Before(now) && conffile.Exists(p.host, file) && !isDir(p.host, file) {
+			runs = append(runs, runsOlderThan(unseen, changed)...)
+		}
 		switch {
 		case err != nil, len(runs) == 0:
 		case restarts:
@@ -80,7 +106,11 @@ func (p *Pool) NoteEdits(ctx context.Context, unit string, files []string) error
 			return err
 		}
 	}
-	return nil
+	if len(unseen) == 0 {
+		return nil
+	}
+	e.Runs, e.Seen = runsOf(daemons), now
+	return conffile.SaveJSON(p.host, editsPath(unit), e)
 }
 
 // add records that some runs of a unit have loaded an edited file.
@@ -95,21 +125,33 @@ func (e *edits) add(h *host.Host, unit, file string, runs []string) error {
 	return conffile.SaveJSON(h, editsPath(unit), e)
 }
 
-// runsThatLoaded returns the unit's current runs that were started or reloaded after a file changed. It returns none if the file still
-// has the recorded hash.
-func runsThatLoaded(ctx context.Context, h *host.Host, unit, file, recorded string, changed time.Time) (runs []string, err error) {
+// runsThatLoaded returns the runs that were started or reloaded after a file changed. It returns none if the file still has the recorded
+// hash.
+func runsThatLoaded(h *host.Host, daemons []host.Detail, file, recorded string, changed time.Time) (runs []string, err error) {
 	now, err := Hash(h, []string{file})
 	if err != nil || now[file] == recorded {
 		return nil, err
 	}
-	daemons, err := daemonsOf(ctx, h, unit)
 	for _, d := range daemons {
 		if d.Invocation != "" && d.Configured.After(changed) {
 			runs = append(runs, d.Invocation)
 		}
 	}
-	return runs, err
+	return runs, nil
 }
+
+// runsOlderThan returns the runs that had read their files before a change, which has destroyed the evidence of what they read. A change
+// during the start is the unit's own doing.
+func runsOlderThan(daemons []host.Detail, changed time.Time) (runs []string) {
+	for _, d := range daemons {
+		if changed.After(latest(d.Since, d.Configured)) {
+			runs = append(runs, d.Invocation)
+		}
+	}
+	return runs
+}
+
+func latest(moments ...time.Time) time.Time { return slices.MaxFunc(moments, time.Time.Compare) }
 
 // daemonsOf returns the unit, or its parts if it only wraps other units, as postgresql.service does.
 func daemonsOf(ctx context.Context, h *host.Host, unit string) ([]host.Detail, error) {
@@ -136,9 +178,13 @@ func wantedParts(d host.Detail) []string {
 }
 
 // changeTime returns when a file or the target of a link last changed, or zero if that is not known. For a missing file, it is the time
-// of its directory.
+// of its directory. For a directory, which programs may write to, it is when the agent unpacked or linked it.
 func changeTime(h *host.Host, file string) (last time.Time) {
-	for _, name := range []string{file, h.Resolve(file)} {
+	names := []string{file, h.Resolve(file)}
+	if isDir(h, file) && conffile.Exists(h, unpackedPath(file)) {
+		names = []string{unpackedPath(file)}
+	}
+	for _, name := range names {
 		st, err := conffile.Stat(h, name)
 		if errors.Is(err, fs.ErrNotExist) {
 			st, err = conffile.Stat(h, path.Dir(name))

@@ -2,22 +2,23 @@ package starts
 
 import (
 	"context"
-	"fmt"
 	"path"
 	"slices"
-	"strings"
 	"sync"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/inputs"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
 // Pool determines which of a pool's services a change would interrupt, so that the agent can get the servers' permission first.
 //
-// Each service lists files in restartOn and reloadOn, and a [Record] has the hashes that it was last started with. For example, new
-// content for zoo.cfg interrupts zookeeper.service if that is running and restarts on the file. Undoing a manual edit does not. If the
+// Each service has inputs, which are derived or listed in restartOn and reloadOn, and a [Record] has the hashes that it was last started
+// with. For example, new content for zoo.cfg interrupts zookeeper.service if that is running. Undoing a manual edit does not. If the
 // service has loaded the edit, its restart is a separate change: see [Pool.NoteEdits].
 type Pool struct {
 	host     *host.Host
@@ -27,49 +28,47 @@ type Pool struct {
 	timerUnits int
 	// attempt identifies the state for [Trial.Attempt].
 	attempt func() string
+	inputs  *inputs.Finder
+
+	mu sync.Mutex
+	// unlisted caches the result of [Pool.Unlisted] for the package database of the time unlistedAt.
+	unlisted   []*agentv1.Service
+	unlistedAt time.Time
+	hashes     map[string]cachedHash
 }
 
 // Of returns the services of a desired state.
 func Of(s *desired.State, h *host.Host) *Pool {
 	return &Pool{
 		host: h, services: s.Pool.GetServices(), vitals: s.Monitor(h), timerUnits: 2 * len(s.Pool.GetTimers()),
-		attempt: sync.OnceValue(func() string { return attemptOf(s) }),
+		attempt: sync.OnceValue(func() string { return attemptOf(s) }), inputs: inputs.New(h, s.Pool), hashes: make(map[string]cachedHash),
 	}
 }
 
 // Serves reports whether restarting the unit interrupts service. Timers and paths only start other units.
 func Serves(unit string) bool { return !slices.Contains([]string{".timer", ".path"}, path.Ext(unit)) }
 
-// Running describes the pool's running services, or returns "". A pool that lists no services is assumed to be running some.
-func (p *Pool) Running(ctx context.Context) (string, error) {
+// Serving returns the pool's running services, and whether the machine serves anything. A pool that lists no services is assumed to.
+func (p *Pool) Serving(ctx context.Context) (units []string, serves bool, err error) {
 	if len(p.services) == p.timerUnits {
-		return "what the machine serves", nil
+		return nil, true, nil
 	}
-	units, err := p.running(ctx, func(*agentv1.Service, host.Unit) (bool, error) { return true, nil })
-	return summarizeUnits(units), err
+	units, err = p.runningAmong(ctx, p.services, func(*agentv1.Service, host.Unit) (bool, error) { return true, nil })
+	return units, len(units) > 0, err
 }
 
-// summarizeUnits lists the first few units and counts the rest.
-func summarizeUnits(units []string) string {
-	const most = 3
-	if len(units) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(units[:most], ", "), len(units)-most)
+// Disturb returns the interruption of work that affects all running services, or nothing if the machine serves nothing.
+func (p *Pool) Disturb(ctx context.Context, work, cause string) (interruption.List, error) {
+	units, serves, err := p.Serving(ctx)
+	if err != nil || !serves {
+		return nil, err
 	}
-	return strings.Join(units, ", ")
+	return interruption.Disturb(work, units, cause), nil
 }
 
-// DescribeInterruption describes a change that affects all running services, as "WHAT under nginx.service: WHY". It returns "" if none is running.
-func (p *Pool) DescribeInterruption(ctx context.Context, what, why string) (string, error) {
-	running, err := p.Running(ctx)
-	if err != nil || running == "" {
-		return "", err
-	}
-	return what + " under " + running + ": " + why, nil
-}
-
-// Watches reports whether a file is in the restartOn or reloadOn of a service that should run.
+// Watches reports whether a file is an input of a service that should run.
 func (p *Pool) Watches(file string) bool {
-	return slices.ContainsFunc(p.services, func(want *agentv1.Service) bool { return restartedFor(want, file) || reloadedFor(want, file) })
+	return slices.ContainsFunc(p.all(), func(want *agentv1.Service) bool { return p.restartedFor(want, file) || reloadedFor(want, file) })
 }
 
 // Restarted returns the running units that would restart if the file's hash became sum. It omits units whose change has already begun,
@@ -89,7 +88,7 @@ func (p *Pool) RelatedFiles(file, sum string) ([]string, error) {
 		return nil, err
 	}
 	var files []string
-	for _, want := range p.services {
+	for _, want := range p.all() {
 		affected := slices.Contains(changed, want)
 		if reloadedFor(want, file) {
 			loaded, err := Loaded(p.host, want.Name)
@@ -99,7 +98,7 @@ func (p *Pool) RelatedFiles(file, sum string) ([]string, error) {
 			affected = loaded[file] != sum
 		}
 		if affected {
-			files = slices.Concat(files, want.RestartOn, want.ReloadOn)
+			files = append(files, p.Inputs(want)...)
 		}
 	}
 	return files, nil
@@ -113,15 +112,15 @@ func (p *Pool) outdatedBy(file, sum string) ([]*agentv1.Service, error) {
 	}
 	record := New(p.host)
 	var list []*agentv1.Service
-	for _, want := range p.services {
-		if !restartedFor(want, file) {
+	for _, want := range p.all() {
+		if !p.restartedFor(want, file) {
 			continue
 		}
 		differs, err := record.Changed(want.Name, map[string]string{file: sum})
 		if err != nil {
 			return nil, err
 		}
-		begun, err := record.Begun(want.Name, want.RestartOn)
+		begun, err := record.Begun(want.Name, p.RestartOn(want))
 		if err != nil {
 			return nil, err
 		}
@@ -132,7 +131,7 @@ func (p *Pool) outdatedBy(file, sum string) ([]*agentv1.Service, error) {
 	return list, nil
 }
 
-// StartedWith returns the running units that were started with the file in their restartOn.
+// StartedWith returns the running units that were started with the file, and restart when it changes.
 func (p *Pool) StartedWith(ctx context.Context, file string) ([]string, error) {
 	known, err := New(p.host).Units()
 	if err != nil {
@@ -153,48 +152,50 @@ func (p *Pool) Begin(ctx context.Context, file, sum string) error {
 	if err := p.BeginReloads(file); err != nil {
 		return err
 	}
-	units := p.watching(file)
-	for _, unit := range units {
-		if err := p.NoteEdits(ctx, unit, []string{file}); err != nil {
+	var units []string
+	for _, want := range p.all() {
+		if !p.restartedFor(want, file) {
+			continue
+		}
+		if err := p.NoteEdits(ctx, want.Name, p.Inputs(want)); err != nil {
 			return err
 		}
+		units = append(units, want.Name)
 	}
 	return New(p.host).recordPendingWrite(units, file, sum)
 }
 
-// Using names the units that run code from a file, or from below a directory, or that list it in restartOn.
+// Using names the units that run code from a file, or from below a directory, or that restart when it changes.
 func (p *Pool) Using(ctx context.Context, name string) ([]string, error) {
 	return p.running(ctx, func(want *agentv1.Service, u host.Unit) (bool, error) {
 		if !want.Running {
 			return false, nil
 		}
-		if restartedFor(want, name) {
+		if p.restartedFor(want, name) {
 			return true, nil
 		}
-		return uses(p.host, u.MainPID, name)
-	})
-}
-
-// watching returns the units that restart when the file changes.
-func (p *Pool) watching(file string) []string {
-	var units []string
-	for _, want := range p.services {
-		if restartedFor(want, file) {
-			units = append(units, want.Name)
+		if !slices.Contains(p.services, want) {
+			return false, nil
 		}
-	}
-	return units
-}
-
-func restartedFor(want *agentv1.Service, file string) bool {
-	return want.Running && slices.Contains(want.RestartOn, file)
+		pids, err := processesOf(ctx, p.host, want.Name)
+		for _, pid := range append(pids, u.MainPID) {
+			if used, err := uses(p.host, pid, name); used || err != nil {
+				return used, err
+			}
+		}
+		return false, err
+	})
 }
 
 // running returns the names of the services that pass the filter and are serving. A unit in a crash loop is not serving, nor is a
 // wrapper unit whose parts are all down.
 func (p *Pool) running(ctx context.Context, filter func(*agentv1.Service, host.Unit) (bool, error)) ([]string, error) {
+	return p.runningAmong(ctx, p.all(), filter)
+}
+
+func (p *Pool) runningAmong(ctx context.Context, services []*agentv1.Service, filter func(*agentv1.Service, host.Unit) (bool, error)) ([]string, error) {
 	var units []string
-	for _, want := range p.services {
+	for _, want := range services {
 		if !Serves(want.Name) {
 			continue
 		}
@@ -221,12 +222,4 @@ func (p *Pool) running(ctx context.Context, filter func(*agentv1.Service, host.U
 		}
 	}
 	return units, nil
-}
-
-// Restart describes a restart of units, or returns "" if there are none.
-func Restart(units []string, why string) string {
-	if len(units) == 0 {
-		return ""
-	}
-	return "restart " + summarizeUnits(units) + ": " + why
 }

@@ -1,6 +1,7 @@
 package starts_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -103,15 +104,15 @@ func TestPartlyWrittenChangeIsCompleted(t *testing.T) {
 
 func TestWhatRuns(t *testing.T) {
 	_, u, p := newRunningUnit(t)
-	if got, err := p.Running(t.Context()); got != unit || err != nil {
-		t.Errorf("Running = %q, %v, want %s", got, err, unit)
+	if got, serves, err := p.Serving(t.Context()); !serves || !slices.Equal(got, []string{unit}) || err != nil {
+		t.Errorf("Serving = %q, %v, want %s", got, err, unit)
 	}
 	u.Set(unit, down)
-	if got, err := p.Running(t.Context()); got != "" || err != nil {
+	if got, serves, err := p.Serving(t.Context()); serves || len(got) > 0 || err != nil {
 		t.Errorf("with the unit down: %q, %v, want none", got, err)
 	}
 	none := starts.Of(&desired.State{Pool: &agentv1.PoolComponent{}}, nil)
-	if got, err := none.Running(t.Context()); got == "" || err != nil {
+	if got, serves, err := none.Serving(t.Context()); !serves || err != nil {
 		t.Errorf("a pool without services: %q, %v, want it assumed to run something", got, err)
 	}
 }

@@ -57,6 +57,20 @@ func read(h *host.Host, path string) (hashesByUnit, error) {
 	return units, nil
 }
 
+// save stores the hashes of one unit, and leaves those of the others as they are on disk.
+func (r *Record) save(unit string) error {
+	all, err := read(r.host, startsPath)
+	if err != nil {
+		return err
+	}
+	if files, known := r.units[unit]; known {
+		all[unit] = files
+	} else {
+		delete(all, unit)
+	}
+	return conffile.SaveJSON(r.host, startsPath, all)
+}
+
 // Changed returns the files whose hash in current differs from the hash that the unit was started with. A recorded file that is missing
 // from current is reported only if it is listed in own.
 func (r *Record) Changed(unit string, current map[string]string, own ...string) ([]string, error) {
@@ -108,7 +122,7 @@ func (r *Record) Forget(unit string) error {
 		return nil
 	}
 	delete(r.units, unit)
-	return errors.Join(conffile.SaveJSON(r.host, startsPath, r.units), PutLoaded(r.host, unit, nil), conffile.Remove(r.host, editsPath(unit)))
+	return errors.Join(r.save(unit), PutLoaded(r.host, unit, nil), conffile.Remove(r.host, editsPath(unit)))
 }
 
 // Put records the hashes that a unit was started with, which completes any pending change.
@@ -120,7 +134,7 @@ func (r *Record) Put(unit string, files map[string]string) error {
 	}
 	if was, ok := r.units[unit]; !ok || !maps.Equal(was, files) {
 		r.units[unit] = files
-		if err := conffile.SaveJSON(r.host, startsPath, r.units); err != nil {
+		if err := r.save(unit); err != nil {
 			return fmt.Errorf("cannot record what %s was started with: %w", unit, err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
+	"github.com/provisionr/provisionr/internal/machine/interruption"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -51,8 +52,8 @@ func (p *Pool) BeginReloads(file string) error {
 	return nil
 }
 
-// Reloads describes the reload that follows if the file's hash becomes sum, or returns "". An empty sum stands for any new content.
-func (p *Pool) Reloads(ctx context.Context, file, sum string) (string, error) {
+// Reloads describes the reload that follows if the file's hash becomes sum, if any. An empty sum stands for any new content.
+func (p *Pool) Reloads(ctx context.Context, file, sum string) (interruption.List, error) {
 	units, err := p.running(ctx, func(want *agentv1.Service, _ host.Unit) (bool, error) {
 		if !reloadedFor(want, file) {
 			return false, nil
@@ -60,23 +61,14 @@ func (p *Pool) Reloads(ctx context.Context, file, sum string) (string, error) {
 		now, err := Hash(p.host, []string{file})
 		return now[file] != sum, err
 	})
-	return Reload(units, file+" changes"), err
+	return interruption.Reload(units, file+" changes"), err
 }
 
-// ReloadsWithout describes the reload that follows when a file leaves the manifest, or returns "".
-func (p *Pool) ReloadsWithout(ctx context.Context, file string) (string, error) {
+// ReloadsWithout describes the reload that follows when a file leaves the manifest, if any.
+func (p *Pool) ReloadsWithout(ctx context.Context, file string) (interruption.List, error) {
 	units, err := p.running(ctx, func(want *agentv1.Service, _ host.Unit) (bool, error) {
 		loaded, err := Loaded(p.host, want.Name)
 		return want.Running && loaded[file] != "", err
 	})
-	return Reload(units, file+" is not listed any more"), err
-}
-
-// Reload describes a reload of units, or returns "" if there are none. Plans rely on the prefix "reload" to distinguish it from an
-// interruption.
-func Reload(units []string, why string) string {
-	if len(units) == 0 {
-		return ""
-	}
-	return "reload " + summarizeUnits(units) + ": " + why
+	return interruption.Reload(units, file+" is not listed any more"), err
 }

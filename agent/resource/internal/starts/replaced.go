@@ -24,9 +24,11 @@ var installed = []string{"/usr/", "/lib", "/bin/", "/sbin/", "/opt/"}
 
 // Replaced returns a file that a process runs and that was since replaced or removed, or "".
 func Replaced(h *host.Host, pid int) (string, error) {
-	return findMappedCode(h, pid, func(path string, gone bool) bool {
-		return gone && slices.ContainsFunc(installed, func(dir string) bool { return strings.HasPrefix(path, dir) })
-	})
+	return findMappedCode(h, pid, func(path string, gone bool) bool { return gone && isInstalled(path) })
+}
+
+func isInstalled(path string) bool {
+	return slices.ContainsFunc(installed, func(dir string) bool { return strings.HasPrefix(path, dir) })
 }
 
 // uses reports whether a process runs code from a file, or from below a directory.

@@ -107,13 +107,13 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 	if err != nil {
 		return err
 	}
-	for _, want := range p.services {
+	for _, want := range p.all() {
 		loaded, err := Loaded(p.host, want.Name)
 		if err != nil {
 			return err
 		}
 		recordedHash := cmp.Or(loaded[path], started[want.Name][path])
-		watches := recordedHash != "" || restartedFor(want, path) || reloadedFor(want, path) || slices.Contains(named, want.Name)
+		watches := recordedHash != "" || p.restartedFor(want, path) || reloadedFor(want, path) || slices.Contains(named, want.Name)
 		// Only a unit that uses the file and is meant to run gets a trial. Timers and path units (!Serves) and templates run nothing
 		// themselves.
 		if !watches || !want.Running || !Serves(want.Name) || host.IsTemplate(want.Name) {
@@ -135,7 +135,7 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 // Users returns the units that were last started or reloaded with one of the paths.
 func (p *Pool) Users(paths []string) (units []string, err error) {
 	started, err := New(p.host).Units()
-	for _, want := range p.services {
+	for _, want := range p.all() {
 		loaded, loadErr := Loaded(p.host, want.Name)
 		if slices.ContainsFunc(paths, func(path string) bool { return loaded[path] != "" || started[want.Name][path] != "" }) {
 			units = append(units, want.Name)

@@ -41,12 +41,15 @@ type program struct {
 	extensions []string
 }
 
-// programOf describes a unit's program by inspecting its main process. The other processes may be jobs or logins, so they are inspected
-// only if the main process is a shell or is unknown.
+// programOf describes a unit's program by inspecting the processes that were running at the last transaction. If a restart spares the
+// children, they may be jobs or logins, so they are inspected only if the main process is a shell or is unknown.
 func programOf(h *host.Host, d host.Detail, mainPID int) (p program, err error) {
 	pids := []string{strconv.Itoa(mainPID)}
 	if mainPID == 0 || slices.Contains(shells, path.Base(executable(h, pids[0]))) {
 		pids = h.Processes(d.Group)
+	} else {
+		isNew := func(pid string) bool { return !h.BeganBefore(pid, shipped.Changed(h)) }
+		pids = append(pids, fewOfEachProgram(h, slices.DeleteFunc(h.Restarted(d), isNew))...)
 	}
 	if len(pids) == 0 {
 		return p, nil

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 )
@@ -39,10 +38,10 @@ func Change(ctx context.Context, h *host.Host, path string, change func() error)
 	return errors.Join(failure, conffile.Remove(h, reloadDue))
 }
 
-// PendingReload returns a non-empty Diff if systemd may not have been reloaded after a [Change] of path.
-func PendingReload(h *host.Host, path string) converge.Diff {
+// PendingReload describes the difference if systemd may not have been reloaded after a [Change] of path, or returns "".
+func PendingReload(h *host.Host, path string) string {
 	if isReadBySystemd(path) && conffile.Exists(h, reloadDue) {
-		return converge.Diff{Text: path + ": systemd has yet to be reloaded"}
+		return path + ": systemd has yet to be reloaded"
 	}
-	return converge.Diff{}
+	return ""
 }

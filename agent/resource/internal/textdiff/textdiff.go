@@ -12,7 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text/linediff"
 )
 
-// Max is the size limit of a converge.Diff, in bytes.
+// Max is the size limit of a converge.Change, in bytes.
 const Max = 4 << 10
 
 // Contents returns the differing lines, prefixed with "-" or "+", or "" if there are none. For secret or binary content it shows only the

@@ -81,8 +81,8 @@ func (m *recordedMachine) resources(t *testing.T) (all []converge.Resource) {
 		}
 	}
 	for _, r := range all {
-		if r, ok := r.(converge.Baselined); ok {
-			err = errors.Join(err, r.Baseline())
+		if baseline := r.Traits().Baseline; baseline != nil {
+			err = errors.Join(err, baseline())
 		}
 	}
 	if err != nil {
@@ -117,6 +117,8 @@ func TestMachinesNeedNoChange(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			// The agent notes the time of its upgrade, which must follow the files' change times. Those are from the unpacking.
+			m.resources(t)
 			synctest.Test(t, func(t *testing.T) {
 				time.Sleep(time.Until(status.ModTime().Add(time.Minute))) // At the time of the recording, no certificate is due for renewal.
 				resources := m.resources(t)
@@ -131,7 +133,7 @@ func TestMachinesNeedNoChange(t *testing.T) {
 				}
 				for _, o := range run.Outcomes {
 					if o.Err != nil || o.Diff != "" {
-						t.Errorf("%s differs: %v\n%s\n%s", o.Resource, o.Err, o.Diff, o.Interrupts)
+						t.Errorf("%s differs: %v\n%s\n%s", o.Resource, o.Err, o.Diff, o.Interruptions.String())
 					}
 				}
 			})

@@ -33,6 +33,7 @@ spec:
     - {name: libstdc++6, version: "12.2.0-14"}
     - {name: nano, absent: true}
     - {name: nginx, hold: true, repository: nginx.org}
+    - {name: postfix, debconf: {postfix/main_mailer_type: Local only}}
   downloads:
     - {path: /opt/kafka, urls: ["https://a.example/kafka.tgz", "http://b.example/kafka.tgz"], sha256: "0000000000000000000000000000000000000000000000000000000000000000", extract: true, strip: 1, owner: app, group: app, mode: "0750"}
     - {path: /usr/local/bin/tool, urls: [https://a.example/tool], sha256: "0000000000000000000000000000000000000000000000000000000000000000"}
@@ -94,11 +95,11 @@ spec:
         OnCalendar=daily
   commands:
     - {name: venv, run: make venv, creates: /srv/venv, runOn: [/etc/motd], directory: /srv, before: [app], timeout: 60s}
-    - {name: seed, run: seed, test: seeded, user: app, environment: {A: b}, after: [app], oncePer: pool, render: true}
+    - {name: seed, run: seed, test: seeded, user: app, environment: {A: b}, after: [app], oncePer: pool, render: true, onEdit: keep}
   timers:
     - {name: dump, schedule: "@daily", run: dump, user: app, environment: {A: b}, timeout: 60s, spread: 600s, render: true}
   variables:
-    port: "8080"
+    port: 8080
     note: *note
     backends: [{name: a, weight: 3}]
   aliases: [application]
@@ -370,7 +371,7 @@ spec:
     - name: store
       restartOn: [/opt/store]
       waitFor: [{pool: app, port: 8080}]
-      initialize: {command: [/opt/store/format], creates: /var/lib/store, user: store, oncePer: pool, epoch: 1, timeout: 60s}
+      initialize: {command: [/opt/store/format], creates: /var/lib/store, user: store, oncePer: pool, epoch: 1, timeout: 60s, onEdit: keep}
   safety: {protect: true, keepAtLeast: 2, whenStopped: start}
   rollout: {mustDrain: true}
 ---
@@ -388,7 +389,7 @@ spec:
   certificates:
     - {path: /etc/shop/tls, owner: root, group: www-data, lifetime: 48h}
   services:
-    - {name: nginx, reloadOn: [/etc/shop/tls], validate: nginx -t, confirm: test -n "$NEW_PIDS", render: true}
+    - {name: nginx, reloadOn: [/etc/shop/tls], rereads: [/etc/shop/tls/ca.pem], validate: nginx -t, confirm: test -n "$NEW_PIDS", render: true}
 ---
 apiVersion: provisionr/v1
 kind: Pool

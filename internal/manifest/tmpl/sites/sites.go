@@ -14,7 +14,7 @@ import (
 type Site struct {
 	// Path is the field as a manifest spells it, such as spec.files[0].template.
 	Path string
-	// Kind is file, service, command, timer or backups, and Name that entry's path or name.
+	// Kind is package, file, service, command, timer or backups, and Name that entry's path or name.
 	Kind, Name string
 	Text       string
 	// Rendered is true for a template. Any other text reaches the machine as it is.
@@ -38,9 +38,15 @@ func Of(spec *provisionrv1.PoolSpec) (all []Site) {
 			all = append(all, site)
 		}
 	}
-	addEnvironment := func(environment map[string]string) {
-		for _, name := range slices.Sorted(maps.Keys(environment)) {
-			add(fmt.Sprintf("environment[%q]", name), environment[name])
+	addMap := func(field string, texts map[string]string) {
+		for _, name := range slices.Sorted(maps.Keys(texts)) {
+			add(fmt.Sprintf("%s[%q]", field, name), texts[name])
+		}
+	}
+	for i, p := range spec.GetPackages() {
+		if len(p.GetDebconf()) > 0 {
+			begin("package", i, p.GetName(), true)
+			addMap("debconf", p.GetDebconf())
 		}
 	}
 	for i, f := range spec.GetFiles() {
@@ -67,16 +73,16 @@ func Of(spec *provisionrv1.PoolSpec) (all []Site) {
 		begin("command", i, c.GetName(), c.GetRender())
 		add("run", c.GetRun())
 		add("test", c.GetTest())
-		addEnvironment(c.GetEnvironment())
+		addMap("environment", c.GetEnvironment())
 	}
 	for i, t := range spec.GetTimers() {
 		begin("timer", i, t.GetName(), t.GetRender())
 		add("run", t.GetRun())
-		addEnvironment(t.GetEnvironment())
+		addMap("environment", t.GetEnvironment())
 	}
 	entry = Site{Path: "spec.backups.", Kind: "backups", Name: "repository", Rendered: true}
 	add("repository", spec.GetBackups().GetRepository())
-	addEnvironment(spec.GetBackups().GetEnvironment())
+	addMap("environment", spec.GetBackups().GetEnvironment())
 	return all
 }
 

@@ -42,7 +42,7 @@ func CleanFacts(f *provisionrv1.Facts) *provisionrv1.Facts {
 	out := &provisionrv1.Facts{
 		OsRelease: text.Head(f.GetOsRelease(), maxFact), Kernel: text.Head(f.GetKernel(), maxFact), Architecture: text.Head(f.GetArchitecture(), MaxName),
 		RebootRequired: text.Head(f.GetRebootRequired(), MaxDetail), Cpus: f.GetCpus(), MemoryMib: f.GetMemoryMib(), Backup: f.GetBackup(),
-		PackagesDigest: text.Head(f.GetPackagesDigest(), maxFact),
+		PackagesDigest: text.Head(f.GetPackagesDigest(), maxFact), SurveyDigest: text.Head(f.GetSurveyDigest(), maxFact),
 	}
 	for _, key := range AtMost(f.GetSshHostKeys(), maxHostKeys) {
 		if len(key) <= maxHostKey {

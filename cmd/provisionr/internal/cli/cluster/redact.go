@@ -22,7 +22,7 @@ var (
 		device distribution dns_address dns_servers domain effect family fqdn from gateway group groups health home id image image_name
 		interrupts kernel kind labels last_state leader locale machine machine_id mode name names network network_hosts ntp_servers
 		observer on on_failure os_release owner path pool pools ports price_class protocol proven_hash provider provider_id purpose
-		raft_address region release reload_on request_id restart_on role roles schedule server_version servers service shell slot ssh_from state
+		raft_address region release reload_on request_id rereads restart_on role roles schedule server_version servers service shell slot ssh_from state
 		subnet subnets timezone to type type_name types uid unprovable version vpn vpn_address waves workflow zone zones`)
 	// diagnosticFields contain messages, which may quote a redacted value.
 	diagnosticFields = strings.Fields(`audit_error backup_error behind cause error expected fault found halted message next paused

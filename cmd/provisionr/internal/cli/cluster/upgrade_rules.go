@@ -8,7 +8,10 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/shebang"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -53,6 +56,7 @@ func (s *storedState) differences() []difference {
 		switch {
 		case o.GetPool() != nil:
 			s.checkPool(o.GetPool(), add)
+			checkAssumptions(o.GetPool().GetSpec(), add)
 		case o.GetWorkflow() != nil:
 			for _, d := range meaning.Differences(o.GetWorkflow()) {
 				add("workflow-meaning", "it was written for 0.2.0, and refuses to run: "+d, "review it, and apply it again after the upgrade")
@@ -93,6 +97,47 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 				"remove the address from placement.publicAddresses of one of them")
 		}
 	}
+}
+
+// checkAssumptions reports what a pool's machines do differently once their agents are upgraded.
+func checkAssumptions(p *provisionrv1.PoolSpec, add addDifference) {
+	if len(p.GetFiles())+len(p.GetServices())+len(p.GetPackages())+len(p.GetUsers()) > 0 {
+		add("stricter-proofs", "its proofs also fail for what is written but not in effect, and a new machine with such a fault does not become ready",
+			"run `provisionr verify` once its agents are upgraded, and follow the remedies")
+	}
+	if paths := unassignedFiles(p); len(paths) > 0 && len(p.GetServices())+len(p.GetPackages()) > 0 {
+		add("service-inputs", "a change of "+text.Few(paths)+" restarts any service that reads it",
+			"list a file in the service's reloadOn or rereads if it needs no restart")
+	}
+	for _, s := range p.GetServices() {
+		if len(s.GetReloadOn()) > 0 && s.GetConfirm() == "" {
+			add("unconfirmed-reload", "service "+s.GetName()+" is restarted if nothing confirms its reload", "give it a confirm command")
+		}
+	}
+	for _, c := range p.GetCommands() {
+		if len(c.GetRunOn()) == 0 {
+			add("command-edits", "an edit of command "+c.GetName()+", or of a value that it reads, is refused while its guard passes",
+				"set its onEdit to run or keep once the upgrade is finished")
+		}
+		if shebang.PipelinesAreChecked(c.GetRun()) {
+			add("pipelines", "command "+c.GetName()+" fails if any program of a pipeline fails", "add `|| true` where a failure is expected")
+		}
+	}
+	for _, use := range sites.PossibleTypeUses(p) {
+		add("variable-types", use.Kind+" "+use.Name+" may change at its next apply, if its manifest writes variable "+use.Variable+" without quotes",
+			"review `provisionr plan --machines` once the upgrade is finished, or quote the value to keep it text")
+	}
+}
+
+// unassignedFiles returns a pool's paths below /etc for which no service says whether it restarts or reloads.
+func unassignedFiles(p *provisionrv1.PoolSpec) []string {
+	watchable := spec.WatchableOf(p)
+	paths := watchable.Covered([]string{"/etc"})
+	for _, s := range p.GetServices() {
+		assigned := watchable.Covered(slices.Concat(s.GetRestartOn(), s.GetReloadOn()))
+		paths = slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(assigned, path) })
+	}
+	return paths
 }
 
 // drains reports whether a workflow, which may be nil, runs before a machine of the pool leaves.

@@ -27,6 +27,7 @@ func TestUpgradeDifferences(t *testing.T) {
 	var (
 		local    = declare("Provider", "p", "local: {}")
 		draining = declare("Workflow", "w", "triggers: [{event: MachineDraining}], steps: [{name: s, machines: {pool: a, steps: [{run: [id]}]}}]")
+		service  = safe + "files: [{path: /etc/a.conf, content: a}], services: "
 		reserves = safe + "placement: {publicAddresses: [192.0.2.1]}"
 	)
 	for name, c := range map[string]struct{ manifest, want string }{
@@ -36,6 +37,11 @@ func TestUpgradeDifferences(t *testing.T) {
 		"draining":         {draining + pool("a", safe), "must-drain"},
 		"drains already":   {draining + pool("a", safe+"rollout: {mustDrain: true}"), ""},
 		"shared address":   {pool("a", reserves) + pool("b", reserves), "shared-address shared-address"},
+		"unlisted input":   {pool("a", service+"[a]"), "stricter-proofs service-inputs"},
+		"listed input":     {pool("a", service+"[{name: a, restartOn: [/etc/a.conf]}]"), "stricter-proofs"},
+		"reload":           {pool("a", service+"[{name: a, reloadOn: [/etc/a.conf]}]"), "stricter-proofs unconfirmed-reload"},
+		"command":          {pool("a", safe+"commands: [{name: c, run: a || b, creates: /c}]"), "command-edits"},
+		"pipeline":         {pool("a", safe+"commands: [{name: c, run: a | b, creates: /c}]"), "command-edits pipelines"},
 		"project keys":     {declare("Provider", "p", "gce: {project: example, region: europe-west1}"), "project-ssh-keys"},
 		"amazon":           {declare("Provider", "p", "aws: {region: eu-west-1}") + network("a", "cidr: 10.1.0.0/24"), "encrypted-disks subnets"},
 		"unrouted":         {local + network("a", "managed: true, cidr: 10.1.0.0/24") + network("b", "managed: true, cidr: 10.2.0.0/24"), "unrouted"},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -17,6 +18,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/internal/text"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -26,12 +29,13 @@ func NewReach(o *session.Options) *cobra.Command {
 	var from, port string
 	cmd := &cobra.Command{
 		Use:   "reach [POOL]",
-		Short: "Show which sources can reach which ports",
-		Long: `Show which sources can reach which ports of one pool or all pools, and which firewall rule allows
-it.
+		Short: "Show which sources the firewall rules allow to which ports",
+		Long: `Show which sources the firewall rules allow to which ports of one pool or all pools, and which rule
+decides. No connection is tried, so another firewall on a machine may still block an allowed port.
+The proof peer.ports, which verify shows, tries the ports. A warning here says if it has failed.
 
 A source is a pool, a single machine (if rules treat it separately), network (other hosts in the
-pool's network), vpn, outside, or an address from a rule. Closed ports are shown only with --port.`,
+pool's network), vpn, outside, or an address from a rule. Blocked ports are shown only with --port.`,
 		Example: `  provisionr reach db
   provisionr reach db --from web --port 5432
   provisionr reach --from outside -o json`,
@@ -54,9 +58,10 @@ pool's network), vpn, outside, or an address from a rule. Closed ports are shown
 			if err != nil {
 				return err
 			}
-			// An error is ignored, because the list is only used for a warning.
+			// An error is ignored, because the list is only used for warnings.
 			machines, _ := c.Machines.ListMachines(ctx, &provisionrv1.ListMachinesRequest{Pool: req.To})
 			warnOfHolds(o.Streams.Err, machines.GetMachines())
+			warnOfCutPorts(o.Streams.Err, machines.GetMachines())
 			return reachView(r.Reaches).Print(o.Streams, list)
 		}),
 	}
@@ -76,8 +81,22 @@ func warnOfHolds(w io.Writer, machines []*provisionrv1.Machine) {
 	}
 }
 
+// warnOfCutPorts warns about the machines on which a port that the rules allow has been found blocked.
+func warnOfCutPorts(w io.Writer, machines []*provisionrv1.Machine) {
+	isCut := func(f *provisionrv1.Failure) bool { return f.GetSubject() == agentv1.Proof_PEER_PORTS.Assumption() }
+	var names []string
+	for _, m := range machines {
+		if isCut(m.GetStatus().GetFailure()) || slices.ContainsFunc(m.GetStatus().GetWarnings(), isCut) {
+			names = append(names, findings.Name(m))
+		}
+	}
+	if len(names) > 0 {
+		fmt.Fprintf(w, "warning: something else blocks an allowed port on %s: see `provisionr why %s`\n", text.Few(names), names[0])
+	}
+}
+
 func reachView(all []*provisionrv1.Reach) render.View {
-	v := render.View{Kind: "open port", Header: []string{"TO", "FROM", "PORTS", "OPEN", "RULE", "CLOUD"}, Wide: 6, Items: render.Messages(all)}
+	v := render.View{Kind: "allowed port", Header: []string{"TO", "FROM", "PORTS", "ALLOWED", "RULE", "CLOUD"}, Wide: 6, Items: render.Messages(all)}
 	v.Row = func(m proto.Message) []any {
 		r := m.(*provisionrv1.Reach)
 		ports := fmt.Sprintf("%s %d", r.Protocol, r.First)

@@ -18,3 +18,16 @@ func TestReachWarnsOnlyOfHeldMachines(t *testing.T) {
 		t.Errorf("got %q, want a warning about db-1 only", got)
 	}
 }
+
+func TestReachWarnsOfPortsThatAreCutOff(t *testing.T) {
+	var out strings.Builder
+	cut := &provisionrv1.Failure{Subject: "peer.ports"}
+	warnOfCutPorts(&out, []*provisionrv1.Machine{
+		{Spec: &provisionrv1.MachineSpec{Slot: "db-1"}, Status: &provisionrv1.MachineStatus{Failure: cut}},
+		{Spec: &provisionrv1.MachineSpec{Slot: "db-2"}},
+		{Spec: &provisionrv1.MachineSpec{Slot: "db-3"}, Status: &provisionrv1.MachineStatus{Warnings: []*provisionrv1.Failure{cut}}},
+	})
+	if got := out.String(); !strings.Contains(got, "on db-1, db-3:") {
+		t.Errorf("got %q, want a warning about db-1 and db-3", got)
+	}
+}

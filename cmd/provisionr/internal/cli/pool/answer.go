@@ -110,10 +110,14 @@ func (m matrix) headline() string {
 	if n := m.Totals(m.Machines...)[findings.Unprovable]; n > 0 {
 		answer += " " + text.Count(n, "proof") + " could not be run, which is allowed."
 	}
+	var subjects []string
 	for _, d := range m.Pool.GetStatus().GetDifferences() {
 		if !d.Expected {
-			answer += " They differ in their " + d.Subject + "."
+			subjects = append(subjects, d.Subject)
 		}
+	}
+	if len(subjects) > 0 {
+		answer += " They differ in their " + text.Few(subjects) + "."
 	}
 	if m.Pool.GetStatus().GetBehind() > 0 {
 		answer += " Its latest change has not finished, so some results may be for the previous configuration."

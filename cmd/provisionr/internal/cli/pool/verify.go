@@ -39,7 +39,7 @@ func NewVerify(o *session.Options) *cobra.Command {
 table.
 
   ok     proven
-  n/a    cannot be checked on this machine, and spec.verify.unprovable allows that
+  n/a    cannot be checked here, and it needs another host or spec.verify.unprovable allows that
   -      missing: never reported, or the machine's agent cannot repeat it
   FAIL   failed
 

@@ -1,4 +1,4 @@
-package feature
+package since
 
 import (
 	"testing"
@@ -13,7 +13,7 @@ import (
 )
 
 // A message requires the since_level of any field that is set, however deeply the field is nested.
-func TestSinceLevel(t *testing.T) {
+func TestLevel(t *testing.T) {
 	since := &descriptorpb.FieldOptions{}
 	proto.SetExtension(since, provisionrv1.E_SinceLevel, uint32(7))
 	one, many := descriptorpb.FieldDescriptorProto_LABEL_OPTIONAL.Enum(), descriptorpb.FieldDescriptorProto_LABEL_REPEATED.Enum()
@@ -49,7 +49,7 @@ func TestSinceLevel(t *testing.T) {
 		{"in a field", with("one", protoreflect.ValueOfMessage(withNewField)), 7},
 		{"in a list", list, 7},
 	} {
-		if level := sinceLevel(c.m); level != c.want {
+		if level := Level(c.m); level != c.want {
 			t.Errorf("%s: level %d, want %d", c.name, level, c.want)
 		}
 	}

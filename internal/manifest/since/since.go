@@ -1,4 +1,5 @@
-package feature
+// Package since reads the proto option since_level, which names the feature level that introduced a field.
+package since
 
 import (
 	"sync"
@@ -9,9 +10,9 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// sinceLevel returns the feature level that is needed to understand m: the highest since_level option among its set fields, at any
+// Level returns the feature level that is needed to understand m: the highest since_level option among its set fields, at any
 // depth.
-func sinceLevel(m protoreflect.Message) (level uint32) {
+func Level(m protoreflect.Message) (level uint32) {
 	gates := gatesOf(m.Descriptor())
 	if len(gates) == 0 {
 		return 0
@@ -24,14 +25,14 @@ func sinceLevel(m protoreflect.Message) (level uint32) {
 		case !gated, messageOf(f) == nil:
 		case f.IsMap():
 			for _, v := range v.Map().Range {
-				level = max(level, sinceLevel(v.Message()))
+				level = max(level, Level(v.Message()))
 			}
 		case f.IsList():
 			for i := range v.List().Len() {
-				level = max(level, sinceLevel(v.List().Get(i).Message()))
+				level = max(level, Level(v.List().Get(i).Message()))
 			}
 		default:
-			level = max(level, sinceLevel(v.Message()))
+			level = max(level, Level(v.Message()))
 		}
 	}
 	return level

@@ -1,0 +1,116 @@
+package inputs
+
+import (
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource/internal/shipped"
+	"github.com/provisionr/provisionr/internal/pki"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+)
+
+// Finder derives the inputs of units from one desired state. It is safe for concurrent use.
+type Finder struct {
+	host *host.Host
+	pool *agentv1.PoolComponent
+	// managed has the paths that can be inputs, and paths has them sorted.
+	managed map[string]entry
+	paths   []string
+
+	mu       sync.Mutex
+	packages *packageIndex
+	searches map[string]*search
+}
+
+// entry is a path that the pool manages. It is zero for a certificate's file.
+type entry struct {
+	file     *agentv1.File
+	download *agentv1.Download
+}
+
+// New returns a Finder. It reads nothing yet.
+func New(h *host.Host, pool *agentv1.PoolComponent) *Finder {
+	managed := make(map[string]entry)
+	for _, f := range pool.GetFiles() {
+		// A file with ifMissing belongs to its program.
+		if !f.IfMissing && !f.GetDirectory() {
+			managed[f.Path] = entry{file: f}
+		}
+	}
+	for _, d := range pool.GetDownloads() {
+		managed[d.Path] = entry{download: d}
+	}
+	for _, c := range pool.GetCertificates() {
+		for _, name := range pki.ServiceFiles(c.Path) {
+			managed[name] = entry{}
+		}
+	}
+	return &Finder{host: h, pool: pool, managed: managed, paths: slices.Sorted(maps.Keys(managed)), searches: make(map[string]*search)}
+}
+
+// Of returns the sorted inputs of a unit, without those that its entry lists in restartOn, reloadOn or rereads. The result is cached
+// until a package or one of the files that led to it changes.
+func (f *Finder) Of(want *agentv1.Service) []string {
+	if len(f.managed) == 0 || !want.Running || host.IsTemplate(want.Name) {
+		return nil
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s := f.searches[want.Name]
+	if s == nil || s.outdated() {
+		s = f.search(want.Name)
+		f.searches[want.Name] = s
+	}
+	listed := slices.Concat(want.RestartOn, want.ReloadOn, want.Rereads)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.found)), func(name string) bool { return slices.Contains(listed, name) })
+}
+
+// Manages reports whether a path is one that can be an input.
+func (f *Finder) Manages(name string) bool {
+	_, ok := f.managed[name]
+	return ok
+}
+
+// below returns the managed paths inside a directory, at any depth.
+func (f *Finder) below(dir string) []string {
+	first, _ := slices.BinarySearch(f.paths, dir+"/")
+	end, _ := slices.BinarySearch(f.paths, dir+string('/'+1))
+	return f.paths[first:end]
+}
+
+// listed returns the pool's entry for a unit, or nil.
+func (f *Finder) listed(unit string) *agentv1.Service {
+	for _, s := range f.pool.GetServices() {
+		if s.Name == unit {
+			return s
+		}
+	}
+	return nil
+}
+
+// index returns the index of the packages that are installed now. The caller holds f.mu.
+func (f *Finder) index() *packageIndex {
+	if changed := shipped.Changed(f.host); f.packages == nil || !f.packages.changed.Equal(changed) {
+		f.packages = readPackages(f.host, changed)
+	}
+	return f.packages
+}
+
+// modified returns when a file or directory was last written, or zero if it is missing.
+func (f *Finder) modified(name string) time.Time { return shipped.Modified(f.host, name) }
+
+// linkTarget returns the absolute path that a link with the given text points to.
+func linkTarget(link, text string) string {
+	if path.IsAbs(text) {
+		return path.Clean(text)
+	}
+	return path.Join(path.Dir(link), text)
+}
+
+// within reports whether a path is a directory itself, or inside it.
+func within(name, dir string) bool { return strings.HasPrefix(name+"/", dir+"/") }
