@@ -5215,7 +5215,7 @@ type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Who holds the machine and why, for messages.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// When the hold expires, even if no server can be reached.
+	// When the hold expires, even if no server can be reached. For a hold that stays until it is released, this is in the year 9999.
 	Until *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
 	// The run that holds the machine. Empty for a person's hold.
 	Run           string `protobuf:"bytes,3,opt,name=run,proto3" json:"run,omitempty"`
@@ -10405,7 +10405,9 @@ type Interruption struct {
 	// What is done to disturb or to upgrade, for example "change packages".
 	Work string `protobuf:"bytes,3,opt,name=work,proto3" json:"work,omitempty"`
 	// Why it is needed, for example "/etc/zookeeper/conf/zoo.cfg changes".
-	Cause         string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
+	// Set if the interruption must happen by this time, even outside the maintenance windows.
+	By            *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=by,proto3" json:"by,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10466,6 +10468,13 @@ func (x *Interruption) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *Interruption) GetBy() *timestamppb.Timestamp {
+	if x != nil {
+		return x.By
+	}
+	return nil
 }
 
 type Exec struct {
@@ -11746,12 +11755,13 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"interrupts\x18\a \x01(\tR\n" +
 	"interrupts\x12+\n" +
 	"\afailure\x18\b \x01(\v2\x11.agent.v1.FailureR\afailure\x12<\n" +
-	"\rinterruptions\x18\t \x03(\v2\x16.agent.v1.InterruptionR\rinterruptions\"\x88\x02\n" +
+	"\rinterruptions\x18\t \x03(\v2\x16.agent.v1.InterruptionR\rinterruptions\"\xb4\x02\n" +
 	"\fInterruption\x125\n" +
 	"\x06action\x18\x01 \x01(\x0e2\x1d.agent.v1.Interruption.ActionR\x06action\x12\x14\n" +
 	"\x05units\x18\x02 \x03(\tR\x05units\x12\x12\n" +
 	"\x04work\x18\x03 \x01(\tR\x04work\x12\x14\n" +
-	"\x05cause\x18\x04 \x01(\tR\x05cause\"\x80\x01\n" +
+	"\x05cause\x18\x04 \x01(\tR\x05cause\x12*\n" +
+	"\x02by\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x02by\"\x80\x01\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eACTION_RESTART\x10\x01\x12\x0f\n" +
@@ -12144,32 +12154,33 @@ var file_agent_v1_agent_proto_depIdxs = []int32{
 	112, // 166: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
 	119, // 167: agent.v1.ResourceChange.interruptions:type_name -> agent.v1.Interruption
 	3,   // 168: agent.v1.Interruption.action:type_name -> agent.v1.Interruption.Action
-	147, // 169: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	21,  // 170: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	22,  // 171: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	25,  // 172: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	4,   // 173: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 174: agent.v1.AgentService.TryPorts:input_type -> agent.v1.TryPortsRequest
-	10,  // 175: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	13,  // 176: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	15,  // 177: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	17,  // 178: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	19,  // 179: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	23,  // 180: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	23,  // 181: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	26,  // 182: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	5,   // 183: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 184: agent.v1.AgentService.TryPorts:output_type -> agent.v1.TryPortsResponse
-	12,  // 185: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	14,  // 186: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	16,  // 187: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	18,  // 188: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	20,  // 189: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	180, // [180:190] is the sub-list for method output_type
-	170, // [170:180] is the sub-list for method input_type
-	170, // [170:170] is the sub-list for extension type_name
-	170, // [170:170] is the sub-list for extension extendee
-	0,   // [0:170] is the sub-list for field type_name
+	140, // 169: agent.v1.Interruption.by:type_name -> google.protobuf.Timestamp
+	147, // 170: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	21,  // 171: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	22,  // 172: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	25,  // 173: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	4,   // 174: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 175: agent.v1.AgentService.TryPorts:input_type -> agent.v1.TryPortsRequest
+	10,  // 176: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	13,  // 177: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	15,  // 178: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	17,  // 179: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	19,  // 180: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	23,  // 181: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	23,  // 182: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	26,  // 183: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	5,   // 184: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 185: agent.v1.AgentService.TryPorts:output_type -> agent.v1.TryPortsResponse
+	12,  // 186: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	14,  // 187: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	16,  // 188: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	18,  // 189: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	20,  // 190: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	181, // [181:191] is the sub-list for method output_type
+	171, // [171:181] is the sub-list for method input_type
+	171, // [171:171] is the sub-list for extension type_name
+	171, // [171:171] is the sub-list for extension extendee
+	0,   // [0:171] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }

@@ -1068,8 +1068,10 @@ type Hold struct {
 	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	By     string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
 	Since  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
-	// When the hold expires.
-	Until         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	// When the hold's time is up.
+	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
+	// True if the hold stays after that time, until a person releases the machine. Otherwise it ends by itself.
+	Stays         bool `protobuf:"varint,5,opt,name=stays,proto3" json:"stays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1130,6 +1132,13 @@ func (x *Hold) GetUntil() *timestamppb.Timestamp {
 		return x.Until
 	}
 	return nil
+}
+
+func (x *Hold) GetStays() bool {
+	if x != nil {
+		return x.Stays
+	}
+	return false
 }
 
 // Turn is a machine's permission to interrupt its services. It ends when the machine is proven again and the pool's checks pass.
@@ -1837,6 +1846,8 @@ type AgentStatus struct {
 	StartedServices bool `protobuf:"varint,14,opt,name=started_services,json=startedServices,proto3" json:"started_services,omitempty"`
 	// The highest feature level whose pools the agent understands. 0 for agents of 0.2.0 and earlier.
 	Level uint32 `protobuf:"varint,15,opt,name=level,proto3" json:"level,omitempty"`
+	// Set if a step in interrupts must be taken by this time, because a certificate is about to expire then.
+	InterruptsBy *timestamppb.Timestamp `protobuf:"bytes,40,opt,name=interrupts_by,json=interruptsBy,proto3" json:"interrupts_by,omitempty"`
 	// Set while the machine receives the data of its slot's kept disks from another provider.
 	Copy          *CopyProgress `protobuf:"bytes,50,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1976,6 +1987,13 @@ func (x *AgentStatus) GetLevel() uint32 {
 		return x.Level
 	}
 	return 0
+}
+
+func (x *AgentStatus) GetInterruptsBy() *timestamppb.Timestamp {
+	if x != nil {
+		return x.InterruptsBy
+	}
+	return nil
 }
 
 func (x *AgentStatus) GetCopy() *CopyProgress {
@@ -3409,12 +3427,13 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"Comparison\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x03R\arestore\x12\x18\n" +
 	"\adiffers\x18\x02 \x03(\tR\adiffers\x12\x1c\n" +
-	"\toverruled\x18\x03 \x01(\bR\toverruled\"\x92\x01\n" +
+	"\toverruled\x18\x03 \x01(\bR\toverruled\"\xae\x01\n" +
 	"\x04Hold\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
-	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\"\x81\x02\n" +
+	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x1a\n" +
+	"\x05stays\x18\x05 \x01(\bB\x04\xb0\xed\x18\tR\x05stays\"\x81\x02\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
@@ -3475,7 +3494,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
 	"\amessage\x18\x03 \x01(\tR\amessage\x12\x1d\n" +
 	"\n" +
-	"from_agent\x18\x04 \x01(\bR\tfromAgent\"\xc9\x04\n" +
+	"from_agent\x18\x04 \x01(\bR\tfromAgent\"\x90\x05\n" +
 	"\vAgentStatus\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12!\n" +
@@ -3496,7 +3515,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x06failed\x18\f \x01(\bR\x06failed\x120\n" +
 	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureR\afailure\x12)\n" +
 	"\x10started_services\x18\x0e \x01(\bR\x0fstartedServices\x12\x14\n" +
-	"\x05level\x18\x0f \x01(\rR\x05level\x12/\n" +
+	"\x05level\x18\x0f \x01(\rR\x05level\x12E\n" +
+	"\rinterrupts_by\x18( \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\tR\finterruptsBy\x12/\n" +
 	"\x04copy\x182 \x01(\v2\x1b.provisionr.v1.CopyProgressR\x04copyB\x0e\n" +
 	"\f_proven_hash\"\xa3\x01\n" +
 	"\fCopyProgress\x12\x14\n" +
@@ -3783,39 +3803,40 @@ var file_provisionr_v1_machine_proto_depIdxs = []int32{
 	40, // 51: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
 	40, // 52: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
 	42, // 53: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	18, // 54: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	40, // 55: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	34, // 56: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	35, // 57: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	27, // 58: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	23, // 59: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	36, // 60: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	37, // 61: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	38, // 62: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	30, // 63: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	40, // 64: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	31, // 65: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	34, // 66: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	35, // 67: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	36, // 68: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	37, // 69: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	38, // 70: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	45, // 71: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	46, // 72: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	23, // 73: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	26, // 74: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	32, // 75: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 76: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	40, // 77: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	42, // 78: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	29, // 79: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	40, // 80: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 81: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	82, // [82:82] is the sub-list for method output_type
-	82, // [82:82] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	40, // 54: provisionr.v1.AgentStatus.interrupts_by:type_name -> google.protobuf.Timestamp
+	18, // 55: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	40, // 56: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	34, // 57: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	35, // 58: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	27, // 59: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	23, // 60: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	36, // 61: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	37, // 62: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	38, // 63: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	30, // 64: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	40, // 65: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	31, // 66: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	34, // 67: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	35, // 68: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	36, // 69: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	37, // 70: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	38, // 71: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	45, // 72: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	46, // 73: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	23, // 74: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	26, // 75: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	32, // 76: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 77: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	40, // 78: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	42, // 79: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	29, // 80: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	40, // 81: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 82: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	83, // [83:83] is the sub-list for method output_type
+	83, // [83:83] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }

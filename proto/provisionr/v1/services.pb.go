@@ -4131,13 +4131,15 @@ type HoldMachineRequest struct {
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Required, except to release.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// How long the hold lasts from now, at most 7 days. Default: 1h.
+	// How long the work is expected to take from now, at most 7 days. After that the hold stays, and is reported as overdue. Default: 1h.
 	Duration *durationpb.Duration `protobuf:"bytes,3,opt,name=duration,proto3" json:"duration,omitempty"`
 	// Ends the hold.
 	Release bool `protobuf:"varint,4,opt,name=release,proto3" json:"release,omitempty"`
 	// Holds the machine even if its pool's safety limits allow no further machine out of service.
-	Force         bool   `protobuf:"varint,5,opt,name=force,proto3" json:"force,omitempty"`
-	RequestId     string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Force     bool   `protobuf:"varint,5,opt,name=force,proto3" json:"force,omitempty"`
+	RequestId string `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Ends the hold when its time is up. The agent then reverts whatever differs from the manifest, even if it reaches no server.
+	AutoRelease   bool `protobuf:"varint,7,opt,name=auto_release,json=autoRelease,proto3" json:"auto_release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4212,6 +4214,13 @@ func (x *HoldMachineRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *HoldMachineRequest) GetAutoRelease() bool {
+	if x != nil {
+		return x.AutoRelease
+	}
+	return false
 }
 
 type RemoveMachineRequest struct {
@@ -13546,7 +13555,7 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"request_id\x18\x04 \x01(\tR\trequestId\"f\n" +
 	"\x15ListSnapshotsResponse\x125\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x17.provisionr.v1.SnapshotR\tsnapshots\x12\x16\n" +
-	"\x06latest\x18\x02 \x01(\tR\x06latest\"\xe2\x01\n" +
+	"\x06latest\x18\x02 \x01(\tR\x06latest\"\x85\x02\n" +
 	"\x12HoldMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\x06reason\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\x06reason\x12G\n" +
@@ -13555,7 +13564,8 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\arelease\x18\x04 \x01(\bR\arelease\x12\x14\n" +
 	"\x05force\x18\x05 \x01(\bR\x05force\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x06 \x01(\tR\trequestId\"b\n" +
+	"request_id\x18\x06 \x01(\tR\trequestId\x12!\n" +
+	"\fauto_release\x18\a \x01(\bR\vautoRelease\"b\n" +
 	"\x14RemoveMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12\x1d\n" +

@@ -4053,7 +4053,9 @@ type HoldMachine struct {
 	// Begin the hold even if that exceeds the pool's safety limits.
 	Force bool `protobuf:"varint,4,opt,name=force,proto3" json:"force,omitempty"`
 	// End the hold only if it has expired.
-	Expired       bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
+	Expired bool `protobuf:"varint,5,opt,name=expired,proto3" json:"expired,omitempty"`
+	// Keep the hold when its time is up.
+	Stays         bool `protobuf:"varint,6,opt,name=stays,proto3" json:"stays,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4119,6 +4121,13 @@ func (x *HoldMachine) GetForce() bool {
 func (x *HoldMachine) GetExpired() bool {
 	if x != nil {
 		return x.Expired
+	}
+	return false
+}
+
+func (x *HoldMachine) GetStays() bool {
+	if x != nil {
+		return x.Stays
 	}
 	return false
 }
@@ -8354,13 +8363,14 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\b_members\"8\n" +
 	"\x0eReplaceMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x97\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb3\x01\n" +
 	"\vHoldMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x14\n" +
 	"\x05force\x18\x04 \x01(\bR\x05force\x12\x18\n" +
-	"\aexpired\x18\x05 \x01(\bR\aexpired\"\x1f\n" +
+	"\aexpired\x18\x05 \x01(\bR\aexpired\x12\x1a\n" +
+	"\x05stays\x18\x06 \x01(\bB\x04\xb0\xed\x18\tR\x05stays\"\x1f\n" +
 	"\rRemoveMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\xa5\x01\n" +
 	"\n" +

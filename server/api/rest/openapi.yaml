@@ -4554,6 +4554,10 @@ components:
           items:
             type: string
           type: array
+        interruptsBy:
+          description: Set if a step in interrupts must be taken by this time, because a certificate is about to expire then.
+          format: date-time
+          type: string
         level:
           description: The highest feature level whose pools the agent understands. 0 for agents of 0.2.0 and earlier.
           format: int64
@@ -4637,6 +4641,12 @@ components:
             type: string
           type:
             - array
+            - "null"
+        interruptsBy:
+          description: Set if a step in interrupts must be taken by this time, because a certificate is about to expire then.
+          format: date-time
+          type:
+            - string
             - "null"
         level:
           description: The highest feature level whose pools the agent understands. 0 for agents of 0.2.0 and earlier.
@@ -9423,13 +9433,17 @@ components:
         since:
           format: date-time
           type: string
+        stays:
+          description: True if the hold stays after that time, until a person releases the machine. Otherwise it ends by itself.
+          type: boolean
         until:
-          description: When the hold expires.
+          description: When the hold's time is up.
           format: date-time
           type: string
       required:
         - reason
         - by
+        - stays
       type: object
     HoldInput:
       additionalProperties: false
@@ -9448,8 +9462,13 @@ components:
           type:
             - string
             - "null"
+        stays:
+          description: True if the hold stays after that time, until a person releases the machine. Otherwise it ends by itself.
+          type:
+            - boolean
+            - "null"
         until:
-          description: When the hold expires.
+          description: When the hold's time is up.
           format: date-time
           type:
             - string
@@ -9458,8 +9477,13 @@ components:
     HoldMachineBody:
       additionalProperties: false
       properties:
+        autoRelease:
+          description: Ends the hold when its time is up. The agent then reverts whatever differs from the manifest, even if it reaches no server.
+          type:
+            - boolean
+            - "null"
         duration:
-          description: 'How long the hold lasts from now, at most 7 days. Default: 1h.'
+          description: 'How long the work is expected to take from now, at most 7 days. After that the hold stays, and is reported as overdue. Default: 1h.'
           pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
           type:
             - string
