@@ -1858,7 +1858,8 @@ type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name shown in plans and proofs.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The script. It runs with sh -e, or with the interpreter of its #! line.
+	// The script. It runs with sh -e, or with the interpreter of its #! line. A script that has a pipeline and no such line runs with
+	// bash, if the machine has it, and fails if any program of the pipeline does, unless that was only cut off, as in yes | head.
 	Run string `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
 	// A guard: the file or directory that the script creates or populates. An empty directory counts as missing.
 	Creates string `protobuf:"bytes,3,opt,name=creates,proto3" json:"creates,omitempty"`

@@ -625,6 +625,11 @@ type MachineStatus struct {
 	// True if the machine is degraded or unreachable, but nothing shows that it has stopped serving. It then stays in its pool's shared
 	// DNS names, member lists and load balancers.
 	StillServes bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
+	// True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or
+	// load balancer only while no machine there is in service.
+	LastResort bool `protobuf:"varint,130,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
+	// True if the machine is degraded and fails a check with gateOnly. Even if it still serves, it counts against safety.maxUnavailable.
+	FailsGate bool `protobuf:"varint,131,opt,name=fails_gate,json=failsGate,proto3" json:"fails_gate,omitempty"`
 	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
 	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
 	// The latest attempt to start the machine after it had stopped. It stays set when the machine is back.
@@ -916,6 +921,20 @@ func (x *MachineStatus) GetWarnings() []*Failure {
 func (x *MachineStatus) GetStillServes() bool {
 	if x != nil {
 		return x.StillServes
+	}
+	return false
+}
+
+func (x *MachineStatus) GetLastResort() bool {
+	if x != nil {
+		return x.LastResort
+	}
+	return false
+}
+
+func (x *MachineStatus) GetFailsGate() bool {
+	if x != nil {
+		return x.FailsGate
 	}
 	return false
 }
@@ -3365,7 +3384,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bfallback\x18\x0f \x01(\tR\bfallback\x129\n" +
 	"\n" +
 	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecR\tdisksWith\x123\n" +
-	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xa3\x0f\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xf1\x0f\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3406,7 +3425,11 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x03job\x18# \x01(\v2\x18.provisionr.v1.JobStatusR\x03job\x120\n" +
 	"\afailure\x18$ \x01(\v2\x16.provisionr.v1.FailureR\afailure\x122\n" +
 	"\bwarnings\x18% \x03(\v2\x16.provisionr.v1.FailureR\bwarnings\x12!\n" +
-	"\fstill_serves\x18& \x01(\bR\vstillServes\x120\n" +
+	"\fstill_serves\x18& \x01(\bR\vstillServes\x12&\n" +
+	"\vlast_resort\x18\x82\x01 \x01(\bB\x04\xb0\xed\x18\tR\n" +
+	"lastResort\x12$\n" +
+	"\n" +
+	"fails_gate\x18\x83\x01 \x01(\bB\x04\xb0\xed\x18\tR\tfailsGate\x120\n" +
 	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartR\arestart\x121\n" +
 	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptR\x05start\x12;\n" +
 	"\vlast_backup\x18\x84\x02 \x01(\v2\x19.provisionr.v1.LastBackupR\n" +

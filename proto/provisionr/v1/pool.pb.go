@@ -2777,7 +2777,9 @@ type PoolStatus struct {
 	// Set if the pool has a package lock.
 	PackageLock *PackageLockStatus `protobuf:"bytes,40,opt,name=package_lock,json=packageLock,proto3" json:"package_lock,omitempty"`
 	// Where the pool's machines differ from each other. Empty while the pool changes, and in watches.
-	Differences   []*VersionDifference `protobuf:"bytes,70,rep,name=differences,proto3" json:"differences,omitempty"`
+	Differences []*VersionDifference `protobuf:"bytes,70,rep,name=differences,proto3" json:"differences,omitempty"`
+	// The number of machines that the pool's shared DNS names keep although they fail, because no machine is in service.
+	LastResorts   uint32 `protobuf:"varint,130,opt,name=last_resorts,json=lastResorts,proto3" json:"last_resorts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2915,6 +2917,13 @@ func (x *PoolStatus) GetDifferences() []*VersionDifference {
 		return x.Differences
 	}
 	return nil
+}
+
+func (x *PoolStatus) GetLastResorts() uint32 {
+	if x != nil {
+		return x.LastResorts
+	}
+	return 0
 }
 
 // VersionDifference reports that a pool's machines differ from each other. It does not cause a proof to fail.
@@ -3488,7 +3497,7 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"r\bR\x06hadoop\xda\xf1\x18\r\n" +
 	"\vhadoop.fqdnR\bprofiles\x12>\n" +
 	"\rhadoop_config\x18\x03 \x01(\tB\x19\xbaH\x05r\x03\x18\x80\b\xda\xf1\x18\r\n" +
-	"\vhadoop.javaR\fhadoopConfig\"\xd8\x04\n" +
+	"\vhadoop.javaR\fhadoopConfig\"\xfc\x04\n" +
 	"\n" +
 	"PoolStatus\x12\x14\n" +
 	"\x05ready\x18\x01 \x01(\rR\x05ready\x12\x1a\n" +
@@ -3509,7 +3518,8 @@ const file_provisionr_v1_pool_proto_rawDesc = "" +
 	"conditions\x18\x1e \x03(\v2\x18.provisionr.v1.ConditionR\n" +
 	"conditions\x12C\n" +
 	"\fpackage_lock\x18( \x01(\v2 .provisionr.v1.PackageLockStatusR\vpackageLock\x12B\n" +
-	"\vdifferences\x18F \x03(\v2 .provisionr.v1.VersionDifferenceR\vdifferences\"\x97\x01\n" +
+	"\vdifferences\x18F \x03(\v2 .provisionr.v1.VersionDifferenceR\vdifferences\x12\"\n" +
+	"\flast_resorts\x18\x82\x01 \x01(\rR\vlastResorts\"\x97\x01\n" +
 	"\x11VersionDifference\x12\x18\n" +
 	"\asubject\x18\x01 \x01(\tR\asubject\x12\x18\n" +
 	"\asummary\x18\x02 \x01(\tR\asummary\x12\x18\n" +

@@ -277,7 +277,10 @@ type Check struct {
 	// The time limit for one attempt. Default: 10s.
 	Timeout *durationpb.Duration `protobuf:"bytes,8,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// How many times to retry, one second apart, before the check fails. Default: 0.
-	Retries       uint32 `protobuf:"varint,9,opt,name=retries,proto3" json:"retries,omitempty"`
+	Retries uint32 `protobuf:"varint,9,opt,name=retries,proto3" json:"retries,omitempty"`
+	// Keep a machine that fails this check in its pool's shared DNS names and load balancers. The failure still keeps a new machine from
+	// becoming ready, and still stops rollouts. Set it on checks that depend on other machines, such as "the replica is in sync".
+	GateOnly      bool `protobuf:"varint,10,opt,name=gate_only,json=gateOnly,proto3" json:"gate_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -375,11 +378,18 @@ func (x *Check) GetRetries() uint32 {
 	return 0
 }
 
+func (x *Check) GetGateOnly() bool {
+	if x != nil {
+		return x.GateOnly
+	}
+	return false
+}
+
 var File_provisionr_v1_rollout_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_rollout_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/rollout.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\"\xb9\x05\n" +
+	"\x1bprovisionr/v1/rollout.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x18provisionr/v1/meta.proto\"\xb9\x05\n" +
 	"\rRolloutPolicy\x12I\n" +
 	"\x05waves\x18\x01 \x03(\tB3\xbaH0\x92\x01-\x10\x10\")r'2%^([1-9][0-9]{0,4}|[1-9][0-9]?%|100%)$R\x05waves\x12\x14\n" +
 	"\x05pause\x18\x02 \x01(\bR\x05pause\x12J\n" +
@@ -405,7 +415,7 @@ const file_provisionr_v1_rollout_proto_rawDesc = "" +
 	"\x04days\x18\x01 \x03(\tB1\xbaH.\x92\x01+\x10\a\x18\x01\"%r#R\x03monR\x03tueR\x03wedR\x03thuR\x03friR\x03satR\x03sunR\x04days\x12=\n" +
 	"\x04from\x18\x02 \x01(\tB)\xbaH&\xc8\x01\x01r!2\x1f^([01][0-9]|2[0-3]):[0-5][0-9]$R\x04from\x12A\n" +
 	"\x02to\x18\x03 \x01(\tB1\xbaH.\xc8\x01\x01r)2'^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$R\x02to\x12L\n" +
-	"\btimezone\x18\x04 \x01(\tB0\xbaH-r+\x18@2'^([A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*)?$R\btimezone\"\xa8\x03\n" +
+	"\btimezone\x18\x04 \x01(\tB0\xbaH-r+\x18@2'^([A-Za-z0-9_+-]+(/[A-Za-z0-9_+-]+)*)?$R\btimezone\"\xcb\x03\n" +
 	"\x05Check\x12?\n" +
 	"\x04name\x18\x01 \x01(\tB+\xbaH(\xc8\x01\x01r#\x18(2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04name\x12)\n" +
 	"\acommand\x18\x02 \x03(\tB\x0f\xbaH\f\x92\x01\t\x10@\"\x05r\x03(\x80 R\acommand\x12\x1b\n" +
@@ -415,7 +425,9 @@ const file_provisionr_v1_rollout_proto_rawDesc = "" +
 	"\x06expect\x18\x06 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\x06expect\x12&\n" +
 	"\x02on\x18\a \x01(\tB\x16\xbaH\x13r\x11R\x00R\x03allR\x03anyR\x03oneR\x02on\x12G\n" +
 	"\atimeout\x18\b \x01(\v2\x19.google.protobuf.DurationB\x12\xbaH\x0f\xaa\x01\f\"\x03\b\xac\x022\x05\x10\x80\xc2\xd7/R\atimeout\x12!\n" +
-	"\aretries\x18\t \x01(\rB\a\xbaH\x04*\x02\x18dR\aretriesBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
+	"\aretries\x18\t \x01(\rB\a\xbaH\x04*\x02\x18dR\aretries\x12!\n" +
+	"\tgate_only\x18\n" +
+	" \x01(\bB\x04\xb0\xed\x18\tR\bgateOnlyBCZAgithub.com/provisionr/provisionr/proto/provisionr/v1;provisionrv1b\x06proto3"
 
 var (
 	file_provisionr_v1_rollout_proto_rawDescOnce sync.Once
@@ -454,6 +466,7 @@ func file_provisionr_v1_rollout_proto_init() {
 	if File_provisionr_v1_rollout_proto != nil {
 		return
 	}
+	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_rollout_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

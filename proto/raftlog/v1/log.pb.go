@@ -4873,10 +4873,12 @@ type SetPhase struct {
 	ProvenGeneration uint64 `protobuf:"varint,11,opt,name=proven_generation,json=provenGeneration,proto3" json:"proven_generation,omitempty"`
 	// Reject the command if taking the machine out of service would exceed its pool's safety limits.
 	InTurn bool `protobuf:"varint,12,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`
-	// These three replace the fields of the same names in the machine's status.
+	// These five replace the fields of the same names in the machine's status.
 	Failure     *v1.Failure   `protobuf:"bytes,13,opt,name=failure,proto3" json:"failure,omitempty"`
 	Warnings    []*v1.Failure `protobuf:"bytes,14,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	StillServes bool          `protobuf:"varint,15,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
+	LastResort  bool          `protobuf:"varint,130,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
+	FailsGate   bool          `protobuf:"varint,131,opt,name=fails_gate,json=failsGate,proto3" json:"fails_gate,omitempty"`
 	// If set, the machine is abandoned for lack of capacity, and the slot's next machine is launched at this provider.
 	FallBackTo string `protobuf:"bytes,25,opt,name=fall_back_to,json=fallBackTo,proto3" json:"fall_back_to,omitempty"`
 	// Make the machine stop its pool's services for good.
@@ -5018,6 +5020,20 @@ func (x *SetPhase) GetWarnings() []*v1.Failure {
 func (x *SetPhase) GetStillServes() bool {
 	if x != nil {
 		return x.StillServes
+	}
+	return false
+}
+
+func (x *SetPhase) GetLastResort() bool {
+	if x != nil {
+		return x.LastResort
+	}
+	return false
+}
+
+func (x *SetPhase) GetFailsGate() bool {
+	if x != nil {
+		return x.FailsGate
 	}
 	return false
 }
@@ -8432,7 +8448,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\ttake_over\x18\xb6\x02 \x01(\bR\btakeOver\"{\n" +
 	"\vBeginLaunch\x124\n" +
 	"\x06launch\x18\x01 \x01(\v2\x1c.provisionr.v1.LaunchRequestR\x06launch\x126\n" +
-	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xbc\x05\n" +
+	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\x8a\x06\n" +
 	"\bSetPhase\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
 	"\x04from\x18\x02 \x03(\x0e2\x14.provisionr.v1.PhaseR\x04from\x12$\n" +
@@ -8450,7 +8466,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\ain_turn\x18\f \x01(\bR\x06inTurn\x120\n" +
 	"\afailure\x18\r \x01(\v2\x16.provisionr.v1.FailureR\afailure\x122\n" +
 	"\bwarnings\x18\x0e \x03(\v2\x16.provisionr.v1.FailureR\bwarnings\x12!\n" +
-	"\fstill_serves\x18\x0f \x01(\bR\vstillServes\x12 \n" +
+	"\fstill_serves\x18\x0f \x01(\bR\vstillServes\x12&\n" +
+	"\vlast_resort\x18\x82\x01 \x01(\bB\x04\xb0\xed\x18\tR\n" +
+	"lastResort\x12$\n" +
+	"\n" +
+	"fails_gate\x18\x83\x01 \x01(\bB\x04\xb0\xed\x18\tR\tfailsGate\x12 \n" +
 	"\ffall_back_to\x18\x19 \x01(\tR\n" +
 	"fallBackTo\x12\x19\n" +
 	"\bstand_by\x18\x1e \x01(\bR\astandBy\x12%\n" +

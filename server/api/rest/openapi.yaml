@@ -5968,6 +5968,9 @@ components:
         expect:
           description: Text that the command's output, the response body or a resolved address must contain.
           type: string
+        gateOnly:
+          description: Keep a machine that fails this check in its pool's shared DNS names and load balancers. The failure still keeps a new machine from becoming ready, and still stops rollouts. Set it on checks that depend on other machines, such as "the replica is in sync".
+          type: boolean
         http:
           description: A URL that must return a status below 400, for example http://localhost:8080/health. The machine requests it without a proxy and does not follow redirects.
           type: string
@@ -6002,6 +6005,7 @@ components:
         - expect
         - "on"
         - retries
+        - gateOnly
       type: object
     CheckInput:
       additionalProperties: false
@@ -6028,6 +6032,11 @@ components:
           maxLength: 1024
           type:
             - string
+            - "null"
+        gateOnly:
+          description: Keep a machine that fails this check in its pool's shared DNS names and load balancers. The failure still keeps a new machine from becoming ready, and still stops rollouts. Set it on checks that depend on other machines, such as "the replica is in sync".
+          type:
+            - boolean
             - "null"
         http:
           description: A URL that must return a status below 400, for example http://localhost:8080/health. The machine requests it without a proxy and does not follow redirects.
@@ -6426,7 +6435,7 @@ components:
           description: Treat run, test and the values of environment as templates.
           type: boolean
         run:
-          description: 'The script. It runs with sh -e, or with the interpreter of its #! line.'
+          description: 'The script. It runs with sh -e, or with the interpreter of its #! line. A script that has a pipeline and no such line runs with bash, if the machine has it, and fails if any program of the pipeline does, unless that was only cut off, as in yes | head.'
           type: string
         runOn:
           description: Run the script again when it or one of these paths changes, even if the guard passes. Paths match as in a service's restartOn.
@@ -6531,7 +6540,7 @@ components:
             - boolean
             - "null"
         run:
-          description: 'The script. It runs with sh -e, or with the interpreter of its #! line.'
+          description: 'The script. It runs with sh -e, or with the interpreter of its #! line. A script that has a pipeline and no such line runs with bash, if the machine has it, and fails if any program of the pipeline does, unless that was only cut off, as in yes | head.'
           maxLength: 65536
           type: string
         runOn:
@@ -11117,6 +11126,9 @@ components:
         facts:
           $ref: '#/components/schemas/Facts'
           description: System information last reported by the agent.
+        failsGate:
+          description: True if the machine is degraded and fails a check with gateOnly. Even if it still serves, it counts against safety.maxUnavailable.
+          type: boolean
         failure:
           $ref: '#/components/schemas/Failure'
           description: What keeps the machine from being ready or from taking a change. Unset if nothing does.
@@ -11143,6 +11155,9 @@ components:
         lastReboot:
           $ref: '#/components/schemas/Reboot'
           description: The latest reboot request that has ended. If its boot ID is still the agent's, the machine did not reboot.
+        lastResort:
+          description: True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or load balancer only while no machine there is in service.
+          type: boolean
         launch:
           $ref: '#/components/schemas/LaunchRequest'
           description: The complete launch request, committed before the provider is called.
@@ -11253,6 +11268,8 @@ components:
         - replace
         - warnings
         - stillServes
+        - lastResort
+        - failsGate
         - grownDisks
         - publicAddress
         - retries
@@ -11328,6 +11345,11 @@ components:
             - $ref: '#/components/schemas/FactsInput'
             - type: "null"
           description: System information last reported by the agent.
+        failsGate:
+          description: True if the machine is degraded and fails a check with gateOnly. Even if it still serves, it counts against safety.maxUnavailable.
+          type:
+            - boolean
+            - "null"
         failure:
           anyOf:
             - $ref: '#/components/schemas/FailureInput'
@@ -11368,6 +11390,11 @@ components:
             - $ref: '#/components/schemas/RebootInput'
             - type: "null"
           description: The latest reboot request that has ended. If its boot ID is still the agent's, the machine did not reboot.
+        lastResort:
+          description: True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or load balancer only while no machine there is in service.
+          type:
+            - boolean
+            - "null"
         launch:
           anyOf:
             - $ref: '#/components/schemas/LaunchRequestInput'
@@ -14851,6 +14878,12 @@ components:
           items:
             $ref: '#/components/schemas/SlotFailure'
           type: array
+        lastResorts:
+          description: The number of machines that the pool's shared DNS names keep although they fail, because no machine is in service.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type: integer
         machines:
           description: The number of machines in any phase except gone.
           format: int64
@@ -14902,6 +14935,7 @@ components:
         - baking
         - conditions
         - differences
+        - lastResorts
       type: object
     PoolStatusInput:
       additionalProperties: false
@@ -14955,6 +14989,14 @@ components:
             $ref: '#/components/schemas/SlotFailureInput'
           type:
             - array
+            - "null"
+        lastResorts:
+          description: The number of machines that the pool's shared DNS names keep although they fail, because no machine is in service.
+          format: int64
+          maximum: 4294967295
+          minimum: 0
+          type:
+            - integer
             - "null"
         machines:
           description: The number of machines in any phase except gone.
