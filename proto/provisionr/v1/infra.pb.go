@@ -1871,7 +1871,7 @@ type ZoneSpec struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The domain, without a trailing dot, for example provisionr.internal.
 	Domain string `protobuf:"bytes,1,opt,name=domain,proto3" json:"domain,omitempty"`
-	// The TTL of all records, in seconds. Default: 30.
+	// The TTL of records, in seconds. The names that a pool's machines share always have 1. Default: 30.
 	Ttl uint32 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
 	// Static records, served in addition to those generated for machines and pools.
 	Records []*StaticRecord `protobuf:"bytes,3,rep,name=records,proto3" json:"records,omitempty"`

@@ -168,15 +168,15 @@ func (ProofState) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{1}
 }
 
-// Stage is how far the turn of a machine behind load balancers has got.
+// Stage is how far a turn has got.
 type Turn_Stage int32
 
 const (
 	// The machine may interrupt its services.
 	Turn_STAGE_UNSPECIFIED Turn_Stage = 0
-	// The machine is being removed from its load balancers, before it interrupts its services.
+	// The machine waits until its clients have left it, and runs rollout.beforeLeaving.
 	Turn_STAGE_LEAVING Turn_Stage = 1
-	// The machine is proven again, and is waiting for its load balancers to report it as healthy.
+	// The machine takes clients again, and may no longer interrupt its services.
 	Turn_STAGE_RETURNING Turn_Stage = 2
 )
 
@@ -604,6 +604,8 @@ type MachineStatus struct {
 	Reboot *Reboot `protobuf:"bytes,23,opt,name=reboot,proto3" json:"reboot,omitempty"`
 	// The latest reboot request that has ended. If its boot ID is still the agent's, the machine did not reboot.
 	LastReboot *Reboot `protobuf:"bytes,24,opt,name=last_reboot,json=lastReboot,proto3" json:"last_reboot,omitempty"`
+	// A reboot that an operator asked for, and that waits for the machine's turn. It has no deadline.
+	RequestedReboot *Reboot `protobuf:"bytes,143,opt,name=requested_reboot,json=requestedReboot,proto3" json:"requested_reboot,omitempty"`
 	// The latest pool generation that the agent fully applied and then proved.
 	ProvenGeneration uint64 `protobuf:"varint,25,opt,name=proven_generation,json=provenGeneration,proto3" json:"proven_generation,omitempty"`
 	// True if an administrator declared the machine lost. The provider did not confirm deletion, so it may still be running.
@@ -851,6 +853,13 @@ func (x *MachineStatus) GetReboot() *Reboot {
 func (x *MachineStatus) GetLastReboot() *Reboot {
 	if x != nil {
 		return x.LastReboot
+	}
+	return nil
+}
+
+func (x *MachineStatus) GetRequestedReboot() *Reboot {
+	if x != nil {
+		return x.RequestedReboot
 	}
 	return nil
 }
@@ -1167,8 +1176,10 @@ type Turn struct {
 	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
 	Since  *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
 	// The change fails if the machine is not proven by this time.
-	Deadline      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
-	Stage         Turn_Stage             `protobuf:"varint,4,opt,name=stage,proto3,enum=provisionr.v1.Turn_Stage" json:"stage,omitempty"`
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	Stage    Turn_Stage             `protobuf:"varint,4,opt,name=stage,proto3,enum=provisionr.v1.Turn_Stage" json:"stage,omitempty"`
+	// True if the machine hands its work over to the others: it is out of its pool's shared DNS names until it returns.
+	HandsOver     bool `protobuf:"varint,5,opt,name=hands_over,json=handsOver,proto3" json:"hands_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1231,14 +1242,23 @@ func (x *Turn) GetStage() Turn_Stage {
 	return Turn_STAGE_UNSPECIFIED
 }
 
+func (x *Turn) GetHandsOver() bool {
+	if x != nil {
+		return x.HandsOver
+	}
+	return false
+}
+
 // Reboot is a reboot that the servers asked for.
 type Reboot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The machine's boot ID before the reboot.
-	BootId        string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Since         *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
-	Deadline      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	BootId   string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
+	Reason   string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Since    *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=since,proto3" json:"since,omitempty"`
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// True if the machine does not wait for its clients or for rollout.beforeLeaving.
+	AtOnce        bool `protobuf:"varint,5,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1299,6 +1319,13 @@ func (x *Reboot) GetDeadline() *timestamppb.Timestamp {
 		return x.Deadline
 	}
 	return nil
+}
+
+func (x *Reboot) GetAtOnce() bool {
+	if x != nil {
+		return x.AtOnce
+	}
+	return false
 }
 
 // Facts is the system information that an agent reports.
@@ -3384,7 +3411,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bfallback\x18\x0f \x01(\tR\bfallback\x129\n" +
 	"\n" +
 	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecR\tdisksWith\x123\n" +
-	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xf1\x0f\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xba\x10\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3415,7 +3442,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x03vpn\x18\x16 \x01(\tR\x03vpn\x12-\n" +
 	"\x06reboot\x18\x17 \x01(\v2\x15.provisionr.v1.RebootR\x06reboot\x126\n" +
 	"\vlast_reboot\x18\x18 \x01(\v2\x15.provisionr.v1.RebootR\n" +
-	"lastReboot\x12+\n" +
+	"lastReboot\x12G\n" +
+	"\x10requested_reboot\x18\x8f\x01 \x01(\v2\x15.provisionr.v1.RebootB\x04\xb0\xed\x18\tR\x0frequestedReboot\x12+\n" +
 	"\x11proven_generation\x18\x19 \x01(\x04R\x10provenGeneration\x12\x12\n" +
 	"\x04lost\x18\x1a \x01(\bR\x04lost\x12\x18\n" +
 	"\arelease\x18\x1b \x01(\x04R\arelease\x12'\n" +
@@ -3456,21 +3484,24 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x1a\n" +
-	"\x05stays\x18\x05 \x01(\bB\x04\xb0\xed\x18\tR\x05stays\"\x81\x02\n" +
+	"\x05stays\x18\x05 \x01(\bB\x04\xb0\xed\x18\tR\x05stays\"\xa6\x02\n" +
 	"\x04Turn\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
 	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12/\n" +
-	"\x05stage\x18\x04 \x01(\x0e2\x19.provisionr.v1.Turn.StageR\x05stage\"F\n" +
+	"\x05stage\x18\x04 \x01(\x0e2\x19.provisionr.v1.Turn.StageR\x05stage\x12#\n" +
+	"\n" +
+	"hands_over\x18\x05 \x01(\bB\x04\xb0\xed\x18\tR\thandsOver\"F\n" +
 	"\x05Stage\x12\x15\n" +
 	"\x11STAGE_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rSTAGE_LEAVING\x10\x01\x12\x13\n" +
-	"\x0fSTAGE_RETURNING\x10\x02\"\xa3\x01\n" +
+	"\x0fSTAGE_RETURNING\x10\x02\"\xc2\x01\n" +
 	"\x06Reboot\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
 	"\x05since\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xe8\x03\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x1d\n" +
+	"\aat_once\x18\x05 \x01(\bB\x04\xb0\xed\x18\tR\x06atOnce\"\xe8\x03\n" +
 	"\x05Facts\x12\x1d\n" +
 	"\n" +
 	"os_release\x18\x01 \x01(\tR\tosRelease\x12\x16\n" +
@@ -3795,71 +3826,72 @@ var file_provisionr_v1_machine_proto_depIdxs = []int32{
 	11, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
 	10, // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
 	10, // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
-	9,  // 23: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	40, // 24: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	41, // 25: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	42, // 26: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	42, // 27: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	13, // 28: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	14, // 29: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
-	15, // 30: provisionr.v1.MachineStatus.last_backup:type_name -> provisionr.v1.LastBackup
-	8,  // 31: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
-	40, // 32: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
-	43, // 33: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
-	44, // 34: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
-	7,  // 35: provisionr.v1.MachineStatus.comparison:type_name -> provisionr.v1.Comparison
-	40, // 36: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
-	40, // 37: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	40, // 38: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	40, // 39: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	2,  // 40: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
-	40, // 41: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	40, // 42: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	12, // 43: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	39, // 44: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
-	40, // 45: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	40, // 46: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
-	40, // 47: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
-	40, // 48: provisionr.v1.LastBackup.started:type_name -> google.protobuf.Timestamp
-	40, // 49: provisionr.v1.LastBackup.deadline:type_name -> google.protobuf.Timestamp
-	40, // 50: provisionr.v1.LastBackup.ended:type_name -> google.protobuf.Timestamp
-	40, // 51: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	40, // 52: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	42, // 53: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	40, // 54: provisionr.v1.AgentStatus.interrupts_by:type_name -> google.protobuf.Timestamp
-	18, // 55: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	40, // 56: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	34, // 57: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	35, // 58: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	27, // 59: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	23, // 60: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	36, // 61: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	37, // 62: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	38, // 63: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	30, // 64: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	40, // 65: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	31, // 66: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	34, // 67: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	35, // 68: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	36, // 69: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	37, // 70: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	38, // 71: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	45, // 72: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	46, // 73: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	23, // 74: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	26, // 75: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	32, // 76: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 77: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	40, // 78: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	42, // 79: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	29, // 80: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	40, // 81: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 82: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	83, // [83:83] is the sub-list for method output_type
-	83, // [83:83] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	10, // 23: provisionr.v1.MachineStatus.requested_reboot:type_name -> provisionr.v1.Reboot
+	9,  // 24: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
+	40, // 25: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	41, // 26: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	42, // 27: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	42, // 28: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	13, // 29: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	14, // 30: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
+	15, // 31: provisionr.v1.MachineStatus.last_backup:type_name -> provisionr.v1.LastBackup
+	8,  // 32: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	40, // 33: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
+	43, // 34: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
+	44, // 35: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
+	7,  // 36: provisionr.v1.MachineStatus.comparison:type_name -> provisionr.v1.Comparison
+	40, // 37: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	40, // 38: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	40, // 39: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	40, // 40: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	2,  // 41: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
+	40, // 42: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	40, // 43: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	12, // 44: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	39, // 45: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
+	40, // 46: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	40, // 47: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
+	40, // 48: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
+	40, // 49: provisionr.v1.LastBackup.started:type_name -> google.protobuf.Timestamp
+	40, // 50: provisionr.v1.LastBackup.deadline:type_name -> google.protobuf.Timestamp
+	40, // 51: provisionr.v1.LastBackup.ended:type_name -> google.protobuf.Timestamp
+	40, // 52: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	40, // 53: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	42, // 54: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	40, // 55: provisionr.v1.AgentStatus.interrupts_by:type_name -> google.protobuf.Timestamp
+	18, // 56: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	40, // 57: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	34, // 58: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	35, // 59: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	27, // 60: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	23, // 61: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	36, // 62: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	37, // 63: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	38, // 64: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	30, // 65: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	40, // 66: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	31, // 67: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	34, // 68: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	35, // 69: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	36, // 70: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	37, // 71: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	38, // 72: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	45, // 73: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	46, // 74: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	23, // 75: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	26, // 76: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	32, // 77: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 78: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	40, // 79: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	42, // 80: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	29, // 81: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	40, // 82: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 83: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	84, // [84:84] is the sub-list for method output_type
+	84, // [84:84] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }

@@ -49,8 +49,9 @@ type RolloutPolicy struct {
 	// for quorum-based services. A new machine becomes ready before the other machines restart with the new member list. A departing
 	// machine stays until they have restarted with a list that omits it. Default: no limit.
 	MembersAtOnce uint32 `protobuf:"varint,8,opt,name=members_at_once,json=membersAtOnce,proto3" json:"members_at_once,omitempty"`
-	// A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's
-	// aliases and SRV records. Runs without a shell.
+	// A command to run on a machine before it is interrupted, once it has left the pool's shared DNS names and load balancers.
+	// PROVISIONR_LEAVING_FOR says what follows: removal (also for a replacement), reboot, or change (a restart or a workflow's step). In a
+	// pool with jobs, it does not run before a change. Runs without a shell.
 	BeforeLeaving []string `protobuf:"bytes,9,rep,name=before_leaving,json=beforeLeaving,proto3" json:"before_leaving,omitempty"`
 	// Keep a draining machine until the workflows that MachineDraining triggers have succeeded, however long that takes. With false, it is
 	// removed once leaveWithin has passed. Default: true if the pool has such a workflow.

@@ -1342,7 +1342,7 @@ type MachineServiceClient interface {
 	// UpgradeAgents installs the servers' agent binary on machines, one machine per pool at a time. It stops at the first agent
 	// that fails to reconnect; that agent rolls back automatically.
 	UpgradeAgents(ctx context.Context, in *UpgradeAgentsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[UpgradeAgentsResponse], error)
-	// RebootMachine reboots a machine if its pool's safety limits allow it.
+	// RebootMachine schedules a reboot for the machine's turn. A machine that is held or does not serve needs no turn.
 	RebootMachine(ctx context.Context, in *RebootMachineRequest, opts ...grpc.CallOption) (*WriteResponse, error)
 	// ReplaceMachine schedules a machine for replacement within its pool's safety limits.
 	ReplaceMachine(ctx context.Context, in *ReplaceMachineRequest, opts ...grpc.CallOption) (*SteerRolloutResponse, error)
@@ -1607,7 +1607,7 @@ type MachineServiceServer interface {
 	// UpgradeAgents installs the servers' agent binary on machines, one machine per pool at a time. It stops at the first agent
 	// that fails to reconnect; that agent rolls back automatically.
 	UpgradeAgents(*UpgradeAgentsRequest, grpc.ServerStreamingServer[UpgradeAgentsResponse]) error
-	// RebootMachine reboots a machine if its pool's safety limits allow it.
+	// RebootMachine schedules a reboot for the machine's turn. A machine that is held or does not serve needs no turn.
 	RebootMachine(context.Context, *RebootMachineRequest) (*WriteResponse, error)
 	// ReplaceMachine schedules a machine for replacement within its pool's safety limits.
 	ReplaceMachine(context.Context, *ReplaceMachineRequest) (*SteerRolloutResponse, error)

@@ -88,7 +88,7 @@ func (x Bake_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Bake_Phase.Descriptor instead.
 func (Bake_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83, 0}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{84, 0}
 }
 
 // Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
@@ -254,6 +254,7 @@ type Command struct {
 	//	*Command_AdoptMachine
 	//	*Command_PutSecret
 	//	*Command_BeginReboot
+	//	*Command_RequestReboot
 	//	*Command_PutZoneKey
 	//	*Command_RemoveZoneKey
 	//	*Command_LoseMachines
@@ -642,6 +643,15 @@ func (x *Command) GetBeginReboot() *BeginReboot {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_BeginReboot); ok {
 			return x.BeginReboot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRequestReboot() *RequestReboot {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RequestReboot); ok {
+			return x.RequestReboot
 		}
 	}
 	return nil
@@ -1225,6 +1235,10 @@ type Command_BeginReboot struct {
 	BeginReboot *BeginReboot `protobuf:"bytes,27,opt,name=begin_reboot,json=beginReboot,proto3,oneof"`
 }
 
+type Command_RequestReboot struct {
+	RequestReboot *RequestReboot `protobuf:"bytes,143,opt,name=request_reboot,json=requestReboot,proto3,oneof"`
+}
+
 type Command_PutZoneKey struct {
 	PutZoneKey *PutZoneKey `protobuf:"bytes,28,opt,name=put_zone_key,json=putZoneKey,proto3,oneof"`
 }
@@ -1474,6 +1488,8 @@ func (*Command_AdoptMachine) isCommand_Kind() {}
 func (*Command_PutSecret) isCommand_Kind() {}
 
 func (*Command_BeginReboot) isCommand_Kind() {}
+
+func (*Command_RequestReboot) isCommand_Kind() {}
 
 func (*Command_PutZoneKey) isCommand_Kind() {}
 
@@ -3729,10 +3745,12 @@ func (x *ReleaseGeneration) GetMachines() []string {
 
 // BeginTurn allows a machine to interrupt its services, if its pool's safety limits permit.
 type BeginTurn struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Deadline      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Id       string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Reason   string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// The machine leaves its pool's shared DNS names and runs rollout.beforeLeaving first.
+	HandsOver     bool `protobuf:"varint,4,opt,name=hands_over,json=handsOver,proto3" json:"hands_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3786,6 +3804,13 @@ func (x *BeginTurn) GetDeadline() *timestamppb.Timestamp {
 		return x.Deadline
 	}
 	return nil
+}
+
+func (x *BeginTurn) GetHandsOver() bool {
+	if x != nil {
+		return x.HandsOver
+	}
+	return false
 }
 
 // EndTurn ends the turn of a machine that is proven again.
@@ -6023,9 +6048,11 @@ type BeginReboot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Must be the machine's current boot ID.
-	BootId        string                 `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
-	Deadline      *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	BootId   string                 `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
+	Reason   string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	Deadline *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=deadline,proto3" json:"deadline,omitempty"`
+	// Regardless of the pool's safety limits, and without waiting for clients.
+	AtOnce        bool `protobuf:"varint,5,opt,name=at_once,json=atOnce,proto3" json:"at_once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6088,6 +6115,76 @@ func (x *BeginReboot) GetDeadline() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *BeginReboot) GetAtOnce() bool {
+	if x != nil {
+		return x.AtOnce
+	}
+	return false
+}
+
+// RequestReboot asks for a reboot in the machine's turn.
+type RequestReboot struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// Must be the machine's current boot ID.
+	BootId string `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
+	// An empty reason cancels the request.
+	Reason        string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RequestReboot) Reset() {
+	*x = RequestReboot{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RequestReboot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RequestReboot) ProtoMessage() {}
+
+func (x *RequestReboot) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RequestReboot.ProtoReflect.Descriptor instead.
+func (*RequestReboot) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+}
+
+func (x *RequestReboot) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *RequestReboot) GetBootId() string {
+	if x != nil {
+		return x.BootId
+	}
+	return ""
+}
+
+func (x *RequestReboot) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // JoinToken lets one new server or machine join. A machine has this record, under its own ID, only if its token is not derived from
 // the current join key: it is being adopted, or the key was rotated during its launch.
 type JoinToken struct {
@@ -6110,7 +6207,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6122,7 +6219,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6135,7 +6232,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *JoinToken) GetId() string {
@@ -6204,7 +6301,7 @@ type DeleteJoinToken struct {
 
 func (x *DeleteJoinToken) Reset() {
 	*x = DeleteJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6216,7 +6313,7 @@ func (x *DeleteJoinToken) String() string {
 func (*DeleteJoinToken) ProtoMessage() {}
 
 func (x *DeleteJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6229,7 +6326,7 @@ func (x *DeleteJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteJoinToken.ProtoReflect.Descriptor instead.
 func (*DeleteJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DeleteJoinToken) GetId() string {
@@ -6251,7 +6348,7 @@ type IssueAdoptionToken struct {
 
 func (x *IssueAdoptionToken) Reset() {
 	*x = IssueAdoptionToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6263,7 +6360,7 @@ func (x *IssueAdoptionToken) String() string {
 func (*IssueAdoptionToken) ProtoMessage() {}
 
 func (x *IssueAdoptionToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6276,7 +6373,7 @@ func (x *IssueAdoptionToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAdoptionToken.ProtoReflect.Descriptor instead.
 func (*IssueAdoptionToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *IssueAdoptionToken) GetId() string {
@@ -6304,7 +6401,7 @@ type RotateJoinKey struct {
 
 func (x *RotateJoinKey) Reset() {
 	*x = RotateJoinKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6316,7 +6413,7 @@ func (x *RotateJoinKey) String() string {
 func (*RotateJoinKey) ProtoMessage() {}
 
 func (x *RotateJoinKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6329,7 +6426,7 @@ func (x *RotateJoinKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateJoinKey.ProtoReflect.Descriptor instead.
 func (*RotateJoinKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *RotateJoinKey) GetSalt() []byte {
@@ -6348,7 +6445,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6360,7 +6457,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6373,7 +6470,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -6394,7 +6491,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6406,7 +6503,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6419,7 +6516,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -6452,7 +6549,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6464,7 +6561,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6477,7 +6574,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -6502,7 +6599,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6514,7 +6611,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6527,7 +6624,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Revocation) GetId() string {
@@ -6560,7 +6657,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6572,7 +6669,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6585,7 +6682,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -6606,7 +6703,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6618,7 +6715,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6631,7 +6728,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -6659,7 +6756,7 @@ type BeginRecovery struct {
 
 func (x *BeginRecovery) Reset() {
 	*x = BeginRecovery{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6671,7 +6768,7 @@ func (x *BeginRecovery) String() string {
 func (*BeginRecovery) ProtoMessage() {}
 
 func (x *BeginRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6684,7 +6781,7 @@ func (x *BeginRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRecovery.ProtoReflect.Descriptor instead.
 func (*BeginRecovery) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *BeginRecovery) GetRevived() []*v1.RecoveryDifference {
@@ -6714,7 +6811,7 @@ type RecordRecovery struct {
 
 func (x *RecordRecovery) Reset() {
 	*x = RecordRecovery{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6726,7 +6823,7 @@ func (x *RecordRecovery) String() string {
 func (*RecordRecovery) ProtoMessage() {}
 
 func (x *RecordRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6739,7 +6836,7 @@ func (x *RecordRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRecovery.ProtoReflect.Descriptor instead.
 func (*RecordRecovery) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *RecordRecovery) GetIncarnation() uint64 {
@@ -6781,7 +6878,7 @@ type EndRecovery struct {
 
 func (x *EndRecovery) Reset() {
 	*x = EndRecovery{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6793,7 +6890,7 @@ func (x *EndRecovery) String() string {
 func (*EndRecovery) ProtoMessage() {}
 
 func (x *EndRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6806,7 +6903,7 @@ func (x *EndRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRecovery.ProtoReflect.Descriptor instead.
 func (*EndRecovery) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *EndRecovery) GetFingerprint() string {
@@ -6826,7 +6923,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6838,7 +6935,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6851,7 +6948,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -6897,7 +6994,7 @@ type Bake struct {
 
 func (x *Bake) Reset() {
 	*x = Bake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	mi := &file_raftlog_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6909,7 +7006,7 @@ func (x *Bake) String() string {
 func (*Bake) ProtoMessage() {}
 
 func (x *Bake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	mi := &file_raftlog_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6922,7 +7019,7 @@ func (x *Bake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bake.ProtoReflect.Descriptor instead.
 func (*Bake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Bake) GetId() string {
@@ -7042,7 +7139,7 @@ type RecordBake struct {
 
 func (x *RecordBake) Reset() {
 	*x = RecordBake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[84]
+	mi := &file_raftlog_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7054,7 +7151,7 @@ func (x *RecordBake) String() string {
 func (*RecordBake) ProtoMessage() {}
 
 func (x *RecordBake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[84]
+	mi := &file_raftlog_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7067,7 +7164,7 @@ func (x *RecordBake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBake.ProtoReflect.Descriptor instead.
 func (*RecordBake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RecordBake) GetBake() *Bake {
@@ -7095,7 +7192,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[85]
+	mi := &file_raftlog_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7107,7 +7204,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[85]
+	mi := &file_raftlog_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7120,7 +7217,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BootStage) GetId() string {
@@ -7163,7 +7260,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[86]
+	mi := &file_raftlog_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7175,7 +7272,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[86]
+	mi := &file_raftlog_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7188,7 +7285,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -7437,7 +7534,7 @@ type Attribution struct {
 
 func (x *Attribution) Reset() {
 	*x = Attribution{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[87]
+	mi := &file_raftlog_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7449,7 +7546,7 @@ func (x *Attribution) String() string {
 func (*Attribution) ProtoMessage() {}
 
 func (x *Attribution) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[87]
+	mi := &file_raftlog_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7462,7 +7559,7 @@ func (x *Attribution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribution.ProtoReflect.Descriptor instead.
 func (*Attribution) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Attribution) GetUser() string {
@@ -7531,7 +7628,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[88]
+	mi := &file_raftlog_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7543,7 +7640,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[88]
+	mi := &file_raftlog_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7556,7 +7653,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -7589,7 +7686,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[89]
+	mi := &file_raftlog_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7698,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[89]
+	mi := &file_raftlog_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7711,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -7670,7 +7767,7 @@ type RecordMemberships struct {
 
 func (x *RecordMemberships) Reset() {
 	*x = RecordMemberships{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[90]
+	mi := &file_raftlog_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7682,7 +7779,7 @@ func (x *RecordMemberships) String() string {
 func (*RecordMemberships) ProtoMessage() {}
 
 func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[90]
+	mi := &file_raftlog_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7695,7 +7792,7 @@ func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMemberships.ProtoReflect.Descriptor instead.
 func (*RecordMemberships) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RecordMemberships) GetId() string {
@@ -7724,7 +7821,7 @@ type StageTurn struct {
 
 func (x *StageTurn) Reset() {
 	*x = StageTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[91]
+	mi := &file_raftlog_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7736,7 +7833,7 @@ func (x *StageTurn) String() string {
 func (*StageTurn) ProtoMessage() {}
 
 func (x *StageTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[91]
+	mi := &file_raftlog_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7749,7 +7846,7 @@ func (x *StageTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTurn.ProtoReflect.Descriptor instead.
 func (*StageTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *StageTurn) GetId() string {
@@ -7788,7 +7885,7 @@ type DeleteInstance struct {
 
 func (x *DeleteInstance) Reset() {
 	*x = DeleteInstance{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[92]
+	mi := &file_raftlog_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7800,7 +7897,7 @@ func (x *DeleteInstance) String() string {
 func (*DeleteInstance) ProtoMessage() {}
 
 func (x *DeleteInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[92]
+	mi := &file_raftlog_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7813,7 +7910,7 @@ func (x *DeleteInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInstance.ProtoReflect.Descriptor instead.
 func (*DeleteInstance) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeleteInstance) GetId() string {
@@ -7847,7 +7944,7 @@ type StoreLock struct {
 
 func (x *StoreLock) Reset() {
 	*x = StoreLock{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[93]
+	mi := &file_raftlog_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7859,7 +7956,7 @@ func (x *StoreLock) String() string {
 func (*StoreLock) ProtoMessage() {}
 
 func (x *StoreLock) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[93]
+	mi := &file_raftlog_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7872,7 +7969,7 @@ func (x *StoreLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreLock.ProtoReflect.Descriptor instead.
 func (*StoreLock) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *StoreLock) GetLock() *v1.PackageLock {
@@ -7894,7 +7991,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[94]
+	mi := &file_raftlog_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7906,7 +8003,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[94]
+	mi := &file_raftlog_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7919,7 +8016,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{94}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SetLock) GetPool() string {
@@ -7949,7 +8046,7 @@ type RecordLockFailure struct {
 
 func (x *RecordLockFailure) Reset() {
 	*x = RecordLockFailure{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[95]
+	mi := &file_raftlog_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +8058,7 @@ func (x *RecordLockFailure) String() string {
 func (*RecordLockFailure) ProtoMessage() {}
 
 func (x *RecordLockFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[95]
+	mi := &file_raftlog_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +8071,7 @@ func (x *RecordLockFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLockFailure.ProtoReflect.Descriptor instead.
 func (*RecordLockFailure) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{95}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *RecordLockFailure) GetPool() string {
@@ -8008,7 +8105,7 @@ type ForgetLocks struct {
 
 func (x *ForgetLocks) Reset() {
 	*x = ForgetLocks{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[96]
+	mi := &file_raftlog_v1_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8020,7 +8117,7 @@ func (x *ForgetLocks) String() string {
 func (*ForgetLocks) ProtoMessage() {}
 
 func (x *ForgetLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[96]
+	mi := &file_raftlog_v1_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8033,7 +8130,7 @@ func (x *ForgetLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetLocks.ProtoReflect.Descriptor instead.
 func (*ForgetLocks) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{96}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ForgetLocks) GetIds() []string {
@@ -8076,7 +8173,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xd1,\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xad-\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -8117,7 +8214,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\radopt_machine\x18\x19 \x01(\v2\x18.raftlog.v1.AdoptMachineB\x11\xea\xf1\x18\rmachines/{id}H\x00R\fadoptMachine\x12Z\n" +
 	"\n" +
 	"put_secret\x18\x1a \x01(\v2\x15.raftlog.v1.PutSecretB\"\xea\xf1\x18\x1esecrets/{secret.metadata.name}H\x00R\tputSecret\x12O\n" +
-	"\fbegin_reboot\x18\x1b \x01(\v2\x17.raftlog.v1.BeginRebootB\x11\xea\xf1\x18\rmachines/{id}H\x00R\vbeginReboot\x12:\n" +
+	"\fbegin_reboot\x18\x1b \x01(\v2\x17.raftlog.v1.BeginRebootB\x11\xea\xf1\x18\rmachines/{id}H\x00R\vbeginReboot\x12Z\n" +
+	"\x0erequest_reboot\x18\x8f\x01 \x01(\v2\x19.raftlog.v1.RequestRebootB\x15\xb0\xed\x18\t\xea\xf1\x18\rmachines/{id}H\x00R\rrequestReboot\x12:\n" +
 	"\fput_zone_key\x18\x1c \x01(\v2\x16.raftlog.v1.PutZoneKeyH\x00R\n" +
 	"putZoneKey\x12C\n" +
 	"\x0fremove_zone_key\x18\x1d \x01(\v2\x19.raftlog.v1.RemoveZoneKeyH\x00R\rremoveZoneKey\x12Y\n" +
@@ -8349,11 +8447,13 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
-	"\bmachines\x18\x03 \x03(\tR\bmachines\"k\n" +
+	"\bmachines\x18\x03 \x03(\tR\bmachines\"\x90\x01\n" +
 	"\tBeginTurn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x126\n" +
-	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"K\n" +
+	"\bdeadline\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12#\n" +
+	"\n" +
+	"hands_over\x18\x04 \x01(\bB\x04\xb0\xed\x18\tR\thandsOver\"K\n" +
 	"\aEndTurn\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\"\x96\x03\n" +
@@ -8548,12 +8648,17 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"repository\x18\x01 \x01(\v2 .provisionr.v1.DefaultRepositoryR\n" +
 	"repository\x12\x12\n" +
-	"\x04move\x18\x02 \x03(\tR\x04move\"\x86\x01\n" +
+	"\x04move\x18\x02 \x03(\tR\x04move\"\xa5\x01\n" +
 	"\vBeginReboot\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x126\n" +
-	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xf5\x01\n" +
+	"\bdeadline\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\x12\x1d\n" +
+	"\aat_once\x18\x05 \x01(\bB\x04\xb0\xed\x18\tR\x06atOnce\"P\n" +
+	"\rRequestReboot\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
+	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"\xf5\x01\n" +
 	"\tJoinToken\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12#\n" +
 	"\rsecret_sha256\x18\x02 \x01(\fR\fsecretSha256\x124\n" +
@@ -8716,7 +8821,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -8788,87 +8893,88 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*PutSecret)(nil),                 // 67: raftlog.v1.PutSecret
 	(*SetDefaultRepository)(nil),      // 68: raftlog.v1.SetDefaultRepository
 	(*BeginReboot)(nil),               // 69: raftlog.v1.BeginReboot
-	(*JoinToken)(nil),                 // 70: raftlog.v1.JoinToken
-	(*DeleteJoinToken)(nil),           // 71: raftlog.v1.DeleteJoinToken
-	(*IssueAdoptionToken)(nil),        // 72: raftlog.v1.IssueAdoptionToken
-	(*RotateJoinKey)(nil),             // 73: raftlog.v1.RotateJoinKey
-	(*PutJoinToken)(nil),              // 74: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 75: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 76: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 77: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 78: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 79: raftlog.v1.BeginIncarnation
-	(*BeginRecovery)(nil),             // 80: raftlog.v1.BeginRecovery
-	(*RecordRecovery)(nil),            // 81: raftlog.v1.RecordRecovery
-	(*EndRecovery)(nil),               // 82: raftlog.v1.EndRecovery
-	(*ForgetMachine)(nil),             // 83: raftlog.v1.ForgetMachine
-	(*Bake)(nil),                      // 84: raftlog.v1.Bake
-	(*RecordBake)(nil),                // 85: raftlog.v1.RecordBake
-	(*BootStage)(nil),                 // 86: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 87: raftlog.v1.SnapshotRecord
-	(*Attribution)(nil),               // 88: raftlog.v1.Attribution
-	(*SnapshotHeader)(nil),            // 89: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 90: raftlog.v1.AppliedRequest
-	(*RecordMemberships)(nil),         // 91: raftlog.v1.RecordMemberships
-	(*StageTurn)(nil),                 // 92: raftlog.v1.StageTurn
-	(*DeleteInstance)(nil),            // 93: raftlog.v1.DeleteInstance
-	(*StoreLock)(nil),                 // 94: raftlog.v1.StoreLock
-	(*SetLock)(nil),                   // 95: raftlog.v1.SetLock
-	(*RecordLockFailure)(nil),         // 96: raftlog.v1.RecordLockFailure
-	(*ForgetLocks)(nil),               // 97: raftlog.v1.ForgetLocks
-	nil,                               // 98: raftlog.v1.Command.ConsentsEntry
-	nil,                               // 99: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 100: raftlog.v1.ApplyObjects.PackageLocksEntry
-	nil,                               // 101: raftlog.v1.Receipt.ConfigurationEntry
-	nil,                               // 102: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 103: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 104: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 105: provisionr.v1.Caller
-	(*v1.Metadata)(nil),               // 106: provisionr.v1.Metadata
-	(*v1.Version)(nil),                // 107: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 108: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 109: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 110: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 111: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 112: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 113: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 114: provisionr.v1.Undo
-	(*v1.KeptDisk)(nil),               // 115: provisionr.v1.KeptDisk
-	(*v1.MachineSpec)(nil),            // 116: provisionr.v1.MachineSpec
-	(*v1.Machine)(nil),                // 117: provisionr.v1.Machine
-	(*v1.Comparison)(nil),             // 118: provisionr.v1.Comparison
-	(*v1.UnknownInstance)(nil),        // 119: provisionr.v1.UnknownInstance
-	(*v1.Notice)(nil),                 // 120: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 121: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 122: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 123: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 124: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 125: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 126: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 127: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 128: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 129: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 130: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 131: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 132: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 133: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 134: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 135: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 136: provisionr.v1.ZoneKey
-	(*v1.DefaultRepository)(nil),      // 137: provisionr.v1.DefaultRepository
-	(*v1.RecoveryDifference)(nil),     // 138: provisionr.v1.RecoveryDifference
-	(*v1.PackageLock)(nil),            // 139: provisionr.v1.PackageLock
-	(*v1.Membership)(nil),             // 140: provisionr.v1.Membership
-	(v1.Turn_Stage)(0),                // 141: provisionr.v1.Turn.Stage
-	(*v1.Consents)(nil),               // 142: provisionr.v1.Consents
-	(*v1.Origin)(nil),                 // 143: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 144: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 145: google.protobuf.FieldOptions
+	(*RequestReboot)(nil),             // 70: raftlog.v1.RequestReboot
+	(*JoinToken)(nil),                 // 71: raftlog.v1.JoinToken
+	(*DeleteJoinToken)(nil),           // 72: raftlog.v1.DeleteJoinToken
+	(*IssueAdoptionToken)(nil),        // 73: raftlog.v1.IssueAdoptionToken
+	(*RotateJoinKey)(nil),             // 74: raftlog.v1.RotateJoinKey
+	(*PutJoinToken)(nil),              // 75: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 76: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 77: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 78: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 79: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 80: raftlog.v1.BeginIncarnation
+	(*BeginRecovery)(nil),             // 81: raftlog.v1.BeginRecovery
+	(*RecordRecovery)(nil),            // 82: raftlog.v1.RecordRecovery
+	(*EndRecovery)(nil),               // 83: raftlog.v1.EndRecovery
+	(*ForgetMachine)(nil),             // 84: raftlog.v1.ForgetMachine
+	(*Bake)(nil),                      // 85: raftlog.v1.Bake
+	(*RecordBake)(nil),                // 86: raftlog.v1.RecordBake
+	(*BootStage)(nil),                 // 87: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 88: raftlog.v1.SnapshotRecord
+	(*Attribution)(nil),               // 89: raftlog.v1.Attribution
+	(*SnapshotHeader)(nil),            // 90: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 91: raftlog.v1.AppliedRequest
+	(*RecordMemberships)(nil),         // 92: raftlog.v1.RecordMemberships
+	(*StageTurn)(nil),                 // 93: raftlog.v1.StageTurn
+	(*DeleteInstance)(nil),            // 94: raftlog.v1.DeleteInstance
+	(*StoreLock)(nil),                 // 95: raftlog.v1.StoreLock
+	(*SetLock)(nil),                   // 96: raftlog.v1.SetLock
+	(*RecordLockFailure)(nil),         // 97: raftlog.v1.RecordLockFailure
+	(*ForgetLocks)(nil),               // 98: raftlog.v1.ForgetLocks
+	nil,                               // 99: raftlog.v1.Command.ConsentsEntry
+	nil,                               // 100: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 101: raftlog.v1.ApplyObjects.PackageLocksEntry
+	nil,                               // 102: raftlog.v1.Receipt.ConfigurationEntry
+	nil,                               // 103: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 104: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 105: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 106: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 107: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 108: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 109: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 110: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 111: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 112: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 113: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 114: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 115: provisionr.v1.Undo
+	(*v1.KeptDisk)(nil),               // 116: provisionr.v1.KeptDisk
+	(*v1.MachineSpec)(nil),            // 117: provisionr.v1.MachineSpec
+	(*v1.Machine)(nil),                // 118: provisionr.v1.Machine
+	(*v1.Comparison)(nil),             // 119: provisionr.v1.Comparison
+	(*v1.UnknownInstance)(nil),        // 120: provisionr.v1.UnknownInstance
+	(*v1.Notice)(nil),                 // 121: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 122: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 123: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 124: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 125: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 126: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 127: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 128: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 129: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 130: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 131: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 132: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 133: provisionr.v1.BootEvidence
+	(*v1.AgentStatus)(nil),            // 134: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 135: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 136: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 137: provisionr.v1.ZoneKey
+	(*v1.DefaultRepository)(nil),      // 138: provisionr.v1.DefaultRepository
+	(*v1.RecoveryDifference)(nil),     // 139: provisionr.v1.RecoveryDifference
+	(*v1.PackageLock)(nil),            // 140: provisionr.v1.PackageLock
+	(*v1.Membership)(nil),             // 141: provisionr.v1.Membership
+	(v1.Turn_Stage)(0),                // 142: provisionr.v1.Turn.Stage
+	(*v1.Consents)(nil),               // 143: provisionr.v1.Consents
+	(*v1.Origin)(nil),                 // 144: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 145: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 146: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	104, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	105, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	105, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	106, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -8886,182 +8992,183 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	60,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
 	62,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
 	64,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	74,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	75,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	71,  // 22: raftlog.v1.Command.delete_join_token:type_name -> raftlog.v1.DeleteJoinToken
-	72,  // 23: raftlog.v1.Command.issue_adoption_token:type_name -> raftlog.v1.IssueAdoptionToken
-	73,  // 24: raftlog.v1.Command.rotate_join_key:type_name -> raftlog.v1.RotateJoinKey
-	76,  // 25: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	79,  // 26: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	80,  // 27: raftlog.v1.Command.begin_recovery:type_name -> raftlog.v1.BeginRecovery
-	81,  // 28: raftlog.v1.Command.record_recovery:type_name -> raftlog.v1.RecordRecovery
-	82,  // 29: raftlog.v1.Command.end_recovery:type_name -> raftlog.v1.EndRecovery
-	83,  // 30: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	86,  // 31: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	75,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	76,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	72,  // 22: raftlog.v1.Command.delete_join_token:type_name -> raftlog.v1.DeleteJoinToken
+	73,  // 23: raftlog.v1.Command.issue_adoption_token:type_name -> raftlog.v1.IssueAdoptionToken
+	74,  // 24: raftlog.v1.Command.rotate_join_key:type_name -> raftlog.v1.RotateJoinKey
+	77,  // 25: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	80,  // 26: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	81,  // 27: raftlog.v1.Command.begin_recovery:type_name -> raftlog.v1.BeginRecovery
+	82,  // 28: raftlog.v1.Command.record_recovery:type_name -> raftlog.v1.RecordRecovery
+	83,  // 29: raftlog.v1.Command.end_recovery:type_name -> raftlog.v1.EndRecovery
+	84,  // 30: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	87,  // 31: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
 	19,  // 32: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
 	31,  // 33: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
 	35,  // 34: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
 	67,  // 35: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
 	69,  // 36: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	65,  // 37: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	66,  // 38: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
-	11,  // 39: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	36,  // 40: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	37,  // 41: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	38,  // 42: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	39,  // 43: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	32,  // 44: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
-	54,  // 45: raftlog.v1.Command.record_last_backup:type_name -> raftlog.v1.RecordLastBackup
-	33,  // 46: raftlog.v1.Command.record_start:type_name -> raftlog.v1.RecordStart
-	28,  // 47: raftlog.v1.Command.take_back:type_name -> raftlog.v1.TakeBack
-	29,  // 48: raftlog.v1.Command.record_comparison:type_name -> raftlog.v1.RecordComparison
-	30,  // 49: raftlog.v1.Command.record_listing:type_name -> raftlog.v1.RecordListing
-	40,  // 50: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	42,  // 51: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	10,  // 52: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	78,  // 53: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	88,  // 54: raftlog.v1.Command.attribute:type_name -> raftlog.v1.Attribution
-	6,   // 55: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	46,  // 56: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	49,  // 57: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	50,  // 58: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	51,  // 59: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	48,  // 60: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	43,  // 61: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	44,  // 62: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	45,  // 63: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	12,  // 64: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
-	14,  // 65: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	41,  // 66: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
-	47,  // 67: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	55,  // 68: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
-	13,  // 69: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
-	34,  // 70: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
-	20,  // 71: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
-	21,  // 72: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
-	22,  // 73: raftlog.v1.Command.delete_disk:type_name -> raftlog.v1.DeleteDisk
-	68,  // 74: raftlog.v1.Command.set_default_repository:type_name -> raftlog.v1.SetDefaultRepository
-	85,  // 75: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
-	91,  // 76: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
-	92,  // 77: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
-	93,  // 78: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
-	94,  // 79: raftlog.v1.Command.store_lock:type_name -> raftlog.v1.StoreLock
-	95,  // 80: raftlog.v1.Command.set_lock:type_name -> raftlog.v1.SetLock
-	96,  // 81: raftlog.v1.Command.record_lock_failure:type_name -> raftlog.v1.RecordLockFailure
-	97,  // 82: raftlog.v1.Command.forget_locks:type_name -> raftlog.v1.ForgetLocks
-	5,   // 83: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	4,   // 84: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
-	98,  // 85: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
-	106, // 86: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
-	107, // 87: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	108, // 88: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	109, // 89: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	110, // 90: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	111, // 91: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	112, // 92: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	113, // 93: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	110, // 94: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	114, // 95: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	99,  // 96: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	100, // 97: raftlog.v1.ApplyObjects.package_locks:type_name -> raftlog.v1.ApplyObjects.PackageLocksEntry
-	115, // 98: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
-	25,  // 99: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
-	116, // 100: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
-	26,  // 101: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
-	24,  // 102: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
-	104, // 103: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
-	25,  // 104: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
-	117, // 105: raftlog.v1.Receipt.machine:type_name -> provisionr.v1.Machine
-	23,  // 106: raftlog.v1.Receipt.disks:type_name -> raftlog.v1.DiskHome
-	101, // 107: raftlog.v1.Receipt.configuration:type_name -> raftlog.v1.Receipt.ConfigurationEntry
-	27,  // 108: raftlog.v1.TakeBack.receipt:type_name -> raftlog.v1.Receipt
-	118, // 109: raftlog.v1.RecordComparison.comparison:type_name -> provisionr.v1.Comparison
-	119, // 110: raftlog.v1.RecordListing.unknown:type_name -> provisionr.v1.UnknownInstance
-	120, // 111: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	104, // 112: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	104, // 113: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	121, // 114: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	122, // 115: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	104, // 116: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	102, // 117: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	123, // 118: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	124, // 119: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	125, // 120: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	104, // 121: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	104, // 122: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	126, // 123: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	127, // 124: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	128, // 125: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	129, // 126: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	130, // 127: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	104, // 128: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	131, // 129: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	131, // 130: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	104, // 131: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	132, // 132: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	104, // 133: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	121, // 134: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	121, // 135: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	104, // 136: raftlog.v1.RecordLastBackup.latest:type_name -> google.protobuf.Timestamp
-	104, // 137: raftlog.v1.RecordLastBackup.deadline:type_name -> google.protobuf.Timestamp
-	133, // 138: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	134, // 139: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	128, // 140: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	135, // 141: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	104, // 142: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	128, // 143: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	104, // 144: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	61,  // 145: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	103, // 146: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	63,  // 147: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	125, // 148: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	136, // 149: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	136, // 150: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	125, // 151: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	137, // 152: raftlog.v1.SetDefaultRepository.repository:type_name -> provisionr.v1.DefaultRepository
-	104, // 153: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	104, // 154: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	70,  // 155: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	104, // 156: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	77,  // 157: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	138, // 158: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
-	138, // 159: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
-	138, // 160: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
-	0,   // 161: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	104, // 162: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	104, // 163: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	130, // 164: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	84,  // 165: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	89,  // 166: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	109, // 167: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	110, // 168: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	134, // 169: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	61,  // 170: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	63,  // 171: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	70,  // 172: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	90,  // 173: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	77,  // 174: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	88,  // 175: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
-	23,  // 176: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	84,  // 177: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	139, // 178: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
-	104, // 179: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
-	104, // 180: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
-	107, // 181: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	107, // 182: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	140, // 183: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
-	104, // 184: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
-	141, // 185: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
-	139, // 186: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
-	142, // 187: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
-	143, // 188: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	144, // 189: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	145, // 190: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	191, // [191:191] is the sub-list for method output_type
-	191, // [191:191] is the sub-list for method input_type
-	191, // [191:191] is the sub-list for extension type_name
-	190, // [190:191] is the sub-list for extension extendee
-	0,   // [0:190] is the sub-list for field type_name
+	70,  // 37: raftlog.v1.Command.request_reboot:type_name -> raftlog.v1.RequestReboot
+	65,  // 38: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	66,  // 39: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	11,  // 40: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
+	36,  // 41: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	37,  // 42: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	38,  // 43: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	39,  // 44: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	32,  // 45: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	54,  // 46: raftlog.v1.Command.record_last_backup:type_name -> raftlog.v1.RecordLastBackup
+	33,  // 47: raftlog.v1.Command.record_start:type_name -> raftlog.v1.RecordStart
+	28,  // 48: raftlog.v1.Command.take_back:type_name -> raftlog.v1.TakeBack
+	29,  // 49: raftlog.v1.Command.record_comparison:type_name -> raftlog.v1.RecordComparison
+	30,  // 50: raftlog.v1.Command.record_listing:type_name -> raftlog.v1.RecordListing
+	40,  // 51: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	42,  // 52: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	10,  // 53: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
+	79,  // 54: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	89,  // 55: raftlog.v1.Command.attribute:type_name -> raftlog.v1.Attribution
+	6,   // 56: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	46,  // 57: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	49,  // 58: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	50,  // 59: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	51,  // 60: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	48,  // 61: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	43,  // 62: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	44,  // 63: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	45,  // 64: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	12,  // 65: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
+	14,  // 66: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	41,  // 67: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	47,  // 68: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	55,  // 69: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	13,  // 70: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
+	34,  // 71: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
+	20,  // 72: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
+	21,  // 73: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
+	22,  // 74: raftlog.v1.Command.delete_disk:type_name -> raftlog.v1.DeleteDisk
+	68,  // 75: raftlog.v1.Command.set_default_repository:type_name -> raftlog.v1.SetDefaultRepository
+	86,  // 76: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
+	92,  // 77: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
+	93,  // 78: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
+	94,  // 79: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
+	95,  // 80: raftlog.v1.Command.store_lock:type_name -> raftlog.v1.StoreLock
+	96,  // 81: raftlog.v1.Command.set_lock:type_name -> raftlog.v1.SetLock
+	97,  // 82: raftlog.v1.Command.record_lock_failure:type_name -> raftlog.v1.RecordLockFailure
+	98,  // 83: raftlog.v1.Command.forget_locks:type_name -> raftlog.v1.ForgetLocks
+	5,   // 84: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	4,   // 85: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
+	99,  // 86: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
+	107, // 87: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	108, // 88: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	109, // 89: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	110, // 90: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	111, // 91: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	112, // 92: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	113, // 93: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	114, // 94: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	111, // 95: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	115, // 96: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	100, // 97: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	101, // 98: raftlog.v1.ApplyObjects.package_locks:type_name -> raftlog.v1.ApplyObjects.PackageLocksEntry
+	116, // 99: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
+	25,  // 100: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
+	117, // 101: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
+	26,  // 102: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
+	24,  // 103: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
+	105, // 104: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
+	25,  // 105: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
+	118, // 106: raftlog.v1.Receipt.machine:type_name -> provisionr.v1.Machine
+	23,  // 107: raftlog.v1.Receipt.disks:type_name -> raftlog.v1.DiskHome
+	102, // 108: raftlog.v1.Receipt.configuration:type_name -> raftlog.v1.Receipt.ConfigurationEntry
+	27,  // 109: raftlog.v1.TakeBack.receipt:type_name -> raftlog.v1.Receipt
+	119, // 110: raftlog.v1.RecordComparison.comparison:type_name -> provisionr.v1.Comparison
+	120, // 111: raftlog.v1.RecordListing.unknown:type_name -> provisionr.v1.UnknownInstance
+	121, // 112: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	105, // 113: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	105, // 114: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	122, // 115: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	123, // 116: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	105, // 117: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	103, // 118: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	124, // 119: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	125, // 120: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	126, // 121: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	105, // 122: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	105, // 123: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	127, // 124: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	128, // 125: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	129, // 126: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	130, // 127: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	131, // 128: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	105, // 129: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	132, // 130: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	132, // 131: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	105, // 132: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	133, // 133: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	105, // 134: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	122, // 135: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	122, // 136: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	105, // 137: raftlog.v1.RecordLastBackup.latest:type_name -> google.protobuf.Timestamp
+	105, // 138: raftlog.v1.RecordLastBackup.deadline:type_name -> google.protobuf.Timestamp
+	134, // 139: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	135, // 140: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	129, // 141: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	136, // 142: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	105, // 143: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	129, // 144: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	105, // 145: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	61,  // 146: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	104, // 147: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	63,  // 148: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	126, // 149: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	137, // 150: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	137, // 151: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	126, // 152: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	138, // 153: raftlog.v1.SetDefaultRepository.repository:type_name -> provisionr.v1.DefaultRepository
+	105, // 154: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	105, // 155: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	71,  // 156: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	105, // 157: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	78,  // 158: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	139, // 159: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
+	139, // 160: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
+	139, // 161: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
+	0,   // 162: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	105, // 163: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	105, // 164: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	131, // 165: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	85,  // 166: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	90,  // 167: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	110, // 168: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	111, // 169: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	135, // 170: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	61,  // 171: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	63,  // 172: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	71,  // 173: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	91,  // 174: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	78,  // 175: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	89,  // 176: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
+	23,  // 177: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	85,  // 178: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	140, // 179: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
+	105, // 180: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
+	105, // 181: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
+	108, // 182: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	108, // 183: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	141, // 184: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	105, // 185: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	142, // 186: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	140, // 187: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
+	143, // 188: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
+	144, // 189: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	145, // 190: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	146, // 191: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	192, // [192:192] is the sub-list for method output_type
+	192, // [192:192] is the sub-list for method input_type
+	192, // [192:192] is the sub-list for extension type_name
+	191, // [191:192] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -9103,6 +9210,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_AdoptMachine)(nil),
 		(*Command_PutSecret)(nil),
 		(*Command_BeginReboot)(nil),
+		(*Command_RequestReboot)(nil),
 		(*Command_PutZoneKey)(nil),
 		(*Command_RemoveZoneKey)(nil),
 		(*Command_LoseMachines)(nil),
@@ -9152,7 +9260,7 @@ func file_raftlog_v1_log_proto_init() {
 	}
 	file_raftlog_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
 	file_raftlog_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[86].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[87].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -9174,7 +9282,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   103,
+			NumMessages:   104,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

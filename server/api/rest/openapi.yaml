@@ -1227,7 +1227,7 @@ paths:
       x-role: admin
   /v1/machines/{name}:reboot:
     post:
-      description: RebootMachine reboots a machine if its pool's safety limits allow it.
+      description: RebootMachine schedules a reboot for the machine's turn. A machine that is held or does not serve needs no turn.
       operationId: RebootMachine
       parameters:
         - example: web-1
@@ -11208,6 +11208,9 @@ components:
         replace:
           description: Why an operator asked to replace the machine. Empty if no replacement is requested.
           type: string
+        requestedReboot:
+          $ref: '#/components/schemas/Reboot'
+          description: A reboot that an operator asked for, and that waits for the machine's turn. It has no deadline.
         restart:
           $ref: '#/components/schemas/Restart'
           description: The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
@@ -11478,6 +11481,11 @@ components:
           type:
             - string
             - "null"
+        requestedReboot:
+          anyOf:
+            - $ref: '#/components/schemas/RebootInput'
+            - type: "null"
+          description: A reboot that an operator asked for, and that waits for the machine's turn. It has no deadline.
         restart:
           anyOf:
             - $ref: '#/components/schemas/RestartInput'
@@ -15741,6 +15749,9 @@ components:
     Reboot:
       description: Reboot is a reboot that the servers asked for.
       properties:
+        atOnce:
+          description: True if the machine does not wait for its clients or for rollout.beforeLeaving.
+          type: boolean
         bootId:
           description: The machine's boot ID before the reboot.
           type: string
@@ -15755,11 +15766,17 @@ components:
       required:
         - bootId
         - reason
+        - atOnce
       type: object
     RebootInput:
       additionalProperties: false
       description: Reboot is a reboot that the servers asked for.
       properties:
+        atOnce:
+          description: True if the machine does not wait for its clients or for rollout.beforeLeaving.
+          type:
+            - boolean
+            - "null"
         bootId:
           description: The machine's boot ID before the reboot.
           type:
@@ -15783,6 +15800,16 @@ components:
     RebootMachineBody:
       additionalProperties: false
       properties:
+        atOnce:
+          description: Reboot now, without a turn, and without waiting for clients or for rollout.beforeLeaving.
+          type:
+            - boolean
+            - "null"
+        cancel:
+          description: Withdraw a request that still waits for its turn.
+          type:
+            - boolean
+            - "null"
         reason:
           maxLength: 255
           type:
@@ -16795,7 +16822,7 @@ components:
       description: RolloutPolicy controls how a change to a pool reaches its machines. The number of machines that may be out of service at once is set separately, by safety.maxUnavailable.
       properties:
         beforeLeaving:
-          description: A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's aliases and SRV records. Runs without a shell.
+          description: 'A command to run on a machine before it is interrupted, once it has left the pool''s shared DNS names and load balancers. PROVISIONR_LEAVING_FOR says what follows: removal (also for a replacement), reboot, or change (a restart or a workflow''s step). In a pool with jobs, it does not run before a change. Runs without a shell.'
           items:
             type: string
           type: array
@@ -16859,7 +16886,7 @@ components:
       description: RolloutPolicy controls how a change to a pool reaches its machines. The number of machines that may be out of service at once is set separately, by safety.maxUnavailable.
       properties:
         beforeLeaving:
-          description: A command to run on a machine before it is rebooted, replaced or removed. By then the machine is no longer in the pool's aliases and SRV records. Runs without a shell.
+          description: 'A command to run on a machine before it is interrupted, once it has left the pool''s shared DNS names and load balancers. PROVISIONR_LEAVING_FOR says what follows: removal (also for a replacement), reboot, or change (a restart or a workflow''s step). In a pool with jobs, it does not run before a change. Runs without a shell.'
           items:
             maxLength: 4096
             type: string
@@ -18829,7 +18856,7 @@ components:
         - pid
       type: object
     Stage:
-      description: Stage is how far the turn of a machine behind load balancers has got.
+      description: Stage is how far a turn has got.
       enum:
         - STAGE_UNSPECIFIED
         - STAGE_LEAVING
@@ -19897,6 +19924,9 @@ components:
           description: The change fails if the machine is not proven by this time.
           format: date-time
           type: string
+        handsOver:
+          description: 'True if the machine hands its work over to the others: it is out of its pool''s shared DNS names until it returns.'
+          type: boolean
         reason:
           description: What is interrupted, and why.
           type: string
@@ -19908,6 +19938,7 @@ components:
       required:
         - reason
         - stage
+        - handsOver
       type: object
     TurnInput:
       additionalProperties: false
@@ -19918,6 +19949,11 @@ components:
           format: date-time
           type:
             - string
+            - "null"
+        handsOver:
+          description: 'True if the machine hands its work over to the others: it is out of its pool''s shared DNS names until it returns.'
+          type:
+            - boolean
             - "null"
         reason:
           description: What is interrupted, and why.
@@ -22270,7 +22306,7 @@ components:
           $ref: '#/components/schemas/ZoneTransfer'
           description: 'Allow zone transfers to secondary servers (RFC 5936, RFC 1995). Default: transfers are refused.'
         ttl:
-          description: 'The TTL of all records, in seconds. Default: 30.'
+          description: 'The TTL of records, in seconds. The names that a pool''s machines share always have 1. Default: 30.'
           format: int64
           maximum: 4294967295
           minimum: 0
@@ -22314,7 +22350,7 @@ components:
             - type: "null"
           description: 'Allow zone transfers to secondary servers (RFC 5936, RFC 1995). Default: transfers are refused.'
         ttl:
-          description: 'The TTL of all records, in seconds. Default: 30.'
+          description: 'The TTL of records, in seconds. The names that a pool''s machines share always have 1. Default: 30.'
           format: int64
           maximum: 86400
           minimum: 0
