@@ -133,7 +133,30 @@ func (s *manifestService) addInterruptions(ctx context.Context, planned *plan.Pl
 			sample.Predict(p, s.previewMachine(ctx, planned.After, p, &bytesLeft, false))
 		})
 		sample.Describe(c, pastTurnDurations()[c.Name])
+		if order := sample.Order(); order != nil {
+			var last map[string]bool
+			if order.Command != nil && auth.FromContext(ctx).RoleOn(c.Name) >= provisionrv1.Role_ROLE_OPERATOR {
+				last = s.askLast(ctx, order)
+			}
+			order.Describe(c, last)
+		}
 	}
+}
+
+// askLast runs a pool's rollout.last, and returns by ID whether it succeeded on each machine that answered.
+func (s *manifestService) askLast(ctx context.Context, order *plan.Order) map[string]bool {
+	var mu sync.Mutex
+	last := map[string]bool{}
+	fanout.Each(order.Machines, func(m *provisionrv1.Machine) {
+		id := m.GetMetadata().GetName()
+		answer, err := s.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Last: order.Command}}})
+		if err == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			last[id] = answer.GetExamination().GetLast()
+		}
+	})
+	return last
 }
 
 // previewMachine has one machine compare itself with its desired state in after, and stores the result in p. It returns the

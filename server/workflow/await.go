@@ -213,28 +213,3 @@ func (a awaitCheck) execute(ctx context.Context, x *executor) outcome {
 		return rollout.Judge(checks, answers), false
 	})
 }
-
-// findLast is an operation that runs a step's "last" command, to find the machines that must be processed last: those on which it
-// succeeds. A machine that does not respond is not included.
-type findLast struct {
-	command []string
-	among   []*provisionrv1.MachineRun
-}
-
-func (f findLast) execute(ctx context.Context, x *executor) outcome {
-	ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Last: f.command}}}
-	giveUp := time.Now().Add(askTimeout)
-	answers := mapParallel(f.among, func(m *provisionrv1.MachineRun) bool {
-		for { // Agents take a moment to reconnect after a server has failed.
-			answer, err := x.ask(ctx, m.GetId(), askTimeout, ask)
-			if err == nil || time.Now().After(giveUp) || !times.Sleep(ctx, retryInterval) {
-				return answer.GetExamination().GetLast()
-			}
-		}
-	})
-	last := map[string]bool{}
-	for i, m := range f.among {
-		last[m.GetId()] = answers[i]
-	}
-	return outcome{last: last}
-}

@@ -37,6 +37,7 @@ func (s *stepDraft) draftMachines() {
 			Kind: "last", Text: shellQuote(work.GetLast()), Settings: "before each wave; machines on which it succeeds move to the end",
 		})
 	}
+	s.notePoolOrder(work, names)
 	s.out.Actions = append(s.out.Actions, s.draftCommands(work.GetSteps(), names)...)
 	s.out.Undo = s.draftCommands(work.GetUndo(), slices.Concat(startedMachines(s.started), names))
 	if len(work.GetWaves()) == 0 && len(names) != 1 {

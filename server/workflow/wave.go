@@ -95,7 +95,7 @@ func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
 		if finished > 0 && !w.canaryApproved() {
 			return
 		}
-		wave = w.orderForWaves(w.withoutLast(pending))
+		wave = w.orderForWaves(w.inOrderOfLast(pending))
 	}
 	// Limit the wave's size, except for half-done machines in an undo. They already have their turns, and the pool may stay unhealthy
 	// until all of them are undone.
@@ -113,22 +113,6 @@ func (w *wavePlanner) beginWave(pending []*provisionrv1.MachineRun) {
 
 func (w *wavePlanner) canaryApproved() bool {
 	return w.work.GetApprove() == nil || w.step.GetUndoes() || w.advanceApproval(w.work.GetApprove(), approvalTimeout)
-}
-
-// withoutLast omits the machines on which the step's "last" command succeeds, unless only those remain. It returns nil until the
-// machines have responded. The command runs before every wave, because it typically detects an application's leader, which can change.
-func (w *wavePlanner) withoutLast(pending []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
-	if len(w.work.GetLast()) == 0 || len(pending) == 1 {
-		return pending
-	}
-	out := w.request(w.id("last", w.step.GetWave()), findLast{command: w.work.GetLast(), among: pending})
-	if !out.done {
-		return nil
-	}
-	if others := filter(pending, func(m *provisionrv1.MachineRun) bool { return !out.last[m.GetId()] }); len(others) > 0 {
-		return others
-	}
-	return pending
 }
 
 // auditCommands adds an audit event for each command that is about to start. The events are committed before the commands run.

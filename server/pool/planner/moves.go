@@ -143,7 +143,6 @@ func (p *planner) beginMove(s *slot, step rollout.Step) {
 // holder would block the turns of the others.
 func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int) {
 	r := ps.rollout
-	r.Health = p.Health[ps.name]
 	serves := func(s *slot) bool { return poolview.Works(s.holder) }
 	repairs := 0
 	for _, s := range ps.considered {
@@ -151,33 +150,30 @@ func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int
 			repairs++
 		}
 	}
-	// Visit the slots twice, so that the machines selected by rollout.last move after all others.
-	for _, last := range []bool{false, true} {
-		for _, s := range slots {
-			wanted := state.Wanted(ps.pool, s.holder)
-			drains := s.holder.GetStatus().GetPhase() == draining
-			// A halt does not stop the slot that caused it, whose recovery resumes the rollout.
-			rolloutStopped := r.Paused != "" || r.Halted != "" && r.FailedSlot != s.holder.GetSpec().GetSlot()
-			switch {
-			// The slot belongs to the other pass.
-			case r.Health.Last[s.holder.GetMetadata().GetName()] != last:
-			case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
-				if !rolloutStopped && drains { // The next wave waits for this drain, so release the change here.
-					p.add(Action{Op: Release, Pool: ps.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
-				}
-			// Wait if the rollout is stopped, unless the holder is already draining. A serving holder also waits while no extra machine
-			// is allowed, and until rollout.last has selected its machines.
-			case rolloutStopped && !drains, serves(s) && (surge >= s.Surge || !r.KnowsLast()):
-			case !serves(s) && !drains && repairs >= max(1, ps.safety.maxUnavailable): // Repairs wait for one that drains.
-			case !ps.hasRoom(p, s, wanted):
-				ps.crowded = cmp.Or(ps.crowded, s)
-			case serves(s):
-				surge++
-				ps.makeReplacement(p, s.index)
-			default:
-				repairs++
-				ps.makeReplacement(p, s.index)
+	ps.sortByLast(p, slots)
+	for _, s := range slots {
+		wanted := state.Wanted(ps.pool, s.holder)
+		drains := s.holder.GetStatus().GetPhase() == draining
+		// A halt does not stop the slot that caused it, whose recovery resumes the rollout.
+		rolloutStopped := r.Paused != "" || r.Halted != "" && r.FailedSlot != s.holder.GetSpec().GetSlot()
+		switch {
+		case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
+			if !rolloutStopped && drains { // The next wave waits for this drain, so release the change here.
+				p.add(Action{Op: Release, Pool: ps.name, Generation: r.Generation, Machines: []string{s.row.GetHolder()}})
 			}
+		// Wait if the rollout is stopped, unless the holder is already draining. A serving holder also waits while no extra machine
+		// is allowed.
+		case rolloutStopped && !drains, serves(s) && surge >= s.Surge:
+		case !serves(s) && !drains && repairs >= max(1, ps.safety.maxUnavailable): // Repairs wait for one that drains.
+		case !ps.hasRoom(p, s, wanted):
+			ps.crowded = cmp.Or(ps.crowded, s)
+		case serves(s) && !ps.knowsLast(p):
+		case serves(s):
+			surge++
+			ps.makeReplacement(p, s.index)
+		default:
+			repairs++
+			ps.makeReplacement(p, s.index)
 		}
 	}
 }

@@ -60,6 +60,8 @@ type poolState struct {
 
 // round is the part of a poolState that lasts for one plan.
 type round struct {
+	// asksLast is set if a replacement waits for answers to rollout.last.
+	asksLast bool
 	// considered are the slots that the decisions for the whole pool read, by index. They include the stale ones.
 	considered []*slot
 	// leaving counts machines in slots that were scaled away.

@@ -191,7 +191,7 @@ func (ps *poolState) planReplacements(p *planner) {
 		}
 	}
 	postponed := 0
-	var movers []*slot
+	var movers, outdated []*slot
 	for _, s := range ps.considered {
 		switch {
 		// The slot neither has nor needs a replacement.
@@ -216,14 +216,20 @@ func (ps *poolState) planReplacements(p *planner) {
 			ps.makeReplacement(p, s.index)
 		case s.Moves:
 			movers = append(movers, s)
-		case s.outdated != "" && surge < s.Surge:
+		case s.outdated != "":
+			outdated = append(outdated, s)
+		}
+	}
+	ps.sortByLast(p, outdated)
+	for _, s := range outdated {
+		if surge < s.Surge && ps.knowsLast(p) {
 			surge++
 			ps.makeReplacement(p, s.index)
 		}
 	}
 	if len(movers) > 0 {
 		ps.createMoveReplacements(p, movers, surge)
-	} else if announced+surge == 0 {
+	} else if announced+surge == 0 && !ps.asksLast {
 		ps.planReturnToSpot(p)
 	}
 	if postponed > 0 {
@@ -254,7 +260,8 @@ func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 		// A pause is how an operator keeps a silent machine.
 	case ps.replacesAsRepair(s.holder):
 		p.handOver(s, s.outdated)
-	case ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() && ps.mayHandOver(p, s):
+	case !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver(), !ps.mayHandOver(p, s):
+	case ps.knowsLast(p) && !ps.handsOverLater(p, s):
 		ps.editSlotView(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
 		p.handOver(s, cmp.Or(s.outdated, returnReason))
 	}

@@ -105,7 +105,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 // rolloutInput builds the input for package rollout.
 func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	c := ps.rollout
-	c.Leaving, c.Health = ps.leaving, p.Health[c.Name]
+	c.Leaving, c.Health, c.AsksLast = ps.leaving, p.Health[c.Name], ps.asksLast
 	c.Done = c.Done || !ps.needsAll // Completion cannot be decided from a subset of the slots.
 	proven := p.Snapshot.LastProven(c.Name, 0).GetGeneration()
 	c.Slots = slices.Grow(c.Slots[:0], len(ps.considered))
@@ -201,6 +201,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
 	out.MaintenanceEnded, out.ReplacementBlocked = known.MaintenanceEnded, cmp.Or(s.unapproved, s.uninstallable)
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watchedUntil[id]
+	out.Undecided = ps.undecided(p, s)
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}

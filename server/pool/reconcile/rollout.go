@@ -24,7 +24,8 @@ const maxExamined = 64
 func (c executor) runChecks(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
-	health := &rollout.Health{At: time.Now(), Last: map[string]bool{}}
+	last := pool.GetSpec().GetRollout().GetLast()
+	health := &rollout.Health{At: time.Now(), Last: rollout.Last{}}
 	var answers []*rollout.Answer
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -41,17 +42,17 @@ func (c executor) runChecks(ctx context.Context, a planner.Action) result {
 			defer func() { <-semaphore }()
 			ctx, cancel := context.WithTimeout(ctx, state.MaxCheckDuration(answer.Asked))
 			defer cancel()
-			reply, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{
-				Checks: answer.Asked, Last: pool.GetSpec().GetRollout().GetLast(),
-			}}})
+			reply, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Checks: answer.Asked, Last: last}}})
 			if err != nil {
 				c.Logger.Debug("a machine does not answer its pool's checks", "machine", id, "error", err)
 				return
 			}
 			answer.Result = reply.GetExamination()
-			mu.Lock()
-			defer mu.Unlock()
-			health.Last[id] = answer.Result.GetLast()
+			if len(last) > 0 {
+				mu.Lock()
+				defer mu.Unlock()
+				health.Last[id] = answer.Result.GetLast()
+			}
 		})
 	}
 	all.Wait()

@@ -10,6 +10,7 @@
 // Invariants, each with a test:
 //   - The plan never takes more than MaxUnavailable machines out of service; others may fail by themselves.
 //   - Failing machines go first. They wait only for each other, not for checks or maintenance windows.
+//   - Working machines go in the order of the command rollout.last, which is asked before each wave and each turn.
 //   - A pause and a missing approval also apply to failing machines. Only those that an earlier generation broke get the newest one.
 //   - A newer generation immediately supersedes one that is being rolled out or has halted.
 //   - Once failures stop, every machine reaches the newest generation, and no step is repeated without a cause.

@@ -18,7 +18,7 @@ func (w *planner) awaitLock(released, others []Slot) {
 	canResolve := func(s Slot) bool {
 		return s.Holder != nil && state.SamePlatform(w.Unresolved, s.Holder.GetSpec()) && !w.OtherAptSettings[s.Wanted]
 	}
-	if len(released) > 0 || w.Paused != "" || slices.ContainsFunc(w.Slots, canResolve) {
+	if len(released) > 0 || w.Paused != "" || slices.ContainsFunc(w.Slots, canResolve) || !w.askLast() {
 		return
 	}
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Machine == "" || s.Hold != nil })

@@ -54,17 +54,6 @@ func (w *planner) failsToMove(s Slot) string {
 	return ""
 }
 
-// KnowsLast reports whether the command rollout.last, which selects the machines to change last, has run since the rollout began, or is
-// not set.
-func (p Pool) KnowsLast() bool { return len(p.Policy.GetLast()) == 0 || p.Health.At.After(p.Since) }
-
-// askLast runs rollout.last before a move begins, because the order in which slots get replacements is the order in which they move.
-func (w *planner) askLast() {
-	if !w.KnowsLast() && (w.Moves || slices.ContainsFunc(w.Slots, func(s Slot) bool { return s.Move != nil })) {
-		w.requestChecks()
-	}
-}
-
 // grantMoves grants turns (permissions to interrupt service) to moving machines whose replacements are ready to take over, as far as
 // the disruption budget allows. During a halt, only the slot that caused the halt gets a turn, because its recovery resumes the
 // rollout.

@@ -17,8 +17,6 @@ import (
 const (
 	// warnAfter is how long a failing machine may block others before a warning is recorded.
 	warnAfter = time.Minute
-	// reportsWithin is how long a machine that goes last waits for the others to ask for their turns.
-	reportsWithin = 10 * time.Second
 	// checksTTL is how long check results stay valid. recheckAfterFailure is the delay before failed checks are repeated.
 	checksTTL           = 10 * time.Second
 	recheckAfterFailure = time.Second
@@ -62,7 +60,9 @@ func (p Pool) Plan(now time.Time) Plan {
 		return w.Plan
 	}
 	w.explainUnapproved()
-	w.askLast()
+	if w.AsksLast {
+		w.askLast()
+	}
 	w.release()
 	w.grantTurns()
 	w.explainMoves()
@@ -134,25 +134,6 @@ func (w *planner) endTurns() {
 	}
 }
 
-// sort puts slots into the order in which they are changed. In decreasing priority: machines that a load balancer has a problem with go
-// first, those selected by rollout.last and then busy ones go last, degraded ones go first, and ties are broken by index.
-func (w *planner) sort(slots []Slot) {
-	slices.SortStableFunc(slots, func(a, b Slot) int {
-		return cmp.Or(trueLast(a.Unbalanced == nil, b.Unbalanced == nil), trueLast(w.Health.Last[a.Machine], w.Health.Last[b.Machine]),
-			trueLast(a.Busy, b.Busy), trueLast(!a.Mismatched, !b.Mismatched), cmp.Compare(a.Index, b.Index))
-	})
-}
-
-func trueLast(a, b bool) int {
-	switch {
-	case a == b:
-		return 0
-	case a:
-		return 1
-	}
-	return -1
-}
-
 // grantTurns grants turns: first to machines that are down, then to working ones as far as the budget allows.
 func (w *planner) grantTurns() {
 	var ready, moving []Slot
@@ -194,18 +175,11 @@ func (w *planner) grantTurns() {
 	}
 	w.sort(ready)
 	for _, s := range ready {
-		if !w.mayInterrupt(s) || w.Health.Last[s.Machine] && slices.ContainsFunc(w.Slots, w.mayYetGoFirst) {
+		if !w.mayInterrupt(s) || w.awaitsOthers(s) {
 			return
 		}
 		w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 	}
-}
-
-// mayYetGoFirst reports whether a machine has just received a change and has not yet reported whether it needs a turn. A machine
-// selected by rollout.last waits for that report; otherwise it could go first merely by reporting sooner.
-func (w *planner) mayYetGoFirst(s Slot) bool {
-	undecided := s.Ready && s.Turn == nil && s.Want.Kind == Nothing
-	return undecided && !w.Health.Last[s.Machine] && !w.due(s.BehindSince.Add(reportsWithin))
 }
 
 func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
@@ -235,7 +209,7 @@ func (w *planner) mayBegin(room bool) bool {
 		w.due(next)
 		w.recordWait(forWindow, "", "the next maintenance window opens at %s", next.Format(time.RFC3339)).Until = timestamppb.New(next)
 	default:
-		return !w.checksUnconfirmed && w.healthy(time.Time{})
+		return !w.checksUnconfirmed && w.healthy(time.Time{}) && w.askLast()
 	}
 	return false
 }

@@ -389,17 +389,3 @@ func TestOnlyQuickChecksThatPassedAreRepeatedSoon(t *testing.T) {
 		}
 	}
 }
-
-// m-1 must restart last, but asks first. It waits up to ten seconds for the follower to report whether it needs a restart too.
-func TestLastMachineDoesNotOvertakeByReportingSooner(t *testing.T) {
-	for behind, want := range map[time.Duration]string{time.Second: "", time.Minute: "begin m-1"} {
-		p := healthyPool(2)
-		p.Settled, p.HasChecks, p.Health = 2, true, rollout.Health{At: now, Last: map[string]bool{"m-1": true}}
-		leader, follower := &p.Slots[0], &p.Slots[1]
-		leader.Wanted, leader.AtRest, leader.Want = 2, false, rollout.Want{Kind: rollout.InPlace}
-		follower.Wanted, follower.AtRest, follower.BehindSince = 2, false, now.Add(-behind)
-		if got := steps(p.Plan(now)); got != want {
-			t.Errorf("the follower got the change %s ago: got %q, want %q", behind, got, want)
-		}
-	}
-}

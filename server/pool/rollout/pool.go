@@ -70,6 +70,8 @@ type Pool struct {
 	HasChecks bool
 	// Health has the results of the checks and of the rollout.last command.
 	Health Health
+	// AsksLast is set if the caller waits for answers to rollout.last, to put replacements in order.
+	AsksLast bool
 }
 
 // Of returns the part of a Pool that comes from its record. The caller adds the machines and check results.
@@ -120,6 +122,8 @@ type Slot struct {
 	AtRest bool
 	// Finished is set if a degraded but serving machine has nothing pending. Its turn can end, although AtRest is false.
 	Finished bool
+	// Undecided is set if a working machine has yet to report whether its present desired state needs a turn.
+	Undecided bool
 	// Reported is the time of the agent's latest report.
 	Reported time.Time
 	// BehindSince is when the machine fell behind its target generation, or zero.
@@ -181,9 +185,8 @@ type Health struct {
 	// Took is how long the slowest answer took.
 	Took time.Duration
 	// Why describes the first failure. It is empty if the pool is healthy.
-	Why string
-	// Last are the machines to interrupt after all others.
-	Last map[string]bool
+	Why  string
+	Last Last
 }
 
 // Op is what a step does.

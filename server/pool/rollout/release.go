@@ -25,7 +25,7 @@ func (w *planner) release() {
 			continue // A machine in audit mode would block its wave for ever, so it gets the generation with the last wave.
 		}
 		serving = serving || s.Served
-		if s.Wanted == w.Generation {
+		if s.Wanted == w.Generation && !w.stepsAside(s) {
 			released = append(released, s)
 		} else {
 			others = append(others, s)
@@ -35,8 +35,8 @@ func (w *planner) release() {
 	// No slot has been in service, so waves would protect nothing. A Release without machines covers the whole pool.
 	case !serving && !w.blocksReleaseToEmptyPool():
 		w.step(Step{Op: Release})
-	// Release nothing during a halt, to an empty pool that is blocked, or for a move before rollout.last has determined the order.
-	case w.Halted != "", !serving, w.Moves && !w.KnowsLast():
+	// Release nothing during a halt, or to an empty pool that is blocked.
+	case w.Halted != "", !serving:
 	// The generation's package lock has not been resolved yet.
 	case w.Unresolved != nil:
 		w.awaitLock(released, others)
@@ -154,6 +154,9 @@ func (w *planner) wavePassed(released []Slot) bool {
 
 // releaseWave releases the generation to the machines of the next wave.
 func (w *planner) releaseWave(released int, others []Slot) {
+	if !w.askLast() {
+		return
+	}
 	w.sort(others)
 	if w.NeedsApproval() {
 		// Each new generation would otherwise take the unapproved change to further machines.

@@ -1,0 +1,41 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// knowsLast reports whether the pool's machines have just answered rollout.last, if it has one. If not, this plan asks them.
+func (ps *poolState) knowsLast(p *planner) bool {
+	r := ps.rollout
+	r.Health = p.Health[ps.name]
+	known := r.KnowsLast(p.now)
+	ps.asksLast = ps.asksLast || !known
+	return known
+}
+
+// sortByLast puts the slots whose machines rollout.last has selected at the end.
+func (ps *poolState) sortByLast(p *planner, slots []*slot) {
+	slices.SortStableFunc(slots, func(a, b *slot) int { return p.Health[ps.name].Last.Compare(a.row.GetHolder(), b.row.GetHolder()) })
+}
+
+// handsOverLater reports whether rollout.last has selected a slot's machine, and another working machine is still to hand its slot over
+// to a replacement that exists already.
+func (ps *poolState) handsOverLater(p *planner, s *slot) bool {
+	last := p.Health[ps.name].Last
+	return last[s.row.GetHolder()] && ps.rollout.Halted == "" && slices.ContainsFunc(ps.considered, func(other *slot) bool {
+		view := ps.view.Slot(other.index)
+		canHandOver := view.Works() && view.Hold == nil && view.CannotDrain == nil && !other.mustStay()
+		return !last[other.row.GetHolder()] && other.replacementViable() && canHandOver
+	})
+}
+
+// undecided reports whether a working machine has yet to report on its present desired state, and so may still ask for a turn.
+func (ps *poolState) undecided(p *planner, s *slot) bool {
+	agent := s.holder.GetStatus().GetAgent()
+	if !poolview.Works(s.holder) || agent.GetFailed() || ps.agentTooOld(p, s.holder) || p.Snapshot.Ahead(s.holder) {
+		return false
+	}
+	return agent.GetDesiredHash() != s.desiredHash(p.View)
+}

@@ -1,0 +1,101 @@
+package rollout
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// lastTTL is how long the answers to rollout.last may be used once they have arrived. An application can elect another leader at any
+// time, so they serve only the decision for which they were asked.
+const lastTTL = 2 * time.Second
+
+// Last holds the answers to the command rollout.last, by machine ID. It is true for the machines to interrupt after all others, and has
+// no entry for a machine that did not answer.
+type Last map[string]bool
+
+// Compare orders two machines, given by ID. One that did not answer may be the application's leader, so it goes after those that are not.
+func (l Last) Compare(a, b string) int {
+	_, aAnswered := l[a]
+	_, bAnswered := l[b]
+	return cmp.Or(trueLast(l[a], l[b]), trueLast(!aAnswered, !bAnswered))
+}
+
+// KnowsLast reports whether machines may be put in order now: the pool has no rollout.last, or its machines have just answered it.
+func (p Pool) KnowsLast(now time.Time) bool {
+	expires := p.Health.At.Add(p.Health.Took + lastTTL)
+	return len(p.Policy.GetLast()) == 0 || p.Health.At.After(p.Since) && now.Before(expires)
+}
+
+// askLast is like [Pool.KnowsLast], but plans to ask the machines if their answers are missing or old.
+func (w *planner) askLast() (known bool) {
+	if known = w.KnowsLast(w.now); !known {
+		w.requestChecks()
+	}
+	return known
+}
+
+// sort puts slots into the order in which they are changed. In decreasing priority: machines that a load balancer has a problem with go
+// first, those selected by rollout.last and then busy ones go last, degraded ones go first, and ties are broken by index.
+func (w *planner) sort(slots []Slot) {
+	slices.SortStableFunc(slots, func(a, b Slot) int {
+		return cmp.Or(trueLast(a.Unbalanced == nil, b.Unbalanced == nil), w.Health.Last.Compare(a.Machine, b.Machine),
+			trueLast(a.Busy, b.Busy), trueLast(!a.Mismatched, !b.Mismatched), cmp.Compare(a.Index, b.Index))
+	})
+}
+
+func trueLast(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// goesLast reports whether a slot's machine lets the others go first. It does not during a halt, when they cannot, or if a load balancer
+// has a problem with it, because it then uses up the budget that they need.
+func (w *planner) goesLast(s Slot) bool {
+	return w.Health.Last[s.Machine] && w.Halted == "" && s.Unbalanced == nil
+}
+
+// goesFirst reports whether those that go last wait for a slot's machine. They do not wait for one that can get no turn.
+func (w *planner) goesFirst(s Slot) bool {
+	return s.Machine != "" && !w.Health.Last[s.Machine] && s.Hold == nil && s.CannotDrain == nil && !findings.Audits(s.Failure)
+}
+
+// awaitsOthers reports whether a machine that wants a turn must let others finish theirs first, even if the budget has room for all.
+func (w *planner) awaitsOthers(s Slot) bool {
+	if !w.goesLast(s) {
+		return false
+	}
+	return w.stepsAside(s) || slices.ContainsFunc(w.Slots, func(other Slot) bool {
+		switch {
+		case !w.goesFirst(other):
+			return false
+		case other.Turn != nil, other.Works() && other.Want.Kind != Nothing:
+			return true
+		}
+		// Without this wait, s could go first merely by reporting sooner.
+		return other.Undecided && !w.due(s.Reported.Add(poolview.Deadline(w.Policy)))
+	})
+}
+
+// stepsAside reports whether a machine gives up its place in an early wave, because rollout.last has selected it since and its turn has
+// not begun. The waves go on without it. It keeps its place while the rollout needs an approval, because no further machine may get the
+// generation then, and in a move, where its replacement may be the only extra machine that is allowed.
+func (w *planner) stepsAside(s Slot) bool {
+	inWave := w.Settled != w.Generation && s.Wanted == w.Generation && s.Proven != w.Generation
+	awaitsTurn := s.Works() && s.Want.Kind != Nothing && s.Turn == nil
+	if !inWave || !awaitsTurn || !w.goesLast(s) || w.NeedsApproval() || s.Move != nil {
+		return false
+	}
+	healthyFor := w.Policy.GetHealthyFor().AsDuration()
+	return slices.ContainsFunc(w.Slots, func(other Slot) bool {
+		return w.goesFirst(other) && (other.Proven != w.Generation || !w.due(other.ProvenAt.Add(healthyFor)))
+	})
+}

@@ -1,0 +1,107 @@
+package workflow
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/provisionr/provisionr/internal/times"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+)
+
+// inOrderOfLast returns the machines from whose front the next wave is taken, or nil until they have answered. They are asked before every
+// wave, because the command typically detects an application's leader, which can change.
+//
+// Machines that the step's own "last" selects are left out until only they remain. Those that their pool's rollout.last selects only move
+// to the end, because the pool asks again before each turn within a wave.
+func (w *wavePlanner) inOrderOfLast(pending []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
+	ask := findLast{commands: map[string][]string{}}
+	for _, m := range pending {
+		if command := w.lastCommand(m); len(command) > 0 {
+			ask.among, ask.commands[m.GetId()] = append(ask.among, m), command
+		}
+	}
+	if len(ask.among) == 0 || len(pending) == 1 {
+		return pending
+	}
+	out := w.request(w.id("last", w.step.GetWave()), ask)
+	if !out.done {
+		return nil
+	}
+	others := filter(pending, func(m *provisionrv1.MachineRun) bool { return !out.last[m.GetId()] })
+	if len(w.work.GetLast()) > 0 && len(others) > 0 {
+		return others
+	}
+	return append(others, filter(pending, func(m *provisionrv1.MachineRun) bool { return out.last[m.GetId()] })...)
+}
+
+// lastCommand returns the command that succeeds on m if it should go last, or nil.
+func (w *wavePlanner) lastCommand(m *provisionrv1.MachineRun) []string {
+	if own := w.work.GetLast(); len(own) > 0 || !w.inTurns() {
+		return own
+	}
+	return lastOfPool(w.snapshot, w.snapshot.Machine(m.GetId()))
+}
+
+// lastOfPool returns the command rollout.last of m's pool, or nil.
+func lastOfPool(s *state.Snapshot, m *provisionrv1.Machine) []string {
+	return s.Pool(m.GetSpec().GetPool()).GetSpec().GetRollout().GetLast()
+}
+
+// notePoolOrder says in a step's plan if its waves depend on a pool's rollout.last.
+func (s *stepDraft) notePoolOrder(work *provisionrv1.MachineWork, names []string) {
+	snapshot := s.drafter.snapshot
+	isOrdered := func(name string) bool { return len(lastOfPool(snapshot, snapshot.MachineNamed(name))) > 0 }
+	if len(work.GetWaves()) > 0 && len(work.GetLast()) == 0 && len(names) > 1 && slices.ContainsFunc(names, isOrdered) {
+		s.addNote("machines that their pool's rollout.last selects move to the end; that command runs before each turn")
+	}
+}
+
+// findLast is an operation that finds the machines that must be processed last: those on which their command succeeds. A machine that
+// does not respond is not included.
+type findLast struct {
+	among []*provisionrv1.MachineRun
+	// commands is keyed by machine ID.
+	commands map[string][]string
+}
+
+func (f findLast) execute(ctx context.Context, x *executor) outcome {
+	giveUp := time.Now().Add(askTimeout)
+	answers := mapParallel(f.among, func(m *provisionrv1.MachineRun) bool {
+		ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Last: f.commands[m.GetId()]}}}
+		for { // Agents take a moment to reconnect after a server has failed.
+			answer, err := x.ask(ctx, m.GetId(), askTimeout, ask)
+			if err == nil || time.Now().After(giveUp) || !times.Sleep(ctx, retryInterval) {
+				return answer.GetExamination().GetLast()
+			}
+		}
+	})
+	last := map[string]bool{}
+	for i, m := range f.among {
+		last[m.GetId()] = answers[i]
+	}
+	return outcome{last: last}
+}
+
+// orderForWaves orders machines so that the step makes as much progress as possible. Machines that are failing in a halted rollout go first,
+// because they use up the pool's disruption budget. Machines that are blocked by an operator's hold or by a halted rollout go last.
+func (w *wavePlanner) orderForWaves(machines []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
+	var failing, free, blocked []*provisionrv1.MachineRun
+	for _, m := range machines {
+		record := w.snapshot.Machine(m.GetId())
+		status, poolRollout := record.GetStatus(), w.snapshot.Pool(record.GetSpec().GetPool()).GetRollout()
+		fails := poolRollout.GetFailed() == m.GetName() || status.GetTurn() != nil || status.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
+		switch {
+		case status.GetHold() != nil, rollout.HaltBlocksWorkflow(w.snapshot, record, w.steps):
+			blocked = append(blocked, m)
+		case poolRollout.GetHalted() != "" && fails:
+			failing = append(failing, m)
+		default:
+			free = append(free, m)
+		}
+	}
+	return slices.Concat(failing, free, blocked)
+}
