@@ -85,5 +85,7 @@ spec:
       - {name: clients, ports: ["9092"], from: [network]}
       - {name: controllers, ports: ["9093"], from: [self]}
 
-  # A rollout continues only when the restarted broker has caught up on all its partitions.
-  checks: [{name: in-sync, command: [/usr/local/bin/kafka-in-sync], expect: "true", timeout: 6s, retries: 90}]
+  checks:
+    - {name: listens, tcp: 9092, timeout: 2s, retries: 90}
+    # A rollout continues only when the restarted broker has caught up on all its partitions. Clients may connect to it before that.
+    - {name: in-sync, gateOnly: true, command: [/usr/local/bin/kafka-in-sync], expect: "true", timeout: 6s, retries: 90}

@@ -85,7 +85,9 @@ spec:
     rules: [{name: clients, ports: ["5432"], from: [network]}]
 
   checks:
+    - {name: accepts, command: [pg_isready], retries: 10}
     - name: primary-or-streaming
+      gateOnly: true # a standby still answers reads while its primary is down
       command: [runuser, -u, postgres, --, psql, -Atc, "SELECT 'up to date' WHERE NOT pg_is_in_recovery() OR 'streaming' IN (SELECT status FROM pg_stat_wal_receiver)"]
       expect: up to date
       retries: 10

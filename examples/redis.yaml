@@ -50,4 +50,4 @@ spec:
     rules: [{name: redis, ports: ["6379", "26379"], from: ["role:redis-client"]}]
   checks:
     - {name: primary, on: one, command: [sh, -c, "redis-cli role | grep -x master"]}
-    - {name: quorum, command: [redis-cli, -p, "26379", sentinel, ckquorum, main], expect: OK, retries: 30}
+    - {name: quorum, gateOnly: true, command: [redis-cli, -p, "26379", sentinel, ckquorum, main], expect: OK, retries: 30}

@@ -34,7 +34,7 @@ func Calm(pool *provisionrv1.Pool) bool {
 // machines in the given order, and then warnings. The rollout may be nil.
 func InPool(pool *provisionrv1.Pool, rollout *provisionrv1.RolloutStatus, machines []*provisionrv1.Machine, now time.Time) []Concern {
 	name, status := pool.GetMetadata().GetName(), pool.GetStatus()
-	troubles, warnings := machineConcerns(machines, now)
+	troubles, warnings := machineConcerns(status, machines, now)
 	concerns := slices.Concat(differenceWarnings(pool), troubles, warnings)
 	if run := status.GetBackups().GetFailedDrill(); run != "" {
 		concerns = append(concerns, Concern{
@@ -122,7 +122,7 @@ func differenceWarnings(pool *provisionrv1.Pool) (warnings []Concern) {
 	return warnings
 }
 
-func machineConcerns(machines []*provisionrv1.Machine, now time.Time) (troubles, warnings []Concern) {
+func machineConcerns(pool *provisionrv1.PoolStatus, machines []*provisionrv1.Machine, now time.Time) (troubles, warnings []Concern) {
 	// In a large pool, launches queue for the provider's rate limit. That needs no operator as long as other launches succeed.
 	launchedRecently := slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool {
 		return m.GetStatus().GetProviderId() != "" && now.Sub(m.GetStatus().GetLaunchedAt().AsTime()) < slowBoot
@@ -133,10 +133,13 @@ func machineConcerns(machines []*provisionrv1.Machine, now time.Time) (troubles,
 			continue
 		}
 		if state, what, detail := machineTrouble(m, now); state != "" {
-			if s.GetStillServes() && s.GetQuarantined() == "" {
+			switch {
+			case s.GetStillServes() && s.GetQuarantined() == "":
 				what += "; " + findings.StillServes
-			} else if s.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED && s.GetProvenGeneration() != 0 {
-				// A proven generation means that the machine was ready before.
+			case s.GetLastResort() && s.GetQuarantined() == "" && pool.GetLastResorts() > 0:
+				what += "; " + findings.LastResort
+			// A proven generation means that the machine was ready before.
+			case s.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED && s.GetProvenGeneration() != 0:
 				what += "; it is out of service"
 			}
 			troubles = append(troubles, newMachineConcern(m, state, what, detail, s.GetFailure()))

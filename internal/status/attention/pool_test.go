@@ -13,7 +13,7 @@ import (
 // shows that by suggesting a command.
 func TestPendingMachineIsReportedOnlyIfItNeedsAnOperator(t *testing.T) {
 	for command, want := range map[string]int{"": 0, "provisionr why d-2": 1} {
-		got, _ := machineConcerns([]*provisionrv1.Machine{
+		got, _ := machineConcerns(nil, []*provisionrv1.Machine{
 			{Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_READY, ProviderId: "i-1", LaunchedAt: timestamppb.Now()}},
 			{Status: &provisionrv1.MachineStatus{Phase: provisionrv1.Phase_PHASE_PENDING, Failure: &provisionrv1.Failure{Command: command}}},
 		}, time.Now())

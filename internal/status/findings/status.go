@@ -102,6 +102,9 @@ func Leaves(m *provisionrv1.Machine) bool {
 // StillServes is the text for MachineStatus.still_serves: despite a problem, the machine stays in the DNS names that its pool shares.
 const StillServes = "it stays in the shared names"
 
+// LastResort is the text for a machine that is out of service, and in the shared names all the same: see PoolStatus.last_resorts.
+const LastResort = StillServes + ", because no machine is in service"
+
 // Figures formats the counts of a pool's machines, as in "3 of 3 ready, 1 up to date".
 func Figures(p *provisionrv1.Pool) string {
 	return fmt.Sprintf("%d of %d ready, %d up to date", p.GetStatus().GetAvailable(), p.GetSpec().GetSize(), p.GetStatus().GetUpToDate())

@@ -17,9 +17,9 @@ import (
 // caller stores m.
 func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 	s, before := m.Status, m.GetStatus().GetWarnings()
-	a.dnsChanged = a.dnsChanged || s.GetStillServes() != c.GetStillServes()
+	a.dnsChanged = a.dnsChanged || s.GetStillServes() != c.GetStillServes() || s.GetLastResort() != c.GetLastResort()
 	s.Failure = rules.CleanFailure(c.GetFailure())
-	s.StillServes = c.GetStillServes()
+	s.StillServes, s.LastResort, s.FailsGate = c.GetStillServes(), c.GetLastResort(), c.GetFailsGate()
 	s.Warnings = nil
 	if s.Failure != nil { // CleanFailure drops InstanceState because agents must not set it. This command is the leader's.
 		s.Failure.InstanceState = clip(c.GetFailure().GetInstanceState(), maxName)

@@ -67,7 +67,8 @@ func (a *applier) quarantine(id, reason string) *errs.Error {
 func (a *applier) putQuarantined(m *provisionrv1.Machine, reason string) {
 	m.Status.Quarantined = reason
 	a.Put(m)
-	a.dnsChanged = a.dnsChanged || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY || m.GetStatus().GetStillServes()
+	s := m.GetStatus()
+	a.dnsChanged = a.dnsChanged || s.GetPhase() == provisionrv1.Phase_PHASE_READY || s.GetStillServes() || s.GetLastResort()
 	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", m.GetSpec().GetSlot(), reason), true, "", m)
 }
 

@@ -97,7 +97,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		a.Put(m)
 	}
 	if ready := provisionrv1.Phase_PHASE_READY; before != c.GetTo() {
-		a.dnsChanged = a.dnsChanged || before == ready || c.GetTo() == ready
+		a.dnsChanged = a.dnsChanged || before == ready || c.GetTo() == ready || s.GetLastResort()
 		a.phaseEvent(m)
 		if c.GetTo() == provisionrv1.Phase_PHASE_TERMINATING {
 			a.recordDeletion(m.GetSpec().GetPool(), m.GetSpec().GetSlot(), s.GetDeletedBy(), s.GetReason())
@@ -159,7 +159,7 @@ func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
 	s.Deadline, s.Failure, s.Warnings = nil, nil, nil
 	s.Restart, s.Reboot, s.Turn = nil, nil, nil
-	s.StillServes = false
+	s.StillServes, s.LastResort, s.FailsGate = false, false, false
 	s.Vpn, s.VpnAddress = "", ""
 	s.Replace = ""
 	a.endHold(m)

@@ -215,7 +215,7 @@ func (d *comparison) markMachine(id string) {
 		d.markPool(pool)
 		d.reconfigured[pool] = true
 	}
-	sameStanding := poolview.Serves(was) == poolview.Serves(is) && admissible(was) == admissible(is) && isDraining(was) == isDraining(is)
+	sameStanding := poolview.StandingOf(was) == poolview.StandingOf(is) && admissible(was) == admissible(is) && isDraining(was) == isDraining(is)
 	if sameVpn && sameStanding && proto.Equal(memberOf(d.was.s, was), memberOf(d.is.s, is)) {
 		return
 	}

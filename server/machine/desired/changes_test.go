@@ -60,10 +60,10 @@ func (w randomWriter) machine(s *state.Snapshot, pool string, index uint32) *pro
 	}
 	m = state.EditableStatus(m)
 	m.Status.Agent = proto.CloneOf(m.Status.Agent)
-	switch status := m.Status; w.IntN(12) {
+	switch status := m.Status; w.IntN(13) {
 	case 0, 1:
 		status.Phase = oneOf(w, provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_BOOTING, provisionrv1.Phase_PHASE_DRAINING,
-			provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_GONE)
+			provisionrv1.Phase_PHASE_READY, provisionrv1.Phase_PHASE_GONE, provisionrv1.Phase_PHASE_DEGRADED)
 	case 2:
 		status.Address = oneOf(w, "", "10.0.0.1", "10.0.0.2")
 	case 3:
@@ -82,6 +82,8 @@ func (w randomWriter) machine(s *state.Snapshot, pool string, index uint32) *pro
 		status.Facts = &provisionrv1.Facts{VpnPublicKey: oneOf(w, "", id, id+"2")}
 	case 10:
 		status.Agent.Level = oneOf[uint32](w, 0, fsm.Level, fsm.Level)
+	case 11:
+		status.LastResort = !status.LastResort
 	default:
 		status.Agent.Converged = !status.Agent.Converged
 	}

@@ -17,6 +17,8 @@ import (
 // cachedRoster is a pool's roster (its list of members, as agents receive it), with the entries that must be recomputed before use.
 type cachedRoster struct {
 	*roster.Roster
+	// best is the standing of the members that are marked as ready, which are those in the pool's shared names.
+	best     poolview.Standing
 	allStale bool
 	// staleSlots has the names of the slots that may have changed, by index.
 	staleSlots map[uint32]string
@@ -32,10 +34,11 @@ func (v *view) roster(pool string) (*roster.Roster, error) {
 		return known.Roster, nil
 	}
 	var before, after []*agentv1.Member
-	if known.allStale {
+	best := v.bestStanding(known)
+	if known.allStale || best != known.best {
 		before = known.Members
 		for slot := range v.s.SlotsOf(pool) {
-			after = append(after, v.member(slot))
+			after = append(after, v.member(slot, best))
 		}
 	} else {
 		for _, index := range slices.Sorted(maps.Keys(known.staleSlots)) {
@@ -43,7 +46,7 @@ func (v *view) roster(pool string) (*roster.Roster, error) {
 				before = append(before, known.Members[at])
 			}
 			if slot := v.s.Slot(known.staleSlots[index]); slot != nil {
-				after = append(after, v.member(slot))
+				after = append(after, v.member(slot, best))
 			}
 		}
 	}
@@ -52,16 +55,33 @@ func (v *view) roster(pool string) (*roster.Roster, error) {
 	if err != nil {
 		return nil, err
 	}
-	v.members[pool] = &cachedRoster{Roster: r, staleSlots: map[uint32]string{}}
+	v.members[pool] = &cachedRoster{Roster: r, best: best, staleSlots: map[uint32]string{}}
 	return r, nil
 }
 
-// member returns the roster's entry for a slot.
-func (v *view) member(slot *provisionrv1.Slot) *agentv1.Member {
+// bestStanding is [poolview.BestStanding] for the pool of a stale roster. It reads other slots than the stale ones only if a member has
+// left the shared names, because that may have been the last one.
+func (v *view) bestStanding(known *cachedRoster) poolview.Standing {
+	if known.allStale {
+		return poolview.BestStanding(v.s, known.Pool)
+	}
+	best := known.best
+	for index, name := range known.staleSlots {
+		standing := poolview.StandingOf(v.s.Machine(v.s.Slot(name).GetHolder()))
+		if at, ok := roster.Find(known.Members, index); ok && known.Members[at].Ready && standing < known.best {
+			return poolview.BestStanding(v.s, known.Pool)
+		}
+		best = max(best, standing)
+	}
+	return best
+}
+
+// member returns the roster's entry for a slot. best is the best standing in its pool.
+func (v *view) member(slot *provisionrv1.Slot, best poolview.Standing) *agentv1.Member {
 	m := v.s.Machine(slot.GetHolder())
 	member := memberOf(v.s, m)
 	member.Name, member.Fqdn = slot.GetMetadata().GetName(), slot.GetFqdn()
-	member.Index, member.MachineId, member.Ready = slot.GetIndex(), slot.GetHolder(), poolview.Serves(m)
+	member.Index, member.MachineId, member.Ready = slot.GetIndex(), slot.GetHolder(), poolview.StandingOf(m).Listed(best)
 	member.Leaving = !state.IsMember(v.s.Pool(slot.GetPool()), slot.GetIndex())
 	member.OtherAddresses = v.otherAddresses(slot, m)
 	// In a mesh, the vpn component carries the address.

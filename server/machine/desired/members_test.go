@@ -47,3 +47,26 @@ func TestReadyMembers(t *testing.T) {
 		t.Errorf("ready (-want +got):\n%s", diff)
 	}
 }
+
+// Agents answer for a pool's name from its roster. One member's change can therefore change the readiness of the others.
+func TestLastResortsAreReadyWhileNoMemberIsInService(t *testing.T) {
+	l, c := newTestCluster(t), &Compiler{}
+	ids := []string{l.launch(t, "zk", 1), l.launch(t, "zk", 2)}
+	for _, id := range ids {
+		l.do(t, `set_phase { id: %q from: PHASE_LAUNCHING to: PHASE_READY }`, id)
+	}
+	const fail, pass = `from: PHASE_READY to: PHASE_DEGRADED last_resort: true`, `from: PHASE_DEGRADED to: PHASE_READY`
+	for _, step := range []struct {
+		id, change string
+		want       [2]bool
+	}{{ids[0], fail, [2]bool{false, true}}, {ids[1], fail, [2]bool{true, true}}, {ids[0], pass, [2]bool{true, false}}} {
+		l.do(t, `set_phase { id: %q %s }`, step.id, step.change)
+		r, err := c.roster(l.store.Read(), "zk")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := [2]bool{r.Members[0].Ready, r.Members[1].Ready}; got != step.want {
+			t.Errorf("after %s %s: got ready %v, want %v", step.id, step.change, got, step.want)
+		}
+	}
+}

@@ -99,9 +99,7 @@ func (v *view) fillRole(key roleKey) {
 
 func (v *view) addReady(g *readyGroup, pool *provisionrv1.Pool) {
 	for slot := range v.s.SlotsOf(pool.GetMetadata().GetName()) {
-		if poolview.Serves(v.s.Machine(slot.GetHolder())) {
-			g.set(slot.GetMetadata().GetName(), true)
-		}
+		g.add(slot.GetMetadata().GetName(), poolview.StandingOf(v.s.Machine(slot.GetHolder())))
 	}
 }
 

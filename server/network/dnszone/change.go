@@ -214,9 +214,9 @@ func (t *tracker) updateSlot(name string, before *provisionrv1.Slot) {
 	if pool == nil {
 		return
 	}
-	ready := poolview.Serves(holder)
+	standing := poolview.StandingOf(holder)
 	g := t.view.pools[poolName]
-	touched, needsRebuild := g.set(name, ready)
+	touched, needsRebuild := g.set(name, standing)
 	if needsRebuild {
 		t.fillPool(pool)
 	}
@@ -227,7 +227,7 @@ func (t *tracker) updateSlot(name string, before *provisionrv1.Slot) {
 	}
 	for _, role := range RolesOf(pool) {
 		key := roleKey{t.s.ZoneName(pool), role}
-		touched, needsRebuild := t.roles[key].set(name, ready)
+		touched, needsRebuild := t.roles[key].set(name, standing)
 		if needsRebuild {
 			t.fillRole(key)
 		}

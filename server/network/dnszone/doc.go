@@ -2,9 +2,9 @@
 // transfers.
 //
 // The zones are a function of one snapshot, so servers at the same version give the same answers and serial. A machine's own
-// records exist as soon as it is given an address. Shared names (pools, aliases, endpoints, roles) list a bounded number of ready
-// machines, chosen by a hash. An address has exactly one PTR: that of the machine that has it, or else that of the first static
-// record with it.
+// records exist as soon as it is given an address. Shared names (pools, aliases, endpoints, roles) list a bounded number of their
+// machines of the best [poolview.Standing], chosen by a hash. An address has exactly one PTR: that of the machine that has it, or else
+// that of the first static record with it.
 //
 // A [Publisher] reads the changed rows from [state.Store.Changes] and recomputes only the names they affect. It rebuilds everything
 // when zones, networks or servers change, or when the change log no longer reaches back far enough. Both ways give the same zones.

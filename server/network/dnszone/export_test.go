@@ -6,6 +6,7 @@ import (
 	"github.com/provisionr/provisionr/dnsserver/zone"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // Publish publishes a snapshot synchronously. It reports whether all zones were rebuilt from scratch.
@@ -18,7 +19,7 @@ func (p *Publisher) Publish(ctx context.Context, s *state.Snapshot) (rebuilt boo
 // Group is a group of ready slots.
 type Group = readyGroup
 
-func (g *Group) Set(slot string, ready bool) (touched, unknown bool) { return g.set(slot, ready) }
+func (g *Group) Set(slot string, s poolview.Standing) (touched, unknown bool) { return g.set(slot, s) }
 
 func (g *Group) Shared() (slots []string) {
 	for _, s := range g.shared() {

@@ -18,6 +18,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // fakeKeys implements dnszone.Signing. It generates one key for each zone on first use.
@@ -238,29 +239,32 @@ func TestHistories(t *testing.T) {
 	}
 }
 
-// As slots become ready and unready at random, an incrementally updated group selects the same slots as a group built from scratch.
+// As the standings of slots change at random, an incrementally updated group selects the same slots as a group built from scratch.
 func TestGroups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		const slots = 160
-		ready := map[string]bool{}
+		standings := map[string]poolview.Standing{}
 		g := &dnszone.Group{}
 		naive := func() *dnszone.Group {
 			g := &dnszone.Group{}
-			for slot := range ready {
-				g.Set(slot, true)
+			for slot, standing := range standings {
+				g.Set(slot, standing)
 			}
 			return g
 		}
-		share := rapid.IntRange(1, 9).Draw(t, "share")
+		listed, inService := rapid.IntRange(1, 9).Draw(t, "share listed"), rapid.IntRange(0, 10).Draw(t, "share in service")
 		for range rapid.IntRange(1, 600).Draw(t, "steps") {
 			slot := fmt.Sprintf("a-%d", rapid.IntRange(1, slots).Draw(t, "slot"))
 			before := g.Shared()
-			if rapid.IntRange(0, 9).Draw(t, "ready") < share {
-				ready[slot] = true
-			} else {
-				delete(ready, slot)
+			switch {
+			case rapid.IntRange(0, 9).Draw(t, "listed") >= listed:
+				delete(standings, slot)
+			case rapid.IntRange(0, 9).Draw(t, "in service") < inService:
+				standings[slot] = poolview.InService
+			default:
+				standings[slot] = poolview.LastResort
 			}
-			touched, unknown := g.Set(slot, ready[slot])
+			touched, unknown := g.Set(slot, standings[slot])
 			if unknown {
 				g = naive()
 			}

@@ -184,7 +184,9 @@ func drawCommand(t *rapid.T, s *state.Snapshot) *raftlogv1.Command {
 		c.GetSetPhase().Address6 = pick(t, "address6", "", "2001:db8:0:1::6", "2001:db8:0:2::6", "2001:db8:0:2::7")
 		return c
 	case 14:
-		return setPhase(id, pick(t, "phase", provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_DEGRADED), m.GetStatus().GetPhase())
+		c := setPhase(id, pick(t, "phase", provisionrv1.Phase_PHASE_TERMINATING, provisionrv1.Phase_PHASE_DEGRADED), m.GetStatus().GetPhase())
+		c.GetSetPhase().LastResort = rapid.Bool().Draw(t, "last resort")
+		return c
 	case 15:
 		return setPhase(id, provisionrv1.Phase_PHASE_GONE, m.GetStatus().GetPhase())
 	case 16:

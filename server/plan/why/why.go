@@ -71,6 +71,8 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 		}
 		if status.GetStillServes() {
 			text += "; it stays in its pool's DNS names"
+		} else if status.GetLastResort() && poolview.InNames(s, m) {
+			text += "; " + findings.LastResort
 		}
 	case agent.GetMessage() != "" && !agent.GetConverged() && agent.GetMessage() != status.GetReason():
 		text += "; its agent last reported: " + agent.GetMessage()

@@ -51,6 +51,5 @@ func Gather(s *state.Snapshot, actions []Action) []Action {
 // onlyRecordsProof reports whether action a only records a proven generation: m is already ready, and its failure and warnings stay the same.
 func onlyRecordsProof(a Action, m *provisionrv1.Machine) bool {
 	set := a.Phase
-	return m.GetStatus().GetPhase() == ready && set.GetReason() == allProven &&
-		storedDiagnosis(m).equal(diagnosis{set.GetFailure(), set.GetWarnings(), set.GetStillServes()})
+	return m.GetStatus().GetPhase() == ready && set.GetReason() == allProven && storedDiagnosis(m).equal(diagnosisIn(set))
 }

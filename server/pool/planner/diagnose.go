@@ -21,6 +21,8 @@ type diagnosis struct {
 	failure     *provisionrv1.Failure   // the main problem, or nil
 	warnings    []*provisionrv1.Failure // problems that leave the machine in service
 	stillServes bool                    // whether the machine serves clients despite the failure
+	lastResort  bool                    // whether it gets clients while no machine serves
+	failsGate   bool                    // whether it fails a check with gateOnly
 }
 
 // diagnose returns the failure and the warnings of a machine whose agent is connected. proofFailure is the failure that the machine's
@@ -122,18 +124,32 @@ func (p *planner) warnings(ps *poolState, m *provisionrv1.Machine) (all []*provi
 
 // storedDiagnosis returns the diagnosis in a machine's status.
 func storedDiagnosis(m *provisionrv1.Machine) diagnosis {
-	s := m.GetStatus()
-	return diagnosis{s.GetFailure(), s.GetWarnings(), s.GetStillServes()}
+	return diagnosisIn(m.GetStatus())
+}
+
+// diagnosed is a machine's status, or the command that sets it.
+type diagnosed interface {
+	GetFailure() *provisionrv1.Failure
+	GetWarnings() []*provisionrv1.Failure
+	GetStillServes() bool
+	GetLastResort() bool
+	GetFailsGate() bool
+}
+
+func diagnosisIn(s diagnosed) diagnosis {
+	return diagnosis{s.GetFailure(), s.GetWarnings(), s.GetStillServes(), s.GetLastResort(), s.GetFailsGate()}
 }
 
 func (d diagnosis) equal(o diagnosis) bool {
 	same := func(a, b *provisionrv1.Failure) bool { return proto.Equal(a, b) }
-	return same(d.failure, o.failure) && slices.EqualFunc(d.warnings, o.warnings, same) && d.stillServes == o.stillServes
+	sameService := d.stillServes == o.stillServes && d.lastResort == o.lastResort && d.failsGate == o.failsGate
+	return sameService && same(d.failure, o.failure) && slices.EqualFunc(d.warnings, o.warnings, same)
 }
 
 // attachTo copies the diagnosis into set and returns set.
 func (d diagnosis) attachTo(set *raftlogv1.SetPhase) *raftlogv1.SetPhase {
-	set.Failure, set.Warnings, set.StillServes = d.failure, d.warnings, d.stillServes
+	set.Failure, set.Warnings = d.failure, d.warnings
+	set.StillServes, set.LastResort, set.FailsGate = d.stillServes, d.lastResort, d.failsGate
 	return set
 }
 

@@ -29,7 +29,8 @@ func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1
 	phase := m.GetStatus().GetPhase()
 	mayHaveData := state.Served(m) || phase == ready || phase == degraded
 	mustDrainData := mayHaveData && p.Snapshot.MustDrain(ps.pool)
-	if poolview.Mismatched(m) || mayRunJob(ps.pool, m) || mustDrainData || poolview.GetsLastBackup(p.Snapshot, m) {
+	hasClients := phase == degraded && poolview.Serves(m)
+	if hasClients || mayRunJob(ps.pool, m) || mustDrainData || poolview.GetsLastBackup(p.Snapshot, m) {
 		return draining
 	}
 	return terminating

@@ -166,9 +166,11 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		if v != refuted || !p.converged(m) && poolview.SeverityOf(proofFailure) != poolview.Final {
 			proofFailure = nil
 		}
+		d = p.diagnose(ps, m, proofFailure)
+		d.lastResort = p.mayBeLastResort(m)
 		// A failing machine that has the slot's data, or is getting it from a backup, becomes degraded. That phase has no deadline, so
 		// the machine is not discarded as a failed launch.
-		if d = p.diagnose(ps, m, proofFailure); p.stranded(ps, m, d.failure) || d.failure != nil && p.beingRestored(m) {
+		if p.stranded(ps, m, d.failure) || d.failure != nil && p.beingRestored(m) {
 			p.moveWithDiagnosis(m, degraded, d, time.Time{})
 			return
 		}

@@ -74,7 +74,7 @@ type round struct {
 	firstWave *bool
 	// tried caches anyTried.
 	tried *bool
-	// served caches hasServingMachine.
+	// served caches hasLiveMachine.
 	served *bool
 	// lasting caches hasLastingServer.
 	lasting *bool

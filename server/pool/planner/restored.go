@@ -82,7 +82,9 @@ func (p *planner) planAheadOfRestore(ps *poolState, m *provisionrv1.Machine) boo
 	outOfService := phase == degraded && !m.GetStatus().GetStillServes()
 	switch failure := p.serviceFailure(ps.activePool(p, m), m); {
 	case failure != nil && !outOfService:
-		p.moveWithDiagnosis(m, degraded, p.diagnose(ps, m, failure), time.Time{})
+		d := p.diagnose(ps, m, failure)
+		d.lastResort = p.mayBeLastResort(m)
+		p.moveWithDiagnosis(m, degraded, d, time.Time{})
 	case failure == nil && outOfService:
 		p.move(m, ready, "its services run again, with a newer configuration than the restored one", time.Time{})
 	case phase == unreachable, phase == converging:

@@ -1,6 +1,8 @@
 package planner
 
 import (
+	"slices"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -11,14 +13,49 @@ import (
 func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, proofFailure *provisionrv1.Failure) diagnosis {
 	d := p.diagnose(ps, m, proofFailure)
 	d.stillServes = p.stillServes(ps, m)
+	d.lastResort = !d.stillServes && p.mayBeLastResort(m)
+	d.failsGate = p.failsGate(ps.activePool(p, m), m)
 	return d
+}
+
+// mayBeLastResort reports whether a live machine that is out of service is better for clients than no machine at all. It is not if it was
+// never ready, has stopped its services for a move, or may lack its data.
+func (p *planner) mayBeLastResort(m *provisionrv1.Machine) bool {
+	if p.Snapshot.FeatureLevel() < state.LevelSafeDefaults || !state.Served(m) || m.GetStatus().GetStandby() != nil {
+		return false
+	}
+	id := m.GetMetadata().GetName()
+	fails := func(assumption string) bool {
+		return p.Snapshot.Proof(id, assumption, id).GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED
+	}
+	// The proof startup covers the data that a service's initialize command creates.
+	return !fails("filesystems") && !fails("startup") && !p.beingRestored(m)
+}
+
+// failsGate reports whether m fails a check that only gates. Such a machine keeps its clients, but rollouts and the disruption budget
+// treat it like one that fails any other check.
+func (p *planner) failsGate(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
+	id := m.GetMetadata().GetName()
+	return slices.ContainsFunc(pool.GetSpec().GetChecks(), func(c *provisionrv1.Check) bool {
+		proof := p.Snapshot.Proof(id, state.CheckAssumption(c), id)
+		fails := proof != nil && poolview.Objection(proof, pool.GetSpec().GetVerify().GetUnprovable()) != nil
+		return c.GetGateOnly() && fails && !p.isNewCheck(pool, m, proof)
+	})
+}
+
+// onlyGates reports whether a proof is the result of a check with gateOnly.
+func onlyGates(pool *provisionrv1.Pool, proof *provisionrv1.Proof) bool {
+	return slices.ContainsFunc(pool.GetSpec().GetChecks(), func(c *provisionrv1.Check) bool {
+		return c.GetGateOnly() && state.CheckAssumption(c) == proof.GetAssumption()
+	})
 }
 
 // stillServes reports whether a machine that fails a proof belongs in its pool's names, member lists and load balancers. A machine enters
 // service by being proven, and leaves it only on evidence that it does not serve:
 //
 //	a repository's key has expired, or the clock is off    it stays
-//	a service is down, or a check fails                    it leaves, and returns when they pass, whatever else still fails
+//	a check with gateOnly fails                            it stays
+//	a service is down, or another check fails              it leaves, and returns when they pass, whatever else still fails
 //	a change moves a published port off its address        it leaves; see [planner.judgeEndpoint]
 //	its peers cannot reach it                              it leaves, unless they cannot reach each other either
 //	a published or checked port is cut off from clients    it leaves, unless its peers have the same fault
@@ -52,7 +89,7 @@ func (p *planner) serviceFailure(pool *provisionrv1.Pool, m *provisionrv1.Machin
 		// Only the machine's own proofs about its services and checks matter.
 		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
 		// Clients notice nothing, or the check was added or changed since the machine was last proven.
-		case showsService(proof), p.isNewCheck(pool, m, proof):
+		case showsService(proof), onlyGates(pool, proof), p.isNewCheck(pool, m, proof):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):
 			// A check that cannot be run neither removes a machine from service nor returns it.
 		default:

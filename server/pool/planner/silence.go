@@ -96,7 +96,8 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 		f.Since = status.GetFailure().GetSince()
 	}
 	// SSH cannot work on a machine that is off or does not answer.
-	if p.stopped(m) || p.memoryOf(id).PortProbe.unanswered() {
+	seemsDead := p.stopped(m) || p.memoryOf(id).PortProbe.unanswered()
+	if seemsDead {
 		f.Command = "provisionr console " + m.GetSpec().GetSlot()
 	}
 	if refusal := status.GetRestart().GetError(); refusal != "" {
@@ -111,8 +112,11 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	if p.missingApproval(ps, m) == nil {
 		warnings = slices.DeleteFunc(warnings, loss.IsRefusal)
 	}
-	// The last field of the diagnosis keeps the machine in service. A doubtful machine stays only if no other machine serves.
-	return diagnosis{f, warnings, s == serviceUp || s == serviceDoubtful && !ps.hasServingMachine(p)}, r
+	d := diagnosis{failure: f, warnings: warnings}
+	d.stillServes = s == serviceUp || s == serviceDoubtful && !ps.hasLiveMachine(p)
+	// Silence alone does not show that a machine has died, so a pool that is only cut off from the servers keeps its names.
+	d.lastResort = status.GetLastResort() && !d.stillServes && !seemsDead
+	return d, r
 }
 
 // assessSilentMachine returns the state of a silent machine's service, a description of the evidence, and the next repair step.
@@ -166,13 +170,13 @@ func (p *planner) observeService(ps *poolState, m *provisionrv1.Machine) (servic
 	return serviceDown, cmp.Or(status.GetFailure().GetCause(), cause)
 }
 
-// hasServingMachine reports whether the pool's shared DNS names contain a machine other than those that are serviceDoubtful or
+// hasLiveMachine reports whether the pool's shared DNS names have a machine to list, other than those that are serviceDoubtful or
 // serviceDown.
-func (ps *poolState) hasServingMachine(p *planner) bool {
+func (ps *poolState) hasLiveMachine(p *planner) bool {
 	if ps.served == nil {
 		ps.served = new(ps.anySlot(func(slot poolview.Slot) bool {
 			if !slot.Serving || !slot.Silent {
-				return slot.Serving
+				return poolview.StandingOf(slot.Holder) != poolview.Unlisted
 			}
 			s, _, _ := p.assessSilentMachine(ps, slot.Holder)
 			return s == serviceUp

@@ -102,8 +102,8 @@ func portsOf(spec *provisionrv1.PoolSpec) (s servicePorts) {
 		}
 	}
 	for _, c := range spec.GetChecks() {
-		// A check with "any" or "one" need not pass on this particular machine.
-		if c.GetTcp() != 0 && c.GetOn() != "any" && c.GetOn() != "one" {
+		// A check with "any" or "one" need not pass on this particular machine, and one that only gates says nothing about its clients.
+		if c.GetTcp() != 0 && c.GetOn() != "any" && c.GetOn() != "one" && !c.GetGateOnly() {
 			s.checked = append(s.checked, c.GetTcp())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -54,11 +55,11 @@ func (p mismatchedPool) report(observer, subject, assumption string, result prov
 	}
 }
 
-// expectServing lets virtual time pass, and then checks which machines are in service, and so in the pool's shared DNS names.
+// expectServing lets virtual time pass, and then checks which machines are in the pool's shared DNS names.
 func (p mismatchedPool) expectServing(after time.Duration, want ...string) {
 	p.t.Helper()
 	time.Sleep(after)
-	got := slices.DeleteFunc(slices.Clone(threeSlots), func(slot string) bool { return !poolview.Serves(p.Read().MachineNamed(slot)) })
+	got := slices.DeleteFunc(slices.Clone(threeSlots), func(slot string) bool { return !poolview.InNames(p.Read(), p.Read().MachineNamed(slot)) })
 	if !slices.Equal(got, want) {
 		p.t.Errorf("%v are in the pool's names, want %v", got, want)
 	}
@@ -85,6 +86,32 @@ func TestCheckDecidesWhetherADegradedMachineServes(t *testing.T) {
 		p.expectServing(time.Second, "web-2", "web-3")
 		p.report("web-1", "web-1", "check.page", proofPasses)
 		p.expectServing(time.Second, threeSlots...)
+	})
+}
+
+// Safeguard: A check that fails on every machine does not empty the pool's names.
+func TestNamesKeepAPoolThatFailsEverywhere(t *testing.T) {
+	withExpiredKey(t, func(p mismatchedPool) {
+		for _, slot := range threeSlots {
+			p.report(slot, slot, "check.page", proofFails)
+		}
+		p.expectServing(time.Second, threeSlots...)
+		if got := poolview.Of(p.Read(), p.Read().Pool("web")).Status(); got.GetLastResorts() != 3 {
+			t.Errorf("got status %v, want 3 last resorts", got)
+		}
+		p.Break(func(string) bool { return true })
+		p.Until("web-1 is silent", func(s *state.Snapshot) bool { return poolview.Of(s, s.Pool("web")).Slot(1).Silent })
+		p.expectServing(30*time.Second, threeSlots...)
+	})
+}
+
+// Safeguard: A machine that answers nobody gives way to a live one, even if that fails its checks.
+func TestDeadMachineGivesWayToAFailingOne(t *testing.T) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		p := mismatchedPool{World: s.World, t: t}
+		p.report("web-2", "web-2", "check.page", proofFails)
+		s.ports.Store(&planner.PortProbe{ByPeer: true})
+		p.expectServing(15*time.Second, "web-2")
 	})
 }
 

@@ -10,6 +10,7 @@
 // Invariants, each with a test:
 //
 //   - [Slot.OutOfService] alone decides whether a slot counts against the [Budget].
+//   - [StandingOf] alone decides which machines are in shared DNS names, member lists and load balancers.
 //   - A view that was updated slot by slot equals a view that is computed from scratch.
 //   - The [Statuses] cache returns the same status as a view that is computed from scratch.
 //   - Only [Pool.Conditions] decides whether a pool is done, and every wait for a pool uses [Statuses.Verdict].

@@ -46,25 +46,26 @@ func (s Seat) Recorded() bool {
 
 // Seats returns the load balancer memberships that a pool's machines have or should have. The pool may have been deleted.
 //
-// A machine belongs in its groups if it serves and is not [Withdrawn]. To avoid emptying a group, these machines stay too:
+// A machine belongs in its groups if it has the best [Standing] at its provider and is not [Withdrawn]. To avoid emptying a group, these
+// machines stay too:
 //
-//   - All of a provider's machines while none of them serves, because the load balancer's own health check is more informative than a
-//     proof that fails everywhere.
+//   - All of a provider's machines that have been ready, while none of them is known to live. Unlike a DNS name, a load balancer has a
+//     health check of its own, which finds the first one that returns.
 //   - A machine whose replacement has taken over its slot, until the replacement is healthy.
 //   - A machine in an old group that the pool has replaced with new groups, until it is healthy in the new groups. Only maxUnavailable
 //     machines leave at a time, because the old and the new name may refer to the same group.
 func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
-	serving, departuresLeft := map[string]bool{}, max(1, state.MaxUnavailable(s.Pool(pool)))
+	bestAt, departuresLeft := map[string]Standing{}, max(1, state.MaxUnavailable(s.Pool(pool)))
 	for m := range s.MachinesOf(pool) {
+		bestAt[m.GetSpec().GetProvider()] = max(bestAt[m.GetSpec().GetProvider()], StandingOf(m))
 		if Serves(m) {
-			serving[m.GetSpec().GetProvider()] = true
 			departuresLeft -= countIf(slices.ContainsFunc(seatsOf(s, m), Seat.inTransition), 1)
 		}
 	}
 	for m := range s.MachinesOf(pool) {
 		own := seatsOf(s, m)
-		isLastResort := state.Served(m) && !serving[m.GetSpec().GetProvider()]
-		wanted := !Withdrawn(m) && (Serves(m) || isLastResort)
+		best := bestAt[m.GetSpec().GetProvider()]
+		wanted := !Withdrawn(m) && (StandingOf(m).Listed(best) || best == Unlisted && state.Served(m))
 		hasNamedGroups := slices.ContainsFunc(own, func(seat Seat) bool { return seat.Named })
 		for _, seat := range own {
 			switch {

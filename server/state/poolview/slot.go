@@ -38,7 +38,7 @@ type Slot struct {
 	Ready bool
 	// Mismatched is set if the machine fails a proof and serves all the same: see [Mismatched].
 	Mismatched bool
-	// Serving is set if the machine is in the DNS names that the whole pool shares: see [Serves].
+	// Serving is set if the machine is in service: see [Serves].
 	Serving bool
 	// Silent is set if the agent has been disconnected for so long that the machine is marked unreachable.
 	Silent bool
@@ -166,15 +166,15 @@ func (s Slot) HeldByHand() bool { return s.Holder.GetStatus().GetHold() != nil }
 func Mismatched(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	failedToReboot := status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_BOOT
-	return status.GetPhase() == degraded && status.GetStillServes() && !failedToReboot
+	return status.GetPhase() == degraded && status.GetStillServes() && !status.GetFailsGate() && !failedToReboot
 }
 
 // Works reports whether a machine's agent shows that it serves: it is ready or [Mismatched]. Clients depend on such a machine, so it is
 // interrupted only in a turn, within the [Budget].
 func Works(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() == ready || Mismatched(m) }
 
-// Serves reports whether a machine belongs in its pool's shared DNS names: it is ready, or nothing shows that it has stopped serving. A
-// machine that is about to reboot does not. m may be nil.
+// Serves reports whether a machine is in service: it is ready, or nothing shows that it has stopped serving. A machine that is about to
+// reboot is not. m may be nil. [StandingOf] says whether it is in its pool's names.
 func Serves(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
 	if status.GetQuarantined() != "" || status.GetReboot() != nil {

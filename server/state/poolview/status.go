@@ -67,6 +67,10 @@ func (v *Pool) status(s *survey) *provisionrv1.PoolStatus {
 			status.State, status.Message = StateDegraded, s.failingCheck.message
 		}
 	}
+	if c.lastResorts > 0 && BestStanding(v.snapshot, p.GetMetadata().GetName()) == LastResort {
+		status.LastResorts = uint32(c.lastResorts)
+		status.Message = join(fmt.Sprintf("no machine is in service, so the shared names keep the live ones (%d)", c.lastResorts), status.Message)
+	}
 	return status
 }
 
@@ -128,6 +132,8 @@ type census struct {
 // free counts the slots that need a machine.
 type counts struct {
 	machines, replacements, deferred, free int
+	// lastResorts counts the machines that fail, and get clients if no other machine is in service.
+	lastResorts int
 	// resting counts the slots that are up to date and have nothing to do. restingSince is the Unix time when the last one became so.
 	resting      int
 	restingSince int64
@@ -138,6 +144,7 @@ func (c *counts) add(o *counts) {
 	c.replacements += o.replacements
 	c.deferred += o.deferred
 	c.free += o.free
+	c.lastResorts += o.lastResorts
 	c.resting += o.resting
 	c.restingSince = max(c.restingSince, o.restingSince)
 }
@@ -197,6 +204,7 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 	c.free += countIf(slot.Holder == nil && state.Stays(p, slot.Index), 1)
 	generation := p.GetMetadata().GetGeneration()
 	status := slot.Holder.GetStatus()
+	c.lastResorts += countIf(status.GetLastResort() && StandingOf(slot.Holder) == LastResort, 1)
 	if slot.Hold != nil {
 		// A held machine may be down or out of date on purpose, so it does not make its pool degraded.
 		if len(c.holds) < maxFailures {

@@ -23,7 +23,7 @@ func readyFixture(size int) *fixture {
 // randomStatus returns a machine status in which each kind of problem occurs with a probability of at most 1/oneIn.
 func randomStatus(random *rand.Rand, oneIn int) *status {
 	text, troubled := fmt.Sprint("text ", random.Int()), func() bool { return random.IntN(oneIn) == 0 }
-	st := &status{Phase: ready, Reason: text, StillServes: troubled(), Release: random.Uint64N(3)}
+	st := &status{Phase: ready, Reason: text, StillServes: troubled(), LastResort: troubled(), Release: random.Uint64N(3)}
 	if troubled() {
 		st.Phase = provisionrv1.Phase(1 + random.IntN(12))
 	}

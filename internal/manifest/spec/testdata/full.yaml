@@ -126,7 +126,7 @@ spec:
     leaveWithin: 10m
   checks:
     - {name: leader, command: [/opt/app/state], expect: leader, on: one, timeout: 5s, retries: 3}
-    - {name: port, tcp: 8080}
+    - {name: port, tcp: 8080, gateOnly: true}
     - {name: answers, http: "http://localhost:8080/health", expect: green}
     - {name: db, dns: db.example.org, on: any}
   records:
