@@ -9,6 +9,7 @@ package provisionrv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
@@ -219,6 +220,123 @@ func (x Turn_Stage) Number() protoreflect.EnumNumber {
 // Deprecated: Use Turn_Stage.Descriptor instead.
 func (Turn_Stage) EnumDescriptor() ([]byte, []int) {
 	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6, 0}
+}
+
+// Cause is what the provider says about the machine.
+type Repair_Cause int32
+
+const (
+	Repair_CAUSE_UNSPECIFIED Repair_Cause = 0
+	// Only the agent is known to be silent.
+	Repair_CAUSE_SILENT Repair_Cause = 1
+	// The provider lists the machine as not running.
+	Repair_CAUSE_STOPPED Repair_Cause = 2
+	// The provider does not list the machine.
+	Repair_CAUSE_UNLISTED Repair_Cause = 3
+)
+
+// Enum value maps for Repair_Cause.
+var (
+	Repair_Cause_name = map[int32]string{
+		0: "CAUSE_UNSPECIFIED",
+		1: "CAUSE_SILENT",
+		2: "CAUSE_STOPPED",
+		3: "CAUSE_UNLISTED",
+	}
+	Repair_Cause_value = map[string]int32{
+		"CAUSE_UNSPECIFIED": 0,
+		"CAUSE_SILENT":      1,
+		"CAUSE_STOPPED":     2,
+		"CAUSE_UNLISTED":    3,
+	}
+)
+
+func (x Repair_Cause) Enum() *Repair_Cause {
+	p := new(Repair_Cause)
+	*p = x
+	return p
+}
+
+func (x Repair_Cause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Repair_Cause) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_machine_proto_enumTypes[3].Descriptor()
+}
+
+func (Repair_Cause) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_machine_proto_enumTypes[3]
+}
+
+func (x Repair_Cause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Repair_Cause.Descriptor instead.
+func (Repair_Cause) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10, 0}
+}
+
+// Step is what happens next, unless the agent returns.
+type Repair_Step int32
+
+const (
+	// Nothing happens, because repairs are disabled or no provider can replace the machine.
+	Repair_STEP_UNSPECIFIED Repair_Step = 0
+	// The machine is restarted when the step is due.
+	Repair_STEP_RESTART Repair_Step = 1
+	// The machine is replaced when the step is due.
+	Repair_STEP_REPLACE Repair_Step = 2
+	// The machine is being started, and is replaced if it is still off when the step is due.
+	Repair_STEP_START Repair_Step = 3
+	// The machine is replaced unless a person has started it when the step is due.
+	Repair_STEP_AWAIT_START Repair_Step = 4
+)
+
+// Enum value maps for Repair_Step.
+var (
+	Repair_Step_name = map[int32]string{
+		0: "STEP_UNSPECIFIED",
+		1: "STEP_RESTART",
+		2: "STEP_REPLACE",
+		3: "STEP_START",
+		4: "STEP_AWAIT_START",
+	}
+	Repair_Step_value = map[string]int32{
+		"STEP_UNSPECIFIED": 0,
+		"STEP_RESTART":     1,
+		"STEP_REPLACE":     2,
+		"STEP_START":       3,
+		"STEP_AWAIT_START": 4,
+	}
+)
+
+func (x Repair_Step) Enum() *Repair_Step {
+	p := new(Repair_Step)
+	*p = x
+	return p
+}
+
+func (x Repair_Step) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Repair_Step) Descriptor() protoreflect.EnumDescriptor {
+	return file_provisionr_v1_machine_proto_enumTypes[4].Descriptor()
+}
+
+func (Repair_Step) Type() protoreflect.EnumType {
+	return &file_provisionr_v1_machine_proto_enumTypes[4]
+}
+
+func (x Repair_Step) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Repair_Step.Descriptor instead.
+func (Repair_Step) EnumDescriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10, 1}
 }
 
 // Machine is one machine of a pool. Its metadata name is its ID, which is never reused.
@@ -632,6 +750,8 @@ type MachineStatus struct {
 	LastResort bool `protobuf:"varint,130,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
 	// True if the machine is degraded and fails a check with gateOnly. Even if it still serves, it counts against safety.maxUnavailable.
 	FailsGate bool `protobuf:"varint,131,opt,name=fails_gate,json=failsGate,proto3" json:"fails_gate,omitempty"`
+	// What is done about the silent agent, and when. Set only while the machine is unreachable.
+	Repair *Repair `protobuf:"bytes,310,opt,name=repair,proto3" json:"repair,omitempty"`
 	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
 	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
 	// The latest attempt to start the machine after it had stopped. It stays set when the machine is back.
@@ -946,6 +1066,13 @@ func (x *MachineStatus) GetFailsGate() bool {
 		return x.FailsGate
 	}
 	return false
+}
+
+func (x *MachineStatus) GetRepair() *Repair {
+	if x != nil {
+		return x.Repair
+	}
+	return nil
 }
 
 func (x *MachineStatus) GetRestart() *Restart {
@@ -1560,6 +1687,113 @@ func (x *DiskUsage) GetAvailableInodes() uint64 {
 	return 0
 }
 
+// Repair is the plan for a machine whose agent is silent. The API words it in the machine's failure.
+type Repair struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cause Repair_Cause           `protobuf:"varint,1,opt,name=cause,proto3,enum=provisionr.v1.Repair_Cause" json:"cause,omitempty"`
+	// When the agent was first missed.
+	Since *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=since,proto3" json:"since,omitempty"`
+	Step  Repair_Step            `protobuf:"varint,3,opt,name=step,proto3,enum=provisionr.v1.Repair_Step" json:"step,omitempty"`
+	// The earliest time of the step. Unset if its wait begins only once it is no longer blocked.
+	Due *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=due,proto3" json:"due,omitempty"`
+	// Why the step is postponed. Empty if it is not.
+	BlockedBy string `protobuf:"bytes,5,opt,name=blocked_by,json=blockedBy,proto3" json:"blocked_by,omitempty"`
+	// For a restart: how long the agent then has to return before the machine is replaced.
+	ReplaceAfter *durationpb.Duration `protobuf:"bytes,6,opt,name=replace_after,json=replaceAfter,proto3" json:"replace_after,omitempty"`
+	// What a replacement does with the machine's kept disks, as clauses of a sentence. Empty if it has none.
+	KeptDisks string `protobuf:"bytes,7,opt,name=kept_disks,json=keptDisks,proto3" json:"kept_disks,omitempty"`
+	// True if the machine was expected to stop, like a spot machine that is reclaimed.
+	Expected      bool `protobuf:"varint,8,opt,name=expected,proto3" json:"expected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Repair) Reset() {
+	*x = Repair{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Repair) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Repair) ProtoMessage() {}
+
+func (x *Repair) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Repair.ProtoReflect.Descriptor instead.
+func (*Repair) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Repair) GetCause() Repair_Cause {
+	if x != nil {
+		return x.Cause
+	}
+	return Repair_CAUSE_UNSPECIFIED
+}
+
+func (x *Repair) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *Repair) GetStep() Repair_Step {
+	if x != nil {
+		return x.Step
+	}
+	return Repair_STEP_UNSPECIFIED
+}
+
+func (x *Repair) GetDue() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Due
+	}
+	return nil
+}
+
+func (x *Repair) GetBlockedBy() string {
+	if x != nil {
+		return x.BlockedBy
+	}
+	return ""
+}
+
+func (x *Repair) GetReplaceAfter() *durationpb.Duration {
+	if x != nil {
+		return x.ReplaceAfter
+	}
+	return nil
+}
+
+func (x *Repair) GetKeptDisks() string {
+	if x != nil {
+		return x.KeptDisks
+	}
+	return ""
+}
+
+func (x *Repair) GetExpected() bool {
+	if x != nil {
+		return x.Expected
+	}
+	return false
+}
+
 // Restart is an attempt to bring a silent agent back by restarting its machine through the provider.
 type Restart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1575,7 +1809,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1821,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1834,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Restart) GetSince() *timestamppb.Timestamp {
@@ -1643,7 +1877,7 @@ type StartAttempt struct {
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1889,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1902,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StartAttempt) GetSince() *timestamppb.Timestamp {
@@ -1725,7 +1959,7 @@ type LastBackup struct {
 
 func (x *LastBackup) Reset() {
 	*x = LastBackup{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1971,7 @@ func (x *LastBackup) String() string {
 func (*LastBackup) ProtoMessage() {}
 
 func (x *LastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1984,7 @@ func (x *LastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
 func (*LastBackup) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LastBackup) GetStarted() *timestamppb.Timestamp {
@@ -1805,7 +2039,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1817,7 +2051,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1830,7 +2064,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Notice) GetKind() string {
@@ -1902,7 +2136,7 @@ type AgentStatus struct {
 
 func (x *AgentStatus) Reset() {
 	*x = AgentStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1914,7 +2148,7 @@ func (x *AgentStatus) String() string {
 func (*AgentStatus) ProtoMessage() {}
 
 func (x *AgentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1927,7 +2161,7 @@ func (x *AgentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentStatus.ProtoReflect.Descriptor instead.
 func (*AgentStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *AgentStatus) GetVersion() string {
@@ -2070,7 +2304,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2082,7 +2316,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2095,7 +2329,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -2152,7 +2386,7 @@ type BootEvidence struct {
 
 func (x *BootEvidence) Reset() {
 	*x = BootEvidence{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2164,7 +2398,7 @@ func (x *BootEvidence) String() string {
 func (*BootEvidence) ProtoMessage() {}
 
 func (x *BootEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2177,7 +2411,7 @@ func (x *BootEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootEvidence.ProtoReflect.Descriptor instead.
 func (*BootEvidence) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BootEvidence) GetConsole() string {
@@ -2239,7 +2473,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2251,7 +2485,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2264,7 +2498,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LaunchRequest) GetMachineId() string {
@@ -2469,7 +2703,7 @@ type BakedImage struct {
 
 func (x *BakedImage) Reset() {
 	*x = BakedImage{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2481,7 +2715,7 @@ func (x *BakedImage) String() string {
 func (*BakedImage) ProtoMessage() {}
 
 func (x *BakedImage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2494,7 +2728,7 @@ func (x *BakedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakedImage.ProtoReflect.Descriptor instead.
 func (*BakedImage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *BakedImage) GetId() string {
@@ -2564,7 +2798,7 @@ type KeptDisk struct {
 
 func (x *KeptDisk) Reset() {
 	*x = KeptDisk{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2810,7 @@ func (x *KeptDisk) String() string {
 func (*KeptDisk) ProtoMessage() {}
 
 func (x *KeptDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2823,7 @@ func (x *KeptDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisk.ProtoReflect.Descriptor instead.
 func (*KeptDisk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KeptDisk) GetId() string {
@@ -2684,7 +2918,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2696,7 +2930,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2709,7 +2943,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Choice) GetImage() string {
@@ -2847,7 +3081,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2859,7 +3093,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2872,7 +3106,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Wish) GetClusterId() string {
@@ -2969,7 +3203,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2981,7 +3215,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2994,7 +3228,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Offer) GetChoices() []*Choice {
@@ -3038,7 +3272,7 @@ type Misfit struct {
 
 func (x *Misfit) Reset() {
 	*x = Misfit{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3050,7 +3284,7 @@ func (x *Misfit) String() string {
 func (*Misfit) ProtoMessage() {}
 
 func (x *Misfit) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3063,7 +3297,7 @@ func (x *Misfit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Misfit.ProtoReflect.Descriptor instead.
 func (*Misfit) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Misfit) GetType() string {
@@ -3097,7 +3331,7 @@ type Seed struct {
 
 func (x *Seed) Reset() {
 	*x = Seed{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3343,7 @@ func (x *Seed) String() string {
 func (*Seed) ProtoMessage() {}
 
 func (x *Seed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3356,7 @@ func (x *Seed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seed.ProtoReflect.Descriptor instead.
 func (*Seed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Seed) GetCaPins() []string {
@@ -3193,7 +3427,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3205,7 +3439,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3452,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{25}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Proof) GetMachine() string {
@@ -3327,7 +3561,7 @@ type MissingProof struct {
 
 func (x *MissingProof) Reset() {
 	*x = MissingProof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3339,7 +3573,7 @@ func (x *MissingProof) String() string {
 func (*MissingProof) ProtoMessage() {}
 
 func (x *MissingProof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3352,7 +3586,7 @@ func (x *MissingProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingProof.ProtoReflect.Descriptor instead.
 func (*MissingProof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{26}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MissingProof) GetReason() string {
@@ -3380,7 +3614,7 @@ var File_provisionr_v1_machine_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
+	"\x1bprovisionr/v1/machine.proto\x12\rprovisionr.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x1cprovisionr/v1/balancer.proto\x1a\x1bprovisionr/v1/failure.proto\x1a\x19provisionr/v1/fleet.proto\x1a\x19provisionr/v1/infra.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xa4\x01\n" +
 	"\aMachine\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12.\n" +
 	"\x04spec\x18\x02 \x01(\v2\x1a.provisionr.v1.MachineSpecR\x04spec\x124\n" +
@@ -3411,7 +3645,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bfallback\x18\x0f \x01(\tR\bfallback\x129\n" +
 	"\n" +
 	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecR\tdisksWith\x123\n" +
-	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xba\x10\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xf0\x10\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3457,7 +3691,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\vlast_resort\x18\x82\x01 \x01(\bB\x04\xb0\xed\x18\tR\n" +
 	"lastResort\x12$\n" +
 	"\n" +
-	"fails_gate\x18\x83\x01 \x01(\bB\x04\xb0\xed\x18\tR\tfailsGate\x120\n" +
+	"fails_gate\x18\x83\x01 \x01(\bB\x04\xb0\xed\x18\tR\tfailsGate\x124\n" +
+	"\x06repair\x18\xb6\x02 \x01(\v2\x15.provisionr.v1.RepairB\x04\xb0\xed\x18\tR\x06repair\x120\n" +
 	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartR\arestart\x121\n" +
 	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptR\x05start\x12;\n" +
 	"\vlast_backup\x18\x84\x02 \x01(\v2\x19.provisionr.v1.LastBackupR\n" +
@@ -3525,7 +3760,30 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12'\n" +
 	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\x12\x16\n" +
 	"\x06inodes\x18\x04 \x01(\x04R\x06inodes\x12)\n" +
-	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"m\n" +
+	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"\xa6\x04\n" +
+	"\x06Repair\x121\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x1b.provisionr.v1.Repair.CauseR\x05cause\x120\n" +
+	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12.\n" +
+	"\x04step\x18\x03 \x01(\x0e2\x1a.provisionr.v1.Repair.StepR\x04step\x12,\n" +
+	"\x03due\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x03due\x12\x1d\n" +
+	"\n" +
+	"blocked_by\x18\x05 \x01(\tR\tblockedBy\x12>\n" +
+	"\rreplace_after\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\freplaceAfter\x12\x1d\n" +
+	"\n" +
+	"kept_disks\x18\a \x01(\tR\tkeptDisks\x12\x1a\n" +
+	"\bexpected\x18\b \x01(\bR\bexpected\"W\n" +
+	"\x05Cause\x12\x15\n" +
+	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fCAUSE_SILENT\x10\x01\x12\x11\n" +
+	"\rCAUSE_STOPPED\x10\x02\x12\x12\n" +
+	"\x0eCAUSE_UNLISTED\x10\x03\"f\n" +
+	"\x04Step\x12\x14\n" +
+	"\x10STEP_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fSTEP_RESTART\x10\x01\x12\x10\n" +
+	"\fSTEP_REPLACE\x10\x02\x12\x0e\n" +
+	"\n" +
+	"STEP_START\x10\x03\x12\x14\n" +
+	"\x10STEP_AWAIT_START\x10\x04\"m\n" +
 	"\aRestart\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x1a\n" +
 	"\baccepted\x18\x02 \x01(\bR\baccepted\x12\x14\n" +
@@ -3751,147 +4009,157 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_machine_proto_rawDescData
 }
 
-var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
 	(Turn_Stage)(0),               // 2: provisionr.v1.Turn.Stage
-	(*Machine)(nil),               // 3: provisionr.v1.Machine
-	(*MachineSpec)(nil),           // 4: provisionr.v1.MachineSpec
-	(*Slot)(nil),                  // 5: provisionr.v1.Slot
-	(*MachineStatus)(nil),         // 6: provisionr.v1.MachineStatus
-	(*Comparison)(nil),            // 7: provisionr.v1.Comparison
-	(*Hold)(nil),                  // 8: provisionr.v1.Hold
-	(*Turn)(nil),                  // 9: provisionr.v1.Turn
-	(*Reboot)(nil),                // 10: provisionr.v1.Reboot
-	(*Facts)(nil),                 // 11: provisionr.v1.Facts
-	(*DiskUsage)(nil),             // 12: provisionr.v1.DiskUsage
-	(*Restart)(nil),               // 13: provisionr.v1.Restart
-	(*StartAttempt)(nil),          // 14: provisionr.v1.StartAttempt
-	(*LastBackup)(nil),            // 15: provisionr.v1.LastBackup
-	(*Notice)(nil),                // 16: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 17: provisionr.v1.AgentStatus
-	(*CopyProgress)(nil),          // 18: provisionr.v1.CopyProgress
-	(*BootEvidence)(nil),          // 19: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 20: provisionr.v1.LaunchRequest
-	(*BakedImage)(nil),            // 21: provisionr.v1.BakedImage
-	(*KeptDisk)(nil),              // 22: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 23: provisionr.v1.Choice
-	(*Wish)(nil),                  // 24: provisionr.v1.Wish
-	(*Offer)(nil),                 // 25: provisionr.v1.Offer
-	(*Misfit)(nil),                // 26: provisionr.v1.Misfit
-	(*Seed)(nil),                  // 27: provisionr.v1.Seed
-	(*Proof)(nil),                 // 28: provisionr.v1.Proof
-	(*MissingProof)(nil),          // 29: provisionr.v1.MissingProof
-	nil,                           // 30: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 31: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 32: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 33: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 34: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 35: provisionr.v1.Hardware
-	(*Image)(nil),                 // 36: provisionr.v1.Image
-	(*Placement)(nil),             // 37: provisionr.v1.Placement
-	(*Spot)(nil),                  // 38: provisionr.v1.Spot
-	(*BackupReport)(nil),          // 39: provisionr.v1.BackupReport
-	(*timestamppb.Timestamp)(nil), // 40: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 41: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 42: provisionr.v1.Failure
-	(*Membership)(nil),            // 43: provisionr.v1.Membership
-	(Permission)(0),               // 44: provisionr.v1.Permission
-	(*Network)(nil),               // 45: provisionr.v1.Network
-	(*LoadBalancer)(nil),          // 46: provisionr.v1.LoadBalancer
+	(Repair_Cause)(0),             // 3: provisionr.v1.Repair.Cause
+	(Repair_Step)(0),              // 4: provisionr.v1.Repair.Step
+	(*Machine)(nil),               // 5: provisionr.v1.Machine
+	(*MachineSpec)(nil),           // 6: provisionr.v1.MachineSpec
+	(*Slot)(nil),                  // 7: provisionr.v1.Slot
+	(*MachineStatus)(nil),         // 8: provisionr.v1.MachineStatus
+	(*Comparison)(nil),            // 9: provisionr.v1.Comparison
+	(*Hold)(nil),                  // 10: provisionr.v1.Hold
+	(*Turn)(nil),                  // 11: provisionr.v1.Turn
+	(*Reboot)(nil),                // 12: provisionr.v1.Reboot
+	(*Facts)(nil),                 // 13: provisionr.v1.Facts
+	(*DiskUsage)(nil),             // 14: provisionr.v1.DiskUsage
+	(*Repair)(nil),                // 15: provisionr.v1.Repair
+	(*Restart)(nil),               // 16: provisionr.v1.Restart
+	(*StartAttempt)(nil),          // 17: provisionr.v1.StartAttempt
+	(*LastBackup)(nil),            // 18: provisionr.v1.LastBackup
+	(*Notice)(nil),                // 19: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 20: provisionr.v1.AgentStatus
+	(*CopyProgress)(nil),          // 21: provisionr.v1.CopyProgress
+	(*BootEvidence)(nil),          // 22: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 23: provisionr.v1.LaunchRequest
+	(*BakedImage)(nil),            // 24: provisionr.v1.BakedImage
+	(*KeptDisk)(nil),              // 25: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 26: provisionr.v1.Choice
+	(*Wish)(nil),                  // 27: provisionr.v1.Wish
+	(*Offer)(nil),                 // 28: provisionr.v1.Offer
+	(*Misfit)(nil),                // 29: provisionr.v1.Misfit
+	(*Seed)(nil),                  // 30: provisionr.v1.Seed
+	(*Proof)(nil),                 // 31: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 32: provisionr.v1.MissingProof
+	nil,                           // 33: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 34: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 35: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 36: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 37: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 38: provisionr.v1.Hardware
+	(*Image)(nil),                 // 39: provisionr.v1.Image
+	(*Placement)(nil),             // 40: provisionr.v1.Placement
+	(*Spot)(nil),                  // 41: provisionr.v1.Spot
+	(*BackupReport)(nil),          // 42: provisionr.v1.BackupReport
+	(*timestamppb.Timestamp)(nil), // 43: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 44: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 45: provisionr.v1.Failure
+	(*Membership)(nil),            // 46: provisionr.v1.Membership
+	(Permission)(0),               // 47: provisionr.v1.Permission
+	(*durationpb.Duration)(nil),   // 48: google.protobuf.Duration
+	(*Network)(nil),               // 49: provisionr.v1.Network
+	(*LoadBalancer)(nil),          // 50: provisionr.v1.LoadBalancer
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	33, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
-	4,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
-	6,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	34, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	35, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	36, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	37, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	38, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
-	33, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
-	4,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
-	39, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
+	36, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	6,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
+	8,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
+	37, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	38, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	39, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	40, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	41, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	36, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
+	6,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
+	42, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
 	0,  // 11: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	40, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	40, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	20, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	40, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	17, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	19, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	40, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	16, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
-	11, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
-	10, // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
-	10, // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
-	10, // 23: provisionr.v1.MachineStatus.requested_reboot:type_name -> provisionr.v1.Reboot
-	9,  // 24: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	40, // 25: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	41, // 26: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	42, // 27: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	42, // 28: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	13, // 29: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	14, // 30: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
-	15, // 31: provisionr.v1.MachineStatus.last_backup:type_name -> provisionr.v1.LastBackup
-	8,  // 32: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
-	40, // 33: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
-	43, // 34: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
-	44, // 35: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
-	7,  // 36: provisionr.v1.MachineStatus.comparison:type_name -> provisionr.v1.Comparison
-	40, // 37: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
-	40, // 38: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	40, // 39: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	40, // 40: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	2,  // 41: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
-	40, // 42: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	40, // 43: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	12, // 44: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	39, // 45: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
-	40, // 46: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	40, // 47: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
-	40, // 48: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
-	40, // 49: provisionr.v1.LastBackup.started:type_name -> google.protobuf.Timestamp
-	40, // 50: provisionr.v1.LastBackup.deadline:type_name -> google.protobuf.Timestamp
-	40, // 51: provisionr.v1.LastBackup.ended:type_name -> google.protobuf.Timestamp
-	40, // 52: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	40, // 53: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	42, // 54: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	40, // 55: provisionr.v1.AgentStatus.interrupts_by:type_name -> google.protobuf.Timestamp
-	18, // 56: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	40, // 57: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	34, // 58: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	35, // 59: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	27, // 60: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	23, // 61: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	36, // 62: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	37, // 63: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	38, // 64: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	30, // 65: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	40, // 66: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	31, // 67: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	34, // 68: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	35, // 69: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	36, // 70: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	37, // 71: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	38, // 72: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	45, // 73: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	46, // 74: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	23, // 75: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	26, // 76: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	32, // 77: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 78: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	40, // 79: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	42, // 80: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	29, // 81: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	40, // 82: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 83: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	84, // [84:84] is the sub-list for method output_type
-	84, // [84:84] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	43, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	43, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	23, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	43, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	20, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	22, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	43, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	19, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	13, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
+	12, // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
+	12, // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
+	12, // 23: provisionr.v1.MachineStatus.requested_reboot:type_name -> provisionr.v1.Reboot
+	11, // 24: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
+	43, // 25: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	44, // 26: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	45, // 27: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	45, // 28: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	15, // 29: provisionr.v1.MachineStatus.repair:type_name -> provisionr.v1.Repair
+	16, // 30: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	17, // 31: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
+	18, // 32: provisionr.v1.MachineStatus.last_backup:type_name -> provisionr.v1.LastBackup
+	10, // 33: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	43, // 34: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
+	46, // 35: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
+	47, // 36: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
+	9,  // 37: provisionr.v1.MachineStatus.comparison:type_name -> provisionr.v1.Comparison
+	43, // 38: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	43, // 39: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	43, // 40: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	43, // 41: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	2,  // 42: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
+	43, // 43: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	43, // 44: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	14, // 45: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	42, // 46: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
+	3,  // 47: provisionr.v1.Repair.cause:type_name -> provisionr.v1.Repair.Cause
+	43, // 48: provisionr.v1.Repair.since:type_name -> google.protobuf.Timestamp
+	4,  // 49: provisionr.v1.Repair.step:type_name -> provisionr.v1.Repair.Step
+	43, // 50: provisionr.v1.Repair.due:type_name -> google.protobuf.Timestamp
+	48, // 51: provisionr.v1.Repair.replace_after:type_name -> google.protobuf.Duration
+	43, // 52: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	43, // 53: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
+	43, // 54: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
+	43, // 55: provisionr.v1.LastBackup.started:type_name -> google.protobuf.Timestamp
+	43, // 56: provisionr.v1.LastBackup.deadline:type_name -> google.protobuf.Timestamp
+	43, // 57: provisionr.v1.LastBackup.ended:type_name -> google.protobuf.Timestamp
+	43, // 58: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	43, // 59: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	45, // 60: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	43, // 61: provisionr.v1.AgentStatus.interrupts_by:type_name -> google.protobuf.Timestamp
+	21, // 62: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	43, // 63: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	37, // 64: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	38, // 65: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	30, // 66: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	26, // 67: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	39, // 68: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	40, // 69: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	41, // 70: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	33, // 71: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	43, // 72: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	34, // 73: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	37, // 74: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	38, // 75: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	39, // 76: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	40, // 77: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	41, // 78: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	49, // 79: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	50, // 80: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	26, // 81: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	29, // 82: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	35, // 83: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 84: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	43, // 85: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	45, // 86: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	32, // 87: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	43, // 88: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 89: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	90, // [90:90] is the sub-list for method output_type
+	90, // [90:90] is the sub-list for method input_type
+	90, // [90:90] is the sub-list for extension type_name
+	90, // [90:90] is the sub-list for extension extendee
+	0,  // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -3907,15 +4175,15 @@ func file_provisionr_v1_machine_proto_init() {
 	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
-	file_provisionr_v1_machine_proto_msgTypes[14].OneofWrappers = []any{}
-	file_provisionr_v1_machine_proto_msgTypes[25].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[15].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   30,
+			NumEnums:      5,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

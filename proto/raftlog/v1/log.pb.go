@@ -4904,6 +4904,8 @@ type SetPhase struct {
 	StillServes bool          `protobuf:"varint,15,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	LastResort  bool          `protobuf:"varint,130,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
 	FailsGate   bool          `protobuf:"varint,131,opt,name=fails_gate,json=failsGate,proto3" json:"fails_gate,omitempty"`
+	// Replaces the field of the same name in the machine's status.
+	Repair *v1.Repair `protobuf:"bytes,140,opt,name=repair,proto3" json:"repair,omitempty"`
 	// If set, the machine is abandoned for lack of capacity, and the slot's next machine is launched at this provider.
 	FallBackTo string `protobuf:"bytes,25,opt,name=fall_back_to,json=fallBackTo,proto3" json:"fall_back_to,omitempty"`
 	// Make the machine stop its pool's services for good.
@@ -5061,6 +5063,13 @@ func (x *SetPhase) GetFailsGate() bool {
 		return x.FailsGate
 	}
 	return false
+}
+
+func (x *SetPhase) GetRepair() *v1.Repair {
+	if x != nil {
+		return x.Repair
+	}
+	return nil
 }
 
 func (x *SetPhase) GetFallBackTo() string {
@@ -8548,7 +8557,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\ttake_over\x18\xb6\x02 \x01(\bR\btakeOver\"{\n" +
 	"\vBeginLaunch\x124\n" +
 	"\x06launch\x18\x01 \x01(\v2\x1c.provisionr.v1.LaunchRequestR\x06launch\x126\n" +
-	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\x8a\x06\n" +
+	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xc0\x06\n" +
 	"\bSetPhase\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
 	"\x04from\x18\x02 \x03(\x0e2\x14.provisionr.v1.PhaseR\x04from\x12$\n" +
@@ -8570,7 +8579,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\vlast_resort\x18\x82\x01 \x01(\bB\x04\xb0\xed\x18\tR\n" +
 	"lastResort\x12$\n" +
 	"\n" +
-	"fails_gate\x18\x83\x01 \x01(\bB\x04\xb0\xed\x18\tR\tfailsGate\x12 \n" +
+	"fails_gate\x18\x83\x01 \x01(\bB\x04\xb0\xed\x18\tR\tfailsGate\x124\n" +
+	"\x06repair\x18\x8c\x01 \x01(\v2\x15.provisionr.v1.RepairB\x04\xb0\xed\x18\tR\x06repair\x12 \n" +
 	"\ffall_back_to\x18\x19 \x01(\tR\n" +
 	"fallBackTo\x12\x19\n" +
 	"\bstand_by\x18\x1e \x01(\bR\astandBy\x12%\n" +
@@ -8957,19 +8967,20 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*v1.LaunchRequest)(nil),          // 131: provisionr.v1.LaunchRequest
 	(v1.Phase)(0),                     // 132: provisionr.v1.Phase
 	(*v1.BootEvidence)(nil),           // 133: provisionr.v1.BootEvidence
-	(*v1.AgentStatus)(nil),            // 134: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 135: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 136: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 137: provisionr.v1.ZoneKey
-	(*v1.DefaultRepository)(nil),      // 138: provisionr.v1.DefaultRepository
-	(*v1.RecoveryDifference)(nil),     // 139: provisionr.v1.RecoveryDifference
-	(*v1.PackageLock)(nil),            // 140: provisionr.v1.PackageLock
-	(*v1.Membership)(nil),             // 141: provisionr.v1.Membership
-	(v1.Turn_Stage)(0),                // 142: provisionr.v1.Turn.Stage
-	(*v1.Consents)(nil),               // 143: provisionr.v1.Consents
-	(*v1.Origin)(nil),                 // 144: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 145: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 146: google.protobuf.FieldOptions
+	(*v1.Repair)(nil),                 // 134: provisionr.v1.Repair
+	(*v1.AgentStatus)(nil),            // 135: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 136: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 137: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 138: provisionr.v1.ZoneKey
+	(*v1.DefaultRepository)(nil),      // 139: provisionr.v1.DefaultRepository
+	(*v1.RecoveryDifference)(nil),     // 140: provisionr.v1.RecoveryDifference
+	(*v1.PackageLock)(nil),            // 141: provisionr.v1.PackageLock
+	(*v1.Membership)(nil),             // 142: provisionr.v1.Membership
+	(v1.Turn_Stage)(0),                // 143: provisionr.v1.Turn.Stage
+	(*v1.Consents)(nil),               // 144: provisionr.v1.Consents
+	(*v1.Origin)(nil),                 // 145: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 146: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 147: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
@@ -9109,66 +9120,67 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	105, // 134: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
 	122, // 135: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
 	122, // 136: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	105, // 137: raftlog.v1.RecordLastBackup.latest:type_name -> google.protobuf.Timestamp
-	105, // 138: raftlog.v1.RecordLastBackup.deadline:type_name -> google.protobuf.Timestamp
-	134, // 139: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	135, // 140: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	129, // 141: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	136, // 142: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	105, // 143: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	129, // 144: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	105, // 145: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	61,  // 146: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	104, // 147: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	63,  // 148: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	126, // 149: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	137, // 150: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	137, // 151: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	126, // 152: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	138, // 153: raftlog.v1.SetDefaultRepository.repository:type_name -> provisionr.v1.DefaultRepository
-	105, // 154: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	105, // 155: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	71,  // 156: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	105, // 157: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	78,  // 158: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	139, // 159: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
-	139, // 160: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
-	139, // 161: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
-	0,   // 162: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	105, // 163: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	105, // 164: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	131, // 165: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	85,  // 166: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	90,  // 167: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	110, // 168: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	111, // 169: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	135, // 170: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	61,  // 171: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	63,  // 172: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	71,  // 173: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	91,  // 174: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	78,  // 175: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	89,  // 176: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
-	23,  // 177: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	85,  // 178: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	140, // 179: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
-	105, // 180: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
-	105, // 181: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
-	108, // 182: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	108, // 183: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	141, // 184: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
-	105, // 185: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
-	142, // 186: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
-	140, // 187: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
-	143, // 188: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
-	144, // 189: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	145, // 190: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	146, // 191: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	192, // [192:192] is the sub-list for method output_type
-	192, // [192:192] is the sub-list for method input_type
-	192, // [192:192] is the sub-list for extension type_name
-	191, // [191:192] is the sub-list for extension extendee
-	0,   // [0:191] is the sub-list for field type_name
+	134, // 137: raftlog.v1.SetPhase.repair:type_name -> provisionr.v1.Repair
+	105, // 138: raftlog.v1.RecordLastBackup.latest:type_name -> google.protobuf.Timestamp
+	105, // 139: raftlog.v1.RecordLastBackup.deadline:type_name -> google.protobuf.Timestamp
+	135, // 140: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	136, // 141: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	129, // 142: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	137, // 143: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	105, // 144: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	129, // 145: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	105, // 146: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	61,  // 147: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	104, // 148: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	63,  // 149: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	126, // 150: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	138, // 151: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	138, // 152: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	126, // 153: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	139, // 154: raftlog.v1.SetDefaultRepository.repository:type_name -> provisionr.v1.DefaultRepository
+	105, // 155: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	105, // 156: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	71,  // 157: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	105, // 158: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	78,  // 159: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	140, // 160: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
+	140, // 161: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
+	140, // 162: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
+	0,   // 163: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	105, // 164: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	105, // 165: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	131, // 166: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	85,  // 167: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	90,  // 168: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	110, // 169: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	111, // 170: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	136, // 171: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	61,  // 172: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	63,  // 173: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	71,  // 174: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	91,  // 175: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	78,  // 176: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	89,  // 177: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
+	23,  // 178: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	85,  // 179: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	141, // 180: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
+	105, // 181: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
+	105, // 182: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
+	108, // 183: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	108, // 184: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	142, // 185: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	105, // 186: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	143, // 187: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	141, // 188: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
+	144, // 189: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
+	145, // 190: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	146, // 191: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	147, // 192: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	193, // [193:193] is the sub-list for method output_type
+	193, // [193:193] is the sub-list for method input_type
+	193, // [193:193] is the sub-list for extension type_name
+	192, // [192:193] is the sub-list for extension extendee
+	0,   // [0:192] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }

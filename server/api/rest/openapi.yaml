@@ -5727,6 +5727,14 @@ components:
             - string
             - "null"
       type: object
+    Cause:
+      description: Cause is what the provider says about the machine.
+      enum:
+        - CAUSE_UNSPECIFIED
+        - CAUSE_SILENT
+        - CAUSE_STOPPED
+        - CAUSE_UNLISTED
+      type: string
     CertificateOrigin:
       description: CertificateOrigin identifies a client certificate.
       properties:
@@ -11205,6 +11213,9 @@ components:
           description: The generation released to this machine in an early wave. Applies only if it is newer than the pool's settled generation.
           pattern: ^-?[0-9]+$
           type: string
+        repair:
+          $ref: '#/components/schemas/Repair'
+          description: What is done about the silent agent, and when. Set only while the machine is unreachable.
         replace:
           description: Why an operator asked to replace the machine. Empty if no replacement is requested.
           type: string
@@ -11476,6 +11487,11 @@ components:
             - type: integer
             - type: "null"
           description: The generation released to this machine in an early wave. Applies only if it is newer than the pool's settled generation.
+        repair:
+          anyOf:
+            - $ref: '#/components/schemas/RepairInput'
+            - type: "null"
+          description: What is done about the silent agent, and when. Set only while the machine is unreachable.
         replace:
           description: Why an operator asked to replace the machine. Empty if no replacement is requested.
           type:
@@ -15973,6 +15989,89 @@ components:
         - name
         - pool
       type: object
+    Repair:
+      description: Repair is the plan for a machine whose agent is silent. The API words it in the machine's failure.
+      properties:
+        blockedBy:
+          description: Why the step is postponed. Empty if it is not.
+          type: string
+        cause:
+          $ref: '#/components/schemas/Cause'
+        due:
+          description: The earliest time of the step. Unset if its wait begins only once it is no longer blocked.
+          format: date-time
+          type: string
+        expected:
+          description: True if the machine was expected to stop, like a spot machine that is reclaimed.
+          type: boolean
+        keptDisks:
+          description: What a replacement does with the machine's kept disks, as clauses of a sentence. Empty if it has none.
+          type: string
+        replaceAfter:
+          description: 'For a restart: how long the agent then has to return before the machine is replaced.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type: string
+        since:
+          description: When the agent was first missed.
+          format: date-time
+          type: string
+        step:
+          $ref: '#/components/schemas/Step'
+      required:
+        - cause
+        - step
+        - blockedBy
+        - keptDisks
+        - expected
+      type: object
+    RepairInput:
+      additionalProperties: false
+      description: Repair is the plan for a machine whose agent is silent. The API words it in the machine's failure.
+      properties:
+        blockedBy:
+          description: Why the step is postponed. Empty if it is not.
+          type:
+            - string
+            - "null"
+        cause:
+          anyOf:
+            - $ref: '#/components/schemas/Cause'
+            - type: integer
+            - type: "null"
+        due:
+          description: The earliest time of the step. Unset if its wait begins only once it is no longer blocked.
+          format: date-time
+          type:
+            - string
+            - "null"
+        expected:
+          description: True if the machine was expected to stop, like a spot machine that is reclaimed.
+          type:
+            - boolean
+            - "null"
+        keptDisks:
+          description: What a replacement does with the machine's kept disks, as clauses of a sentence. Empty if it has none.
+          type:
+            - string
+            - "null"
+        replaceAfter:
+          description: 'For a restart: how long the agent then has to return before the machine is replaced.'
+          pattern: ^-?[0-9]+(\.[0-9]{1,9})?s$
+          type:
+            - string
+            - "null"
+        since:
+          description: When the agent was first missed.
+          format: date-time
+          type:
+            - string
+            - "null"
+        step:
+          anyOf:
+            - $ref: '#/components/schemas/Step'
+            - type: integer
+            - type: "null"
+      type: object
     ReplaceMachineBody:
       additionalProperties: false
       properties:
@@ -19103,6 +19202,15 @@ components:
       required:
         - action
       type: object
+    Step:
+      description: Step is what happens next, unless the agent returns.
+      enum:
+        - STEP_UNSPECIFIED
+        - STEP_RESTART
+        - STEP_REPLACE
+        - STEP_START
+        - STEP_AWAIT_START
+      type: string
     StepMachines:
       description: StepMachines names the machines of a step.
       properties:
