@@ -44,6 +44,7 @@ spec:
     - name: copy
       machines:
         pool: POOL
+        nonDisruptive: true
         steps: [{script: cp /etc/pw /srv/d/copy}]
 `
 

@@ -84,7 +84,8 @@ test("cancel a run", { tag: "@long" }, async ({ admin: page }) => {
 });
 
 test("retry and skip a failed step, then pause and resume the run", async ({ admin: page }) => {
-  const attempt = { names: ["zk-1"], steps: [{ run: ["sh", "-c", "echo >>/run/attempts; echo attempt $(wc -l </run/attempts); false"] }] };
+  const run = ["sh", "-c", "echo >>/run/attempts; echo attempt $(wc -l </run/attempts); false"];
+  const attempt = { names: ["zk-1"], nonDisruptive: true, steps: [{ run }] };
   apply("Workflow", "failing", { steps: [{ name: "try", machines: attempt, onFailure: "pause" }, { name: "rest", wait: { for: "1h" } }] });
   cli(["workflow", "run", "failing", "--detach"]);
   await page.goto("/runs/failing-1");

@@ -3,7 +3,7 @@ import { apply, cli, markup, shows, test } from "./harness";
 
 test("output appears while it is printed, and the reader keeps their place", async ({ admin: page }) => {
   const script = `seq 200; echo "$PARAM_note" >&2; until [ -e /run/printed ]; do date +now=%s%3N; sleep 0.3; done; echo finished`;
-  const steps = [{ name: "print", machines: { names: ["zk-1"], steps: [{ script }] } }];
+  const steps = [{ name: "print", machines: { names: ["zk-1"], nonDisruptive: true, steps: [{ script }] } }];
   apply("Workflow", "printing", { parameters: [{ name: "note" }], steps });
   const run = cli(["workflow", "run", "printing", "--detach", "-p", `note=${markup}`]).match(/printing-\d+/)![0];
   await page.goto(`/runs/${run}`);

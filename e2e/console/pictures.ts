@@ -47,9 +47,9 @@ test("take the manual's pictures", async ({ admin: page }) => {
   apply("Workflow", "reload-nginx", {
     description: "Reload nginx on one machine and, after approval, on all",
     steps: [
-      { name: "canary", machines: { names: ["web-1"], steps: reload } },
+      { name: "canary", machines: { names: ["web-1"], nonDisruptive: true, steps: reload } },
       { name: "confirm", approve: { message: "web-1 has reloaded nginx and is healthy. Reload the whole pool?" } },
-      { name: "pool", machines: { pool: "web", steps: reload } },
+      { name: "pool", machines: { pool: "web", nonDisruptive: true, steps: reload } },
     ],
   });
   cli(["workflow", "run", "reload-nginx", "--detach"]);

@@ -22,7 +22,7 @@ test("build the scene", async () => {
   apply("User", "ann", { role: "operator", oidc: { emails: ["ann@example.com"], groups: [markup] } });
   cli(["workflow", "install", "rolling-restart", "security-updates"]);
   apply("Workflow", "reminder", { description: markup, triggers: [{ schedule: "0 3 29 2 *" }], steps: [{ name: "wait", wait: { for: "1s" } }] });
-  const echo = (text: string) => ({ names: ["zk-1"], steps: [{ run: ["echo", text, "{{ .Params.note }}"] }] });
+  const echo = (text: string) => ({ names: ["zk-1"], nonDisruptive: true, steps: [{ run: ["echo", text, "{{ .Params.note }}"] }] });
   apply("Workflow", "compact", {
     description: "Compact the transaction logs",
     parameters: [{ name: "note", description: markup }, { name: "keep", choices: ["3", "10"], default: "3" }],

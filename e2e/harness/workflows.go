@@ -18,7 +18,6 @@ spec:
     - name: copy
       machines:
         names: [app-1]
-        waves: ["1"]
         steps:
           - run: [mv, /opt/use, /opt/use.aside]
           - wait: {for: 1s}

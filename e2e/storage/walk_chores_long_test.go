@@ -19,6 +19,7 @@ spec:
     - name: append
       machines:
         pool: db
+        nonDisruptive: true
         steps: [{run: [sh, -c, 'printf once >>"$0"', "{{ .Params.file }}"]}]
 `
 

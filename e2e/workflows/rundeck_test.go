@@ -42,6 +42,7 @@ spec:
     - name: print
       machines:
         names: [app-1]
+        nonDisruptive: true
         steps:
           - script: |
               printf '%%s|' "$PARAM_text" "$PARAM_Text" "$PARAM_cleared" "$PARAM_expanded" "$PARAM_force" >/run/options
@@ -53,7 +54,7 @@ metadata: {name: slow}
 spec:
   steps:
     - name: count
-      machines: {names: [app-1], steps: [{script: "echo begun >>/run/begun; sleep 600"}]}
+      machines: {names: [app-1], nonDisruptive: true, steps: [{script: "echo begun >>/run/begun; sleep 600"}]}
 ---
 apiVersion: provisionr/v1
 kind: Workflow
@@ -63,7 +64,7 @@ spec:
     - name: build
       rundeck: {url: "%s", job: j, options: {version: "7"}, token: rundeck}
     - name: use
-      machines: {names: [app-1], steps: [{run: [echo, "got {{ output \"build\" }}"]}]}
+      machines: {names: [app-1], nonDisruptive: true, steps: [{run: [echo, "got {{ output \"build\" }}"]}]}
 `
 
 // specialChars is text that a shell, or naive splitting of arguments, would alter.

@@ -30,6 +30,7 @@ spec:
     - name: mark
       machines:
         pool: app
+        nonDisruptive: true
         steps: [{script: 'echo "$PARAM_word" $(id -un) >/run/reviewed'}]
 `
 

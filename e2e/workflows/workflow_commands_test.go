@@ -21,6 +21,7 @@ spec:
     - name: run
       machines:
         pool: app
+        nonDisruptive: true
         steps:
           - script: |
               #!/bin/bash

@@ -44,7 +44,7 @@ spec:
   steps:
     - {name: first, onFailure: pause, machines: {pool: app, waves: ["100%"], steps: [{run: [/opt/report, stop]}, {run: [/opt/report, start]}]}}
     - {name: ask, approve: {}}
-    - {name: last, onFailure: pause, machines: {names: [app-1], steps: [{run: [/opt/report, finish]}]}}
+    - {name: last, onFailure: pause, machines: {names: [app-1], nonDisruptive: true, steps: [{run: [/opt/report, finish]}]}}
 `
 
 // TestWorkflowKills sends SIGKILL to the leader, an agent or a machine at each of a run's seven points: its start, five commands and

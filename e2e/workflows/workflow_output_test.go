@@ -22,13 +22,15 @@ kind: Workflow
 metadata: {name: printing}
 spec:
   steps:
-    - {name: clock, machines: {names: [app-1], steps: [{script: "for i in 1 2 3 4 5 6 7; do date +now=%s%N; sleep 0.3; done"}]}}
-    - {name: big, machines: {names: [app-1], steps: [{script: "seq -f %01000.0f 20000; echo image=v9"}]}}
-    - {name: latin, machines: {names: [app-1], steps: [{script: "printf 'gr\\374n\\nimage=v8\\n\\0\\nimage=v7\\n'"}]}}
-    - {name: warn, machines: {names: [app-1], steps: [{script: "echo WARNING >&2; echo /srv/backup-17"}]}}
+    - name: clock
+      machines: {names: [app-1], nonDisruptive: true, steps: [{script: "for i in 1 2 3 4 5 6 7; do date +now=%s%N; sleep 0.3; done"}]}
+    - {name: big, machines: {names: [app-1], nonDisruptive: true, steps: [{script: "seq -f %01000.0f 20000; echo image=v9"}]}}
+    - name: latin
+      machines: {names: [app-1], nonDisruptive: true, steps: [{script: "printf 'gr\\374n\\nimage=v8\\n\\0\\nimage=v7\\n'"}]}
+    - {name: warn, machines: {names: [app-1], nonDisruptive: true, steps: [{script: "echo WARNING >&2; echo /srv/backup-17"}]}}
     - {name: images, tell: '{{ output "big.image" }} {{ output "latin.image" }}'}
-    - {name: use, machines: {names: [app-1], steps: [{script: 'echo "[$OUTPUT_warn]"'}]}}
-    - {name: usenul, machines: {names: [app-1], steps: [{script: 'echo "$OUTPUT_latin"'}]}}
+    - {name: use, machines: {names: [app-1], nonDisruptive: true, steps: [{script: 'echo "[$OUTPUT_warn]"'}]}}
+    - {name: usenul, machines: {names: [app-1], nonDisruptive: true, steps: [{script: 'echo "$OUTPUT_latin"'}]}}
 `
 
 // checkLiveOutput checks how a run's output is streamed, truncated, stored and passed to later steps. It also measures how long a line
@@ -77,9 +79,10 @@ kind: Workflow
 metadata: {name: passing}
 spec:
   steps:
-    - {name: find, machines: {names: [app-1], steps: [{script: "seq 10000; echo url=db://$(cat /opt/key)@db"}]}}
+    - {name: find, machines: {names: [app-1], nonDisruptive: true, steps: [{script: "seq 10000; echo url=db://$(cat /opt/key)@db"}]}}
     - {name: ask, approve: {message: 'Use {{ output "find.url" }}?'}}
-    - {name: use, machines: {pool: app, steps: [{script: 'echo "$OUTPUT_find" | sed -n "1p;10001p" | tee /run/passed'}]}}
+    - name: use
+      machines: {pool: app, nonDisruptive: true, steps: [{script: 'echo "$OUTPUT_find" | sed -n "1p;10001p" | tee /run/passed'}]}
 `
 
 // checkOutputIsPassedOn checks that output which contains a secret reaches a later step intact, but is masked in the logs and in the

@@ -57,6 +57,7 @@ spec:
     - name: issue
       machines:
         pool: acme
+        nonDisruptive: true
         steps:
           - script: flock /run/acme.lock renew-certificate "$PARAM_days"
             secrets: {TOKEN: acme-token, RFC2136_TSIG_SECRET: acme-dns-key}

@@ -1,4 +1,4 @@
-# A cold backup of a server of db.yaml, and its restore. Both have waves, so the agent leaves the stopped database alone.
+# A cold backup of a server of db.yaml, and its restore. Both take turns, so the agent leaves the stopped database alone.
 # The backup stays on the machine's disk, so give a real pool `backups`. The restore keeps the data that it replaces in /srv/db/data.*.
 apiVersion: provisionr/v1
 kind: Workflow
@@ -12,7 +12,6 @@ spec:
     - name: archive
       machines:
         names: ["{{ .Params.machine }}"]
-        waves: ["1"]
         steps:
           - run: [systemctl, stop, db]
           - script: |
@@ -34,12 +33,15 @@ spec:
     - {name: machine, type: machine, description: The server that has the backup}
     - {name: other, type: machine, description: The server that becomes its standby}
   steps:
-    - {name: check, machines: {names: ["{{ .Params.machine }}"], steps: [{script: "gzip -t /srv/db/backup.tar.gz; date -r /srv/db/backup.tar.gz"}]}}
+    - name: check
+      machines:
+        names: ["{{ .Params.machine }}"]
+        nonDisruptive: true
+        steps: [{script: "gzip -t /srv/db/backup.tar.gz; date -r /srv/db/backup.tar.gz"}]
     - {name: confirm, approve: {message: 'Go back to the backup of {{ output "check" }}? Later writes are set aside.', notStarter: true}}
     - name: fence
       machines:
         names: ["{{ .Params.other }}"]
-        waves: ["1"]
         steps:
           # It must neither take writes nor follow the restored server until it is copied.
           - script: |
@@ -51,7 +53,6 @@ spec:
       onFailure: pause
       machines:
         names: ["{{ .Params.machine }}"]
-        waves: ["1"]
         steps:
           - script: |
               cd /srv/db
@@ -67,7 +68,6 @@ spec:
       onFailure: pause
       machines:
         names: ["{{ .Params.other }}"]
-        waves: ["1"]
         steps:
           - script: |
               cd /srv/db

@@ -88,6 +88,7 @@ spec:
     - name: ask
       machines:
         pool: db
+        nonDisruptive: true
         steps:
           - script: |
               role=$(sql -c "SELECT 'primary' FROM pg_stat_replication WHERE state = 'streaming'

@@ -42,12 +42,13 @@ spec:
   description: Deploy a version, place an order, and roll back if that fails
   parameters: [{name: version}]
   steps:
-    - {name: before, machines: {names: [shop-1], steps: [{run: [cat, /etc/shop/version]}]}}
+    - {name: before, machines: {names: [shop-1], nonDisruptive: true, steps: [{run: [cat, /etc/shop/version]}]}}
     - {name: confirm, approve: {message: 'Replace {{ output "before" }} by {{ .Params.version }}?', notStarter: true}}
     - {name: deploy, workflow: {name: deploy, parameters: {version: "{{ .Params.version }}"}}}
     - name: order
       machines:
         names: [shop-1]
+        nonDisruptive: true
         steps:
           - script: |
               #!/usr/bin/python3
@@ -60,4 +61,7 @@ spec:
       workflow: {name: deploy, parameters: {version: '{{ output "before" }}'}}
     - name: fail
       if: '{{ output "order.failed" }}'
-      machines: {names: [shop-1], steps: [{script: 'echo "$PARAM_version takes no orders, and was rolled back" >&2; exit 1'}]}
+      machines:
+        names: [shop-1]
+        nonDisruptive: true
+        steps: [{script: 'echo "$PARAM_version takes no orders, and was rolled back" >&2; exit 1'}]

@@ -14,6 +14,7 @@ spec:
     - name: change
       machines:
         names: ['{{ output "roles.primary" }}']
+        nonDisruptive: true
         steps:
           - script: |
               sql <<'END'
@@ -25,6 +26,7 @@ spec:
     - name: try
       machines:
         pool: db
+        nonDisruptive: true
         steps:
           - script: PGPASSWORD=$PARAM_password psql -AtXw -h localhost -U "$PARAM_login" -d postgres -c "SELECT 'signed in as ' || user"
             retries: 3
@@ -32,5 +34,6 @@ spec:
       if: "{{ .Params.disconnect }}"
       machines:
         pool: db
+        nonDisruptive: true
         steps:
           - script: echo "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = :'login'" | sql -v login="$PARAM_login"

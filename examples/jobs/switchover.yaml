@@ -12,17 +12,18 @@ spec:
       onFailure: pause
       machines:
         names: ['{{ output "roles.primary" }}']
-        waves: ["1"]
         steps:
           - script: |
               systemctl stop db
               touch /srv/db/data/standby.signal
               /usr/lib/postgresql/15/bin/pg_controldata /srv/db/data | sed -n 's/^Latest checkpoint location: *//p'
               systemctl start db
+    # Promoting restarts nothing, and nobody can write until it is done, so it must not wait for a turn.
     - name: promote
       onFailure: pause
       machines:
         names: ['{{ output "roles.standby" }}']
+        nonDisruptive: true
         steps:
           - script: echo "SELECT pg_last_wal_replay_lsn() > :'last'" | sql -v last="$OUTPUT_demote" | grep -qx t
             retries: 5

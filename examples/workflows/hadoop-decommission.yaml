@@ -1,5 +1,7 @@
 # Decommissions a worker of examples/hadoop.yaml, which runs this for every worker that is removed or replaced. If a step fails, the
 # worker returns to service. The worker is identified by address, because its replacement may already have its name.
+#
+# No step takes a turn. The master must keep serving, and the worker, which is draining, stops its daemons only once they have no work.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:
@@ -14,6 +16,7 @@ spec:
     - name: address
       machines:
         names: ["{{ .Params.machine }}"]
+        nonDisruptive: true
         steps:
           - script: |
               mkdir -p /run/systemd/system/hadoop-.service.d
@@ -25,6 +28,7 @@ spec:
     - name: move
       machines:
         names: ["{{ .Params.master }}"]
+        nonDisruptive: true
         steps:
           # With too few DataNodes left, the NameNode would wait forever.
           - script: |
@@ -65,6 +69,7 @@ spec:
     - name: stop
       machines:
         names: ["{{ .Params.machine }}"]
+        nonDisruptive: true
         steps:
           - wait:
               check: {name: containers-finished, command: [sh, -c, "! systemctl is-active hadoop-nodemanager"]}
@@ -74,6 +79,7 @@ spec:
     - name: expire
       machines:
         names: ["{{ .Params.master }}"]
+        nonDisruptive: true
         steps:
           - wait:
               check:
@@ -91,4 +97,5 @@ spec:
     - name: readmit
       machines:
         names: ["{{ .Params.master }}"]
+        nonDisruptive: true
         steps: *readmit

@@ -17,6 +17,7 @@ spec:
     - name: prepare
       machines:
         pool: "{{ .Params.master }}"
+        nonDisruptive: true
         steps:
           - script: |
               admin() { hadoop-java org.apache.hadoop.hdfs.tools.DFSAdmin "$@"; }
@@ -43,6 +44,7 @@ spec:
     - name: finalize
       machines:
         pool: "{{ .Params.master }}"
+        nonDisruptive: true
         steps:
           - run: [hadoop-java, org.apache.hadoop.hdfs.tools.DFSAdmin, -rollingUpgrade, finalize]
           - run: [rm, -f, /var/lib/hadoop/upgrade.env]

@@ -1,4 +1,5 @@
 # Removes a machine once its data has moved, and shrinks its pool by one. If the data does not move in time, the machine stays.
+# The machine has a turn throughout, so it gets no new clients, and its agent restarts nothing that the drain has stopped.
 apiVersion: provisionr/v1
 kind: Workflow
 metadata:

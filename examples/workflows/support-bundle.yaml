@@ -11,6 +11,7 @@ spec:
     - name: collect
       machines:
         pool: "{{ .Params.pool }}"
+        nonDisruptive: true
         maxFailed: 10000
         steps:
           - script: |

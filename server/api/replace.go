@@ -62,7 +62,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 			message += "; its pool is paused, so the replacement waits while the machine is ready"
 		}
 		if run := s.State.Read().RunOutsideTurns(m); run != "" {
-			message += "; that does not wait for run " + run + ", which is working on it without waves"
+			message += "; that does not wait for run " + run + ", which is working on it without a turn"
 		}
 	}
 	return &provisionrv1.SteerRolloutResponse{Changed: true, Message: message, Version: version}, nil

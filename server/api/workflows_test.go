@@ -38,7 +38,7 @@ func TestWorkflowsOverREST(t *testing.T) {
 		c.decode(data, answer)
 		return answer
 	}
-	if dry := run(`{"dryRun": true}`); len(dry.GetSteps()) != 2 || dry.GetSteps()[0] != "patch: true, in 2 waves: web-1 | web-2" {
+	if dry := run(`{"dryRun": true}`); len(dry.GetSteps()) != 2 || dry.GetSteps()[0] != "patch: true, taking turns, in 2 waves: web-1 | web-2" {
 		t.Errorf("dry run steps = %q, want two, the first with one wave per machine", dry.GetSteps())
 	}
 	first, second := run(`{"key": "job 7"}`), run(`{"key": "job 7"}`)

@@ -51,7 +51,7 @@ func (s *Snapshot) WithHold(m *provisionrv1.Machine) *provisionrv1.Machine {
 // InMaintenance reports whether a machine may be down on purpose: it is held, or a workflow run is working on it or waiting for it to
 // recover.
 func (s *Snapshot) InMaintenance(m *provisionrv1.Machine) bool {
-	for _, w := range s.workInWaveSteps(m) {
+	for _, w := range s.workInTurns(m) {
 		if w.Running() || w.Machine.GetState() == runstate.Settling {
 			return true
 		}
@@ -61,7 +61,7 @@ func (s *Snapshot) InMaintenance(m *provisionrv1.Machine) bool {
 
 // RunHold returns the hold of the workflow run that has the machine's turn (its permission to interrupt services), or nil.
 func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
-	for _, w := range s.workInWaveSteps(m) {
+	for _, w := range s.workInTurns(m) {
 		if until, ok := w.holdsUntil(m); ok && !s.stopsForReplacement(w, m) {
 			return &provisionrv1.Hold{
 				By: findings.RunAsHolder(w.Run.GetMetadata().GetName()), Reason: "step " + w.Step.GetName(),
@@ -78,10 +78,9 @@ func (s *Snapshot) stopsForReplacement(w Work, m *provisionrv1.Machine) bool {
 	return !s.Replays(replay.HoldsOutlastStandby) && m.GetStatus().GetStandby() != nil && s.disruption(w) == "replace"
 }
 
-// workInWaveSteps returns the machine's part in the current step of each active workflow run, whatever the state of that part. It considers
-// only steps that run in waves, because only those take the machine's turn (its permission to interrupt services). It returns nil
-// unless the machine has a turn and its agent supports holds.
-func (s *Snapshot) workInWaveSteps(m *provisionrv1.Machine) (works []Work) {
+// workInTurns returns the machine's part in the current step of each active workflow run, whatever the state of that part. It considers
+// only steps that are [InTurns]. It returns nil unless the machine has a turn and its agent supports holds.
+func (s *Snapshot) workInTurns(m *provisionrv1.Machine) (works []Work) {
 	if m.GetStatus().GetTurn() == nil || !s.CanHold(m) {
 		return nil
 	}

@@ -14,7 +14,7 @@ func StartsStopped(pool *provisionrv1.Pool) bool {
 	return pool.GetStartsByDefault()
 }
 
-// RunWorkingOn returns the name of a workflow run whose current step proceeds in waves and has started but not finished on a machine,
+// RunWorkingOn returns the name of a workflow run whose current step takes turns and has started but not finished on a machine,
 // or "". That includes a run that is paused because the result on the machine is unknown.
 func (s *Snapshot) RunWorkingOn(m *provisionrv1.Machine) string {
 	for r := range s.ActiveRuns() {

@@ -92,10 +92,15 @@ func MachineSteps(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) []*provi
 	return work.GetSteps()
 }
 
-// InTurns reports whether a step runs in waves, so that each machine needs a turn: the permission, within its pool's disruption budget,
-// to interrupt its services.
+// InTurns reports whether each machine of a step needs a turn: the permission, within its pool's disruption budget, to interrupt its
+// services.
 func InTurns(r *provisionrv1.WorkflowRun, s *provisionrv1.StepRun) bool {
-	return len(r.GetSpec().GetSteps()[s.GetStep()].GetMachines().GetWaves()) > 0
+	return TakesTurns(r, r.GetSpec().GetSteps()[s.GetStep()].GetMachines())
+}
+
+// TakesTurns is [InTurns] for the definition of a step on machines, which need not have begun.
+func TakesTurns(r *provisionrv1.WorkflowRun, work *provisionrv1.MachineWork) bool {
+	return len(work.GetWaves()) > 0 || (r.GetTurnsByDefault() && !work.GetNonDisruptive())
 }
 
 // NeedsReboot reports whether a step asks for a reboot of m.
@@ -130,7 +135,7 @@ func (s *Snapshot) Works() map[string]Work {
 			if !w.Running() && !w.Settles && !waits {
 				continue
 			}
-			// A step without waves needs the reconciler only for a reboot or a replacement.
+			// A step that takes no turns needs the reconciler only for a reboot or a replacement.
 			if w.Action = s.disruption(w); w.Action == "" && !InTurns(r, step) {
 				continue
 			}
@@ -144,7 +149,7 @@ func (s *Snapshot) Works() map[string]Work {
 	return works
 }
 
-// RunOutsideTurns returns a run that is executing a step without waves on a machine, or "".
+// RunOutsideTurns returns a run that is executing a step that takes no turns on a machine, or "".
 func (s *Snapshot) RunOutsideTurns(m *provisionrv1.Machine) string {
 	for r := range s.ActiveRuns() {
 		for _, part := range CurrentStep(r).GetMachines() {

@@ -21,7 +21,7 @@ import (
 const backupSlack = 2 * time.Hour
 
 // syncBackupWorkflows keeps the generated backup workflows (save, restore and drill) in sync with the pools, and deletes the temporary pools of
-// finished drills. It does nothing unless a pool, workflow or run has changed. After a failure, it returns the time at which to retry.
+// finished drills. It does nothing unless a pool, workflow, run or the cluster has changed. After a failure, it returns when to retry.
 func (t *leaderTerm) syncBackupWorkflows(ctx context.Context) (wake time.Time) {
 	select {
 	case <-t.backupSyncDue:
@@ -31,7 +31,7 @@ func (t *leaderTerm) syncBackupWorkflows(ctx context.Context) (wake time.Time) {
 			return wake
 		}
 	}
-	t.backupSyncDue = t.Store.Watch(state.TablePools, state.TableWorkflows, state.TableRuns)
+	t.backupSyncDue = t.Store.Watch(state.TablePools, state.TableWorkflows, state.TableRuns, state.TableCluster)
 	var err error
 	for _, c := range backupSyncCommands(t.Store.Read()) {
 		err = errors.Join(err, t.Commit(ctx, c))
@@ -91,10 +91,12 @@ type backupWorkflowBuilder struct {
 	*provisionrv1.Backups
 	pool *provisionrv1.Pool
 	name string
+	// marksSteps means that the cluster's feature level has the field nonDisruptive. Below it, only steps with waves take turns anyway.
+	marksSteps bool
 }
 
 func backupWorkflows(s *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.Object {
-	f := backupWorkflowBuilder{spec.Backups(p.GetSpec()), p, p.GetMetadata().GetName()}
+	f := backupWorkflowBuilder{spec.Backups(p.GetSpec()), p, p.GetMetadata().GetName(), s.FeatureLevel() >= state.LevelSafeDefaults}
 	return []*provisionrv1.Object{f.object("save", f.save(s)), f.object("restore", f.restore()), f.object("drill", f.drill())}
 }
 
@@ -120,7 +122,7 @@ func (f backupWorkflowBuilder) triggers(schedule string) []*provisionrv1.Workflo
 }
 
 func (f backupWorkflowBuilder) save(s *state.Snapshot) *provisionrv1.WorkflowSpec {
-	work := &provisionrv1.MachineWork{Pool: f.name, Steps: f.backupStep("run")}
+	work := &provisionrv1.MachineWork{Pool: f.name, Steps: f.backupStep("run"), NonDisruptive: f.marksSteps}
 	if f.OncePer == "pool" {
 		for first := range poolview.BackedUp(s, f.pool) {
 			work.Pool, work.Names = "", []string{first.GetMetadata().GetName()}
@@ -128,11 +130,11 @@ func (f backupWorkflowBuilder) save(s *state.Snapshot) *provisionrv1.WorkflowSpe
 	}
 	w := &provisionrv1.WorkflowSpec{Description: "Back up pool " + f.name, Steps: []*provisionrv1.WorkflowStep{{Name: "save", Machines: work}}}
 	if len(f.Stop) > 0 {
-		// This backup stops services, so it needs waves. A failure on one machine must not prevent the others' backups, so the first
+		// This backup stops services, so it takes turns. A failure on one machine must not prevent the others' backups, so the first
 		// step tolerates all failures. The second step interrupts no service, and reports them.
-		prune := &provisionrv1.MachineWork{Pool: work.Pool, Names: work.Names, Steps: f.backupStep("prune")}
+		prune := &provisionrv1.MachineWork{Pool: work.Pool, Names: work.Names, Steps: f.backupStep("prune"), NonDisruptive: f.marksSteps}
 		work.Steps = f.backupStep("save")
-		work.Waves = []string{"100%"}
+		work.Waves, work.NonDisruptive = []string{"100%"}, false
 		work.MaxFailed = maxMachines
 		w.Steps = append(w.Steps, &provisionrv1.WorkflowStep{Name: "finish", Machines: prune})
 		w.Triggers = f.triggers(f.Schedule)
@@ -144,20 +146,20 @@ const chosenSnapshot = "{{ .Params.snapshot }}"
 
 func (f backupWorkflowBuilder) restore() *provisionrv1.WorkflowSpec {
 	machine := []string{"{{ .Params.machine }}"}
+	fetch := &provisionrv1.MachineWork{
+		Names: machine, Steps: f.backupStep("fetch", chosenSnapshot, f.name), Undo: f.backupStep("discard"), NonDisruptive: f.marksSteps,
+	}
 	return &provisionrv1.WorkflowSpec{
 		Description: "Replace the data of a machine of pool " + f.name + " with a snapshot",
 		Parameters: []*provisionrv1.WorkflowParameter{
 			{Name: "machine", Type: "machine"}, {Name: "snapshot", Description: "An ID from provisionr backup list, or latest"},
 		},
-		Steps: []*provisionrv1.WorkflowStep{
-			{Name: "fetch", Machines: &provisionrv1.MachineWork{Names: machine, Steps: f.backupStep("fetch", chosenSnapshot, f.name), Undo: f.backupStep("discard")}},
-			{Name: "restore", Machines: f.replaceData(machine)},
-		},
+		Steps: []*provisionrv1.WorkflowStep{{Name: "fetch", Machines: fetch}, {Name: "restore", Machines: f.replaceData(machine)}},
 	}
 }
 
 func (f backupWorkflowBuilder) drill() *provisionrv1.WorkflowSpec {
-	// A step with waves puts the machine on hold, so the agent does not revert the drill's changes to services and the firewall.
+	// The turn puts the machine on hold, so the agent does not revert the drill's changes to services and the firewall.
 	work := &provisionrv1.MachineWork{Names: []string{`{{ output "launch.machine" }}`}, Waves: []string{"1"}, Steps: f.backupStep("drill", chosenSnapshot)}
 	return &provisionrv1.WorkflowSpec{
 		Description: "Restore a backup of pool " + f.name + " onto a temporary machine, and check it", Triggers: f.triggers(f.Drill.GetSchedule()),

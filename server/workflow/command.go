@@ -84,7 +84,7 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, mayb
 			}
 			maybeSent = true
 		case findings.Stopped(m):
-			// In a step with waves, an earlier command may have powered the machine off. An unknown result pauses the run, which keeps
+			// In a turn, an earlier command may have powered the machine off. An unknown result pauses the run, which keeps
 			// the machine on hold.
 			return outcome{problem: machineStopped, unknown: maybeSent || task.GetHeld()}
 		case findings.Unlisted(m) && maybeSent:

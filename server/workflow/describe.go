@@ -6,10 +6,11 @@ import (
 
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
-// Describe returns a one-line summary of each step of a run that [Prepare] has created, such as "restart: systemctl restart app, in 2
-// waves: web-1 | web-2, web-3". A wave is a batch of machines.
+// Describe returns a one-line summary of each step of a run that [Prepare] has created, such as "restart: systemctl restart app,
+// taking turns, in 2 waves: web-1 | web-2, web-3". A wave is a batch of machines.
 func Describe(run *provisionrv1.WorkflowRun) []string {
 	p := &planner{run: run}
 	var lines []string
@@ -34,7 +35,12 @@ func (p *planner) describe(index uint32) string {
 	var what string
 	switch {
 	case s.GetMachines() != nil:
-		what = p.describeCommands(s.GetMachines()) + ", " + p.describeWaves(index, s.GetMachines())
+		what = p.describeCommands(s.GetMachines())
+		// Earlier runs keep their text, because a change of it voids the answers to an open request for approval.
+		if p.run.GetTurnsByDefault() && state.TakesTurns(p.run, s.GetMachines()) {
+			what += ", taking turns"
+		}
+		what += ", " + p.describeWaves(index, s.GetMachines())
 	case s.GetWait().GetFor() != nil:
 		what = "waits for " + s.GetWait().GetFor().AsDuration().String()
 	case s.GetWait() != nil:
@@ -90,11 +96,13 @@ func (p *planner) describeWaves(index uint32, work *provisionrv1.MachineWork) st
 		return "on machines that depend on an earlier step"
 	case len(names) == 0:
 		return "on no machine"
-	case len(work.GetWaves()) == 0:
+	case !state.TakesTurns(p.run, work):
 		return "on " + strings.Join(names, ", ") + " at once"
+	case len(work.GetWaves()) == 0 && len(names) == 1:
+		return "on " + names[0]
 	}
 	var waves []string
-	for _, wave := range wavesOf(work, names, 0) {
+	for _, wave := range p.wavesOf(work, names, 0) {
 		waves = append(waves, strings.Join(wave.GetMachines(), ", "))
 	}
 	s := fmt.Sprintf("in %d waves: %s", len(waves), strings.Join(waves, " | "))

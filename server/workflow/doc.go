@@ -12,8 +12,8 @@
 //   - An operation is derived only from the committed record, and has the same ID under every leader. Receivers deduplicate by that ID.
 //     If they cannot, or if a result is lost, the run pauses instead of repeating the operation.
 //
-//   - In a step with waves, a machine executes the step only during its turn (package rollout's permission to interrupt it), and for
-//     one run at a time.
+//   - A machine executes a step only during its turn (package rollout's permission to interrupt it), and for one run at a time.
+//     [state.InTurns] decides on the exceptions, from the run's own record, so a run keeps its behaviour across an upgrade.
 //
 //   - The preview that approvers see (draft.go) is rendered by the same functions that later execute the steps. If an approved step
 //     would have other effects than its preview showed, it needs a new approval (approval_binding.go).

@@ -26,7 +26,7 @@ const maxRendered = 20
 func (s *stepDraft) draftMachines() {
 	work := s.spec().GetMachines()
 	names, finished := s.selection()
-	s.out.User, s.out.Waves = commandUser, wavesOf(work, names, finished)
+	s.out.User, s.out.Waves = commandUser, s.wavesOf(work, names, finished)
 	// The approval comes between the first wave and the second, so a step with a single wave never asks for it.
 	if a := work.GetApprove(); a != nil && len(s.out.Waves)+finished != 1 {
 		s.out.Actions = s.approvalActions(a)
@@ -40,8 +40,10 @@ func (s *stepDraft) draftMachines() {
 	s.notePoolOrder(work, names)
 	s.out.Actions = append(s.out.Actions, s.draftCommands(work.GetSteps(), names)...)
 	s.out.Undo = s.draftCommands(work.GetUndo(), slices.Concat(startedMachines(s.started), names))
-	if len(work.GetWaves()) == 0 && len(names) != 1 {
-		s.addNote("it runs on all its machines at once, outside the pool's safety limits")
+	if state.TakesTurns(s.run, work) {
+		s.addNote("it takes turns: each machine is out of service until it is healthy again, within the pool's safety limits")
+	} else {
+		s.addNote("it takes no turns: it runs on all its machines at once, outside the pool's safety limits")
 	}
 	for _, name := range names {
 		if err := refuseRemoval(s.drafter.snapshot, work.GetSteps(), s.drafter.snapshot.MachineNamed(name)); err != nil {
@@ -59,10 +61,10 @@ func (s *stepDraft) draftMachines() {
 }
 
 // wavesOf divides the remaining machines into waves. finished is the number of machines that earlier waves have processed.
-func wavesOf(work *provisionrv1.MachineWork, names []string, finished int) (waves []*provisionrv1.PlannedWave) {
+func (p *planner) wavesOf(work *provisionrv1.MachineWork, names []string, finished int) (waves []*provisionrv1.PlannedWave) {
 	for from := 0; from < len(names); {
 		to := len(names)
-		if len(work.GetWaves()) > 0 {
+		if state.TakesTurns(p.run, work) {
 			to = waveplan.UpTo(work.GetWaves(), finished+len(names), finished+from) - finished
 		}
 		waves = append(waves, &provisionrv1.PlannedWave{Machines: names[from:to]})

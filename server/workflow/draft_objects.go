@@ -151,6 +151,7 @@ func (s *stepDraft) draftChildWorkflow(name string, given map[string]string, kno
 		return
 	}
 	run := &provisionrv1.WorkflowRun{Workflow: name, Spec: w.GetSpec(), Starter: callerOf(s.run)}
+	run.TurnsByDefault = turnsByDefault(s.drafter.snapshot, w.GetSpec()) && s.run.GetTurnsByDefault()
 	known = known && s.prepareChild(run, given)
 	for i, step := range w.GetSpec().GetSteps() {
 		if s.err != nil {

@@ -158,6 +158,7 @@ func (c childRun) start(ctx context.Context, x *executor, seen Versions) error {
 		return err
 	}
 	start.Run.Key, start.Run.Parent, start.Run.Cause = x.key, parent, "run "+parent
+	start.Run.TurnsByDefault = start.Run.TurnsByDefault && x.run.GetTurnsByDefault()
 	return x.Commit(ctx, &raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
 }
 

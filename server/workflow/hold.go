@@ -28,7 +28,7 @@ func (p *machinePlanner) stoppedInTurn() bool {
 }
 
 // waitsForHold reports whether the machine's steps must wait because an operator has put it on hold. Like `provisionr exec`, a step
-// ignores the hold if a user started the run and the step has neither waves nor actions such as reboot.
+// ignores the hold if a user started the run and the step has neither turns nor actions such as reboot.
 func (p *machinePlanner) waitsForHold() bool {
 	hasActions := slices.ContainsFunc(p.steps, func(s *provisionrv1.MachineStep) bool { return s.GetAction() != "" })
 	return p.record.GetStatus().GetHold() != nil && (p.inTurns() || hasActions || p.run.GetStarter().GetKind() == "workflow")
@@ -63,7 +63,7 @@ func (p *planner) newUndoRecord(m *provisionrv1.MachineRun) *provisionrv1.Machin
 	return part
 }
 
-// warnOfRepairs warns if an agent repaired a service during a step without waves. Such a step does not put its machines on hold.
+// warnOfRepairs warns if an agent repaired a service during a step that takes no turns. Such a step does not put its machines on hold.
 func (w *wavePlanner) warnOfRepairs() {
 	if w.inTurns() {
 		return
@@ -74,7 +74,7 @@ func (w *wavePlanner) warnOfRepairs() {
 			continue
 		}
 		if slices.ContainsFunc(w.step.GetMachines(), func(m *provisionrv1.MachineRun) bool { return m.GetId() == e.GetMachine() }) {
-			w.warn(fmt.Sprintf(`the agent of %s repaired %s during the step; with waves, such as ["1"], it leaves the machine alone`,
+			w.warn(fmt.Sprintf("the agent of %s repaired %s during the step; it leaves a machine alone only in a step that takes turns",
 				e.GetSlot(), subject))
 			return
 		}

@@ -15,8 +15,8 @@ import (
 )
 
 // holdTimeline polls until the run ends. It returns a timeline of the commands that started, with "held" and "free" where the run's
-// hold on the machine began and ended. During a hold, Provisionr neither repairs nor changes a machine. A run takes a hold in a step
-// with waves (batches of machines), so that the agent does not restart a service that a command has stopped.
+// hold on the machine began and ended. During a hold, Provisionr neither repairs nor changes a machine. A run takes a hold during
+// a machine's turn, so that the agent does not restart a service that a command has stopped.
 func (w *testEnv) holdTimeline(slot string) (timeline []string) {
 	for held, seen := false, 0; !runstate.Final(w.run().GetState()); time.Sleep(10 * time.Millisecond) {
 		if s := w.Read(); held != (s.RunHold(s.MachineNamed(slot)) != nil) {
@@ -43,7 +43,8 @@ func TestWhenARunHolds(t *testing.T) {
 			[]string{"held", "web-1 a", "free", "held", "web-1 b", "free"}},
 		"across retries, until it fails": {`waves: ["1"], steps: [{run: [bad], retries: 1}]`, []string{"held", "web-1 bad", "web-1 bad", "free"}},
 		"until the undo":                 {`waves: ["1"], steps: [{run: [bad]}], undo: [{run: [b]}]`, []string{"held", "web-1 bad", "web-1 b", "free"}},
-		"not without waves":              {`steps: [{run: [a]}]`, []string{"web-1 a"}},
+		"without waves":                  {`steps: [{run: [a]}]`, []string{"held", "web-1 a", "free"}},
+		"not if it is non-disruptive":    {`nonDisruptive: true, steps: [{run: [a]}]`, []string{"web-1 a"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withWebPoolOfSize(t, 1, func(w *testEnv) {

@@ -38,9 +38,8 @@ const (
 	maxChange = 1 << 20
 )
 
-// machinePlanner advances one machine through a workflow step: pending → waiting → running → settling → succeeded. In a step with
-// waves, the machine waits for its turn, which is the permission to interrupt its services. After its commands, it is settling until it
-// and its pool are healthy again.
+// machinePlanner advances one machine through a workflow step: pending → waiting → running → settling → succeeded. If the step is
+// [state.InTurns], the machine waits for its turn, and after its commands it is settling until it and its pool are healthy again.
 type machinePlanner struct {
 	*wavePlanner
 	// m is the machine's progress in the run. It is the committed value until edited is set, and then a copy that will be committed.
@@ -92,7 +91,7 @@ func isTerminated(m *provisionrv1.Machine) bool {
 	return m == nil || phase == provisionrv1.Phase_PHASE_TERMINATING || phase == provisionrv1.Phase_PHASE_GONE
 }
 
-// current returns the machine's current step. With waves, an implicit last step checks the machine against its manifest again (its
+// current returns the machine's current step. In a turn, an implicit last step checks the machine against its manifest again (its
 // proofs), because the commands may have broken something.
 func (p *machinePlanner) current() *provisionrv1.MachineStep {
 	if int(p.m.GetStep()) >= len(p.steps) {
@@ -160,7 +159,7 @@ func (p *machinePlanner) advanceIdle() {
 		p.setReason(findings.HoldLine(findings.Name(p.record), status.GetHold()))
 	case status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE:
 		p.end(runstate.Failed, joinReasons("unreachable", status.GetReason()))
-	// inTurns means that the step has waves. Only one run at a time can use a machine's turn, and another run has precedence.
+	// Only one run at a time can use a machine's turn, and another run has precedence.
 	case p.inTurns() && owningRun != p.name():
 		p.setReason("for run " + owningRun + " to finish with the machine; `provisionr workflow cancel " + owningRun + "` ends it")
 	case findings.Leaves(p.record) && !p.due(poolview.DrainedAt(p.snapshot, p.record, status.GetSince().AsTime())):
@@ -196,7 +195,7 @@ func (p *machinePlanner) succeed() {
 	m := p.edit()
 	m.Step, m.Attempt = m.GetStep()+1, 1
 	switch left := len(p.steps) - int(m.GetStep()); {
-	// That was the last step, and no health check follows: the step has no waves, or it undoes the restore of a backup.
+	// That was the last step, and no health check follows: the step takes no turns, or it undoes the restore of a backup.
 	case left == 0 && (!p.inTurns() || p.undoesRestore()):
 		p.end(runstate.Succeeded, "")
 	case p.stopReason != "":
@@ -415,7 +414,7 @@ func (p *machinePlanner) command() (command, error) {
 		task.Command = shebang.Command(script)
 		r.passOutputs(script, p.run.GetSteps()[:p.step.GetStep()], env)
 	}
-	// Only steps with waves put the machine on hold, so that its agent does not restart a service that a command has stopped. See
+	// Only steps that take turns put the machine on hold, so that its agent does not restart a service that a command has stopped. See
 	// [state.Snapshot.RunHold].
 	task.Held = p.inTurns()
 	names := p.renderer(p.record)

@@ -175,7 +175,8 @@ func TestSecretsAreRedacted(t *testing.T) {
 // Twelve machines return three files of 1 MiB each. With the overhead of each result, 31 of the 36 fit into a run's 32 MiB.
 func TestCollectedFilesAreBounded(t *testing.T) {
 	withWebPoolOfSize(t, 12, func(w *testEnv) {
-		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [a], collect: [/a]}, {run: [b], collect: [/b]}, {run: [c], collect: [/c]}]`))
+		w.startWorkflowWithSteps(stepOnWeb(`nonDisruptive: true,
+			steps: [{run: [a], collect: [/a]}, {run: [b], collect: [/b]}, {run: [c], collect: [/c]}]`))
 		files := map[string]int{}
 		for _, m := range state.CurrentStep(w.waitForRun(runstate.Succeeded, "")).GetMachines() {
 			for _, result := range m.GetResults() {

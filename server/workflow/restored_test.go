@@ -15,7 +15,7 @@ import (
 func (w *testEnv) restoreWithCommandUnderWay() {
 	// Without a leader, advance the run by hand until its command is recorded as running.
 	w.stopLeader()
-	w.startWorkflowWithSteps(stepOnWeb("steps: [{run: [wipe]}], undo: [{run: [unwipe]}]"))
+	w.startWorkflowWithSteps(stepOnWeb("nonDisruptive: true, steps: [{run: [wipe]}], undo: [{run: [unwipe]}]"))
 	for len(inState(state.CurrentStep(w.run()), runstate.Running)) == 0 {
 		change := planRun(view{snapshot: w.Read(), now: time.Now()}, w.run()).change
 		w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: change}}))

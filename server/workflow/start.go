@@ -5,6 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -32,6 +33,7 @@ func Prepare(s *state.Snapshot, name string, given map[string]string, starter *p
 	}
 	run := &provisionrv1.WorkflowRun{
 		Metadata: &provisionrv1.Metadata{Name: name}, Workflow: name, Spec: w.GetSpec(), Parameters: parameters, Starter: starter,
+		TurnsByDefault: turnsByDefault(s, w.GetSpec()),
 	}
 	if err := setScope(s, w, run); err != nil {
 		return nil, errs.New(errs.Denied, "cannot run workflow %s: %w", name, err).WithHint(grantsHint)
@@ -47,4 +49,12 @@ func Prepare(s *state.Snapshot, name string, given map[string]string, starter *p
 		return nil, err
 	}
 	return &raftlogv1.StartRun{Run: run, Generation: w.GetMetadata().GetGeneration()}, nil
+}
+
+// turnsByDefault returns WorkflowRun.turns_by_default for a new run without a parent.
+//
+// A workflow that runs on a drain takes no turns, because they would deadlock: the draining machine gets none, and may block those of
+// its pool until the run has succeeded.
+func turnsByDefault(s *state.Snapshot, w *provisionrv1.WorkflowSpec) bool {
+	return s.FeatureLevel() >= state.LevelSafeDefaults && !spec.RunsOnDrain(w)
 }

@@ -119,7 +119,7 @@ func TestRunExplainsWhatBlocksItsTurn(t *testing.T) {
 		block                      func(*testEnv)
 	}{
 		{"rollout is paused", "rollout resume web", oneByOne, pause("web")},
-		{"all rollouts are paused", "rollout resume --all", "steps: [{action: reboot}]", pause("")},
+		{"all rollouts are paused", "rollout resume --all", "nonDisruptive: true, steps: [{action: reboot}]", pause("")},
 		{"web-2 is held", "machine release web-2", oneByOne, func(w *testEnv) { w.must(w.holdFor("web-2", time.Hour)) }},
 		{"maxUnavailable is 0", "edit pool web", oneByOne, apply(func(s *provisionrv1.PoolSpec) { s.Safety.MaxUnavailable = new(uint32) })},
 		{"window opens", "edit pool web", oneByOne, apply(func(s *provisionrv1.PoolSpec) {

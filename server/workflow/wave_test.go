@@ -117,11 +117,12 @@ func TestSelection(t *testing.T) {
 		w.Pool("db", 1, func(s *provisionrv1.PoolSpec) { s.Roles = []string{"store"} })
 		w.Until("db is ready", w.PoolReady("db", 1))
 		for selector, want := range map[string]string{
-			"role: store":                           "on db-1 at once",
+			"role: store":                           "taking turns, on db-1",
 			"pool: web, role: store":                "on no machine",
 			"labels: {tier: front}":                 "on no machine",
 			"pool: web, state: degraded":            "on no machine",
-			"pool: web, names: [web-2]":             "on web-2, web-1 at once",
+			"pool: web, names: [web-2]":             "taking turns, in 2 waves: web-2 | web-1",
+			"pool: web, nonDisruptive: true":        "x, on web-1, web-2 at once",
 			`pool: web, state: ready, waves: ["1"]`: "in 2 waves: web-1 | web-2",
 		} {
 			w.installWorkflow("flow", "steps: [{name: a, machines: {"+selector+", steps: [{run: [x]}]}}]")

@@ -66,7 +66,8 @@ resource "provisionr_workflow" "reload" {
     steps {
       name = "reload"
       machines {
-        pool = provisionr_pool.web.name
+        pool           = provisionr_pool.web.name
+        non_disruptive = true
         steps {
           run = ["systemctl", "reload", "nginx"]
         }

@@ -36,7 +36,7 @@ metadata: {name: at-once}
 spec:
   parameters: [{name: pool, type: pool}, {name: mark}]
   steps:
-    - {name: work, machines: {pool: "{{ .Params.pool }}", steps: [{run: [mark, "{{ .Params.mark }}"]}]}}
+    - {name: work, machines: {pool: "{{ .Params.pool }}", nonDisruptive: true, steps: [{run: [mark, "{{ .Params.mark }}"]}]}}
 ---
 apiVersion: provisionr/v1
 kind: Workflow
@@ -69,4 +69,4 @@ spec:
   parameters: [{name: pool, type: pool}, {name: mark}]
   steps:
     - {name: ask, approve: {message: Go on}}
-    - {name: work, machines: {pool: "{{ .Params.pool }}", waves: ["1"], steps: [{run: [mark, "{{ .Params.mark }}"]}]}}
+    - {name: work, machines: {pool: "{{ .Params.pool }}", steps: [{run: [mark, "{{ .Params.mark }}"]}]}}

@@ -26,8 +26,13 @@ type workflowChecker struct {
 	earlierSteps map[string]bool
 	// secrets are the names of the secret parameters.
 	secrets []string
-	// runsOnDrain means that the workflow is triggered by machines that are about to be terminated.
+	// runsOnDrain is the result of [RunsOnDrain].
 	runsOnDrain bool
+}
+
+// RunsOnDrain reports whether a workflow is triggered by machines that are about to be terminated. Its steps take no turns.
+func RunsOnDrain(s *provisionrv1.WorkflowSpec) bool {
+	return slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
 }
 
 const writtenForHint = "delete the line: all workflows follow the same rules; if it names 0.2.0, review the workflow first"
@@ -37,7 +42,7 @@ func checkWorkflow(d *document, s *provisionrv1.WorkflowSpec) {
 		d.addProblem("spec.writtenFor", writtenForHint, "cannot be set")
 	}
 	f := &workflowChecker{document: d, data: tmpl.Run{Params: map[string]any{}, Run: "run-1", Workflow: "workflow"}, earlierSteps: map[string]bool{}}
-	f.runsOnDrain = slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
+	f.runsOnDrain = RunsOnDrain(s)
 	d.checkUnique("spec.parameters", len(s.GetParameters()), func(i int) (string, string) { return "name", s.Parameters[i].GetName() })
 	for i, p := range s.GetParameters() {
 		f.checkParameter(indexPath("spec.parameters", i), p)
@@ -151,6 +156,9 @@ func (f *workflowChecker) checkMachineWork(path string, m *provisionrv1.MachineW
 	checkCommand(f.document, join(path, "last"), m.GetLast())
 	if m.GetApprove() != nil && len(m.GetWaves()) == 0 {
 		f.addProblem(join(path, "approve"), `set waves too, for example waves: ["1", "25%"]`, "requires waves: approval is requested after the first one")
+	}
+	if m.GetNonDisruptive() && len(m.GetWaves()) > 0 {
+		f.addProblem(join(path, "waves"), "remove one of the two", "cannot be given together with nonDisruptive, which runs on all machines at once")
 	}
 	if f.runsOnDrain && len(m.GetWaves()) > 0 {
 		f.addProblem(join(path, "waves"), "remove waves",

@@ -300,7 +300,7 @@ type WorkflowStep struct {
 	// A name that is unique in the workflow. Later steps read this step's output with output "NAME".
 	// With "NAME.KEY", standard error is searched too if the command printed at most 16 KiB.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Runs commands and actions on machines, all at once or in waves.
+	// Runs commands and actions on machines, which take turns unless the step is nonDisruptive.
 	Machines *MachineWork `protobuf:"bytes,2,opt,name=machines,proto3" json:"machines,omitempty"`
 	// Waits for a condition.
 	Wait *Wait `protobuf:"bytes,3,opt,name=wait,proto3" json:"wait,omitempty"`
@@ -467,7 +467,9 @@ func (x *WorkflowStep) GetOnFailure() string {
 	return ""
 }
 
-// MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required.
+// MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required. The machines
+// take turns, which share the pool's safety.maxUnavailable with rollouts, repairs and reboots. The agent repairs nothing while a
+// machine's commands run, so they can stop a service.
 type MachineWork struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Selects the machines of this pool. A template.
@@ -481,9 +483,8 @@ type MachineWork struct {
 	// Keeps only machines in this state: ready, degraded or unreachable. Default: all that should be running; unreachable ones
 	// count as failed.
 	State string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
-	// The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool's safety.maxUnavailable
-	// with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once,
-	// outside that budget, like exec. In waves, the agent repairs nothing while the machine's commands run, so they can stop a service.
+	// The size of each wave, as a number or a percentage. The last entry repeats. A wave ends when its machines have had their turns and
+	// are healthy again. Default: one machine, then all others.
 	Waves []string `protobuf:"bytes,6,rep,name=waves,proto3" json:"waves,omitempty"`
 	// A command that succeeds on the machines that should go last, such as a leader. It runs before each wave.
 	Last []string `protobuf:"bytes,7,rep,name=last,proto3" json:"last,omitempty"`
@@ -495,7 +496,10 @@ type MachineWork struct {
 	Steps []*MachineStep `protobuf:"bytes,10,rep,name=steps,proto3" json:"steps,omitempty"`
 	// Steps that run on every machine that started this step, if the run ends without success. If the run has a hold on a machine and the
 	// undo steps follow immediately, the hold continues for up to an hour, and that machine runs them first.
-	Undo          []*MachineStep `protobuf:"bytes,11,rep,name=undo,proto3" json:"undo,omitempty"`
+	Undo []*MachineStep `protobuf:"bytes,11,rep,name=undo,proto3" json:"undo,omitempty"`
+	// Declares that the commands only read, or interrupt no service. They then take no turns: like exec, they run on all machines at once,
+	// while the machines serve and their agents go on repairing.
+	NonDisruptive bool `protobuf:"varint,12,opt,name=non_disruptive,json=nonDisruptive,proto3" json:"non_disruptive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,6 +609,13 @@ func (x *MachineWork) GetUndo() []*MachineStep {
 		return x.Undo
 	}
 	return nil
+}
+
+func (x *MachineWork) GetNonDisruptive() bool {
+	if x != nil {
+		return x.NonDisruptive
+	}
+	return false
 }
 
 // MachineStep is one step on a machine. Exactly one of run, script, wait and action is required.
@@ -1589,6 +1600,9 @@ type WorkflowRun struct {
 	Parent string `protobuf:"bytes,18,opt,name=parent,proto3" json:"parent,omitempty"`
 	// The workflow's status.writtenFor when the run started. If it is set, the run pauses at a step that would behave differently today.
 	WrittenFor string `protobuf:"bytes,19,opt,name=written_for,json=writtenFor,proto3" json:"written_for,omitempty"`
+	// True if steps without waves take turns too. False if the run began before the upgrade from 0.5.0 was finished, or if its workflow
+	// has the trigger MachineDraining. A run inherits false from its parent.
+	TurnsByDefault bool `protobuf:"varint,20,opt,name=turns_by_default,json=turnsByDefault,proto3" json:"turns_by_default,omitempty"`
 	// The state that the run had in a restored snapshot. While this is set, the run is paused until a person resumes or cancels it.
 	RestoredState string `protobuf:"bytes,200,opt,name=restored_state,json=restoredState,proto3" json:"restored_state,omitempty"`
 	// Whoever owns all these pools and secrets may see and control the run. Not set if that requires a role on the whole cluster.
@@ -1760,6 +1774,13 @@ func (x *WorkflowRun) GetWrittenFor() string {
 		return x.WrittenFor
 	}
 	return ""
+}
+
+func (x *WorkflowRun) GetTurnsByDefault() bool {
+	if x != nil {
+		return x.TurnsByDefault
+	}
+	return false
 }
 
 func (x *WorkflowRun) GetRestoredState() string {
@@ -2913,7 +2934,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x02if\x18\x14 \x01(\tB\b\xbaH\x05r\x03(\x80\bR\x02if\x12F\n" +
 	"\atimeout\x18\x15 \x01(\v2\x19.google.protobuf.DurationB\x11\xbaH\x0e\xaa\x01\v\"\x05\b\x80\x9a\x9e\x012\x02\b\x01R\atimeout\x12=\n" +
 	"\n" +
-	"on_failure\x18\x16 \x01(\tB\x1e\xbaH\x1br\x19R\x00R\x04failR\x05pauseR\bcontinueR\tonFailure\"\xf7\x04\n" +
+	"on_failure\x18\x16 \x01(\tB\x1e\xbaH\x1br\x19R\x00R\x04failR\x05pauseR\bcontinueR\tonFailure\"\xa4\x05\n" +
 	"\vMachineWork\x12\x1c\n" +
 	"\x04pool\x18\x01 \x01(\tB\b\xbaH\x05r\x03(\xff\x01R\x04pool\x12\x1c\n" +
 	"\x04role\x18\x02 \x01(\tB\b\xbaH\x05r\x03(\xff\x01R\x04role\x12H\n" +
@@ -2929,7 +2950,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x05steps\x18\n" +
 	" \x03(\v2\x1a.provisionr.v1.MachineStepB\n" +
 	"\xbaH\a\x92\x01\x04\b\x01\x10 R\x05steps\x128\n" +
-	"\x04undo\x18\v \x03(\v2\x1a.provisionr.v1.MachineStepB\b\xbaH\x05\x92\x01\x02\x10 R\x04undo\x1a9\n" +
+	"\x04undo\x18\v \x03(\v2\x1a.provisionr.v1.MachineStepB\b\xbaH\x05\x92\x01\x02\x10 R\x04undo\x12+\n" +
+	"\x0enon_disruptive\x18\f \x01(\bB\x04\xb0\xed\x18\tR\rnonDisruptive\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x04\n" +
@@ -3032,7 +3054,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\rTriggerFiring\x12\x18\n" +
 	"\atrigger\x18\x01 \x01(\rR\atrigger\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x10\n" +
-	"\x03run\x18\x03 \x01(\tR\x03run\"\xbe\a\n" +
+	"\x03run\x18\x03 \x01(\tR\x03run\"\xee\a\n" +
 	"\vWorkflowRun\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x1a\n" +
 	"\bworkflow\x18\x02 \x01(\tR\bworkflow\x12/\n" +
@@ -3056,7 +3078,8 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\bselected\x18\x11 \x03(\v2\x1b.provisionr.v1.StepMachinesR\bselected\x12\x16\n" +
 	"\x06parent\x18\x12 \x01(\tR\x06parent\x12\x1f\n" +
 	"\vwritten_for\x18\x13 \x01(\tR\n" +
-	"writtenFor\x12&\n" +
+	"writtenFor\x12.\n" +
+	"\x10turns_by_default\x18\x14 \x01(\bB\x04\xb0\xed\x18\tR\x0eturnsByDefault\x12&\n" +
 	"\x0erestored_state\x18\xc8\x01 \x01(\tR\rrestoredState\x123\n" +
 	"\x05scope\x18\xb6\x02 \x01(\v2\x1c.provisionr.v1.WorkflowScopeR\x05scope\x12:\n" +
 	"\n" +

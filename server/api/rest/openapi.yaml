@@ -11769,7 +11769,7 @@ components:
         - services
       type: object
     MachineWork:
-      description: MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required.
+      description: MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required. The machines take turns, which share the pool's safety.maxUnavailable with rollouts, repairs and reboots. The agent repairs nothing while a machine's commands run, so they can stop a service.
       properties:
         approve:
           $ref: '#/components/schemas/Approval'
@@ -11795,6 +11795,9 @@ components:
           items:
             type: string
           type: array
+        nonDisruptive:
+          description: 'Declares that the commands only read, or interrupt no service. They then take no turns: like exec, they run on all machines at once, while the machines serve and their agents go on repairing.'
+          type: boolean
         pool:
           description: Selects the machines of this pool. A template.
           type: string
@@ -11815,7 +11818,7 @@ components:
             $ref: '#/components/schemas/MachineStep'
           type: array
         waves:
-          description: 'The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool''s safety.maxUnavailable with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once, outside that budget, like exec. In waves, the agent repairs nothing while the machine''s commands run, so they can stop a service.'
+          description: 'The size of each wave, as a number or a percentage. The last entry repeats. A wave ends when its machines have had their turns and are healthy again. Default: one machine, then all others.'
           items:
             type: string
           type: array
@@ -11830,10 +11833,11 @@ components:
         - maxFailed
         - steps
         - undo
+        - nonDisruptive
       type: object
     MachineWorkInput:
       additionalProperties: false
-      description: MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required.
+      description: MachineWork selects machines and defines what each one does. At least one of pool, role, labels and names is required. The machines take turns, which share the pool's safety.maxUnavailable with rollouts, repairs and reboots. The agent repairs nothing while a machine's commands run, so they can stop a service.
       properties:
         approve:
           anyOf:
@@ -11874,6 +11878,11 @@ components:
           type:
             - array
             - "null"
+        nonDisruptive:
+          description: 'Declares that the commands only read, or interrupt no service. They then take no turns: like exec, they run on all machines at once, while the machines serve and their agents go on repairing.'
+          type:
+            - boolean
+            - "null"
         pool:
           description: Selects the machines of this pool. A template.
           maxLength: 255
@@ -11912,7 +11921,7 @@ components:
             - array
             - "null"
         waves:
-          description: 'The size of each wave, as a number or a percentage. The last entry repeats. Waves share the pool''s safety.maxUnavailable with rollouts, repairs and reboots, and a wave ends when its machines are healthy again. Default: all machines at once, outside that budget, like exec. In waves, the agent repairs nothing while the machine''s commands run, so they can stop a service.'
+          description: 'The size of each wave, as a number or a percentage. The last entry repeats. A wave ends when its machines have had their turns and are healthy again. Default: one machine, then all others.'
           items:
             pattern: ^([1-9][0-9]{0,4}|[1-9][0-9]?%|100%)$
             type: string
@@ -21607,6 +21616,9 @@ components:
           description: When the current starter took over the run from a user who had lost permission to run it.
           format: date-time
           type: string
+        turnsByDefault:
+          description: True if steps without waves take turns too. False if the run began before the upgrade from 0.5.0 was finished, or if its workflow has the trigger MachineDraining. A run inherits false from its parent.
+          type: boolean
         workflow:
           type: string
         writtenFor:
@@ -21626,6 +21638,7 @@ components:
         - selected
         - parent
         - writtenFor
+        - turnsByDefault
         - restoredState
       type: object
     WorkflowRunInput:
@@ -21741,6 +21754,11 @@ components:
           format: date-time
           type:
             - string
+            - "null"
+        turnsByDefault:
+          description: True if steps without waves take turns too. False if the run began before the upgrade from 0.5.0 was finished, or if its workflow has the trigger MachineDraining. A run inherits false from its parent.
+          type:
+            - boolean
             - "null"
         workflow:
           type:
@@ -21987,7 +22005,7 @@ components:
           type: string
         machines:
           $ref: '#/components/schemas/MachineWork'
-          description: Runs commands and actions on machines, all at once or in waves.
+          description: Runs commands and actions on machines, which take turns unless the step is nonDisruptive.
         name:
           description: A name that is unique in the workflow. Later steps read this step's output with output "NAME". With "NAME.KEY", standard error is searched too if the command printed at most 16 KiB.
           type: string
@@ -22057,7 +22075,7 @@ components:
           anyOf:
             - $ref: '#/components/schemas/MachineWorkInput'
             - type: "null"
-          description: Runs commands and actions on machines, all at once or in waves.
+          description: Runs commands and actions on machines, which take turns unless the step is nonDisruptive.
         name:
           description: A name that is unique in the workflow. Later steps read this step's output with output "NAME". With "NAME.KEY", standard error is searched too if the command printed at most 16 KiB.
           maxLength: 63

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
+	"github.com/provisionr/provisionr/examples/workflows"
 	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/shebang"
@@ -58,9 +60,7 @@ func (s *storedState) differences() []difference {
 			s.checkPool(o.GetPool(), add)
 			checkAssumptions(o.GetPool().GetSpec(), add)
 		case o.GetWorkflow() != nil:
-			for _, d := range meaning.Differences(o.GetWorkflow()) {
-				add("workflow-meaning", "it was written for 0.2.0, and refuses to run: "+d, "review it, and apply it again after the upgrade")
-			}
+			checkWorkflow(o.GetWorkflow(), add)
 		case o.GetProvider() != nil:
 			checkProvider(o.GetProvider().GetSpec(), add)
 		case o.GetNetwork() != nil:
@@ -138,6 +138,28 @@ func unassignedFiles(p *provisionrv1.PoolSpec) []string {
 		paths = slices.DeleteFunc(paths, func(path string) bool { return slices.Contains(assigned, path) })
 	}
 	return paths
+}
+
+func checkWorkflow(w *provisionrv1.Workflow, add addDifference) {
+	for _, d := range meaning.Differences(w) {
+		add("workflow-meaning", "it was written for 0.2.0, and refuses to run: "+d, "review it, and apply it again after the upgrade")
+	}
+	name := w.GetMetadata().GetName()
+	// The servers rewrite the workflows of backups themselves.
+	isGenerated := strings.HasPrefix(name, spec.BackupWorkflow(w.GetMetadata().GetAnnotations()[spec.BackupsAnnotation], ""))
+	if isGenerated || spec.RunsOnDrain(w.GetSpec()) {
+		return
+	}
+	remedy := "if it only reads, or interrupts no service, give it nonDisruptive: true once the upgrade is finished"
+	if _, err := workflows.Read(name); err == nil {
+		remedy = "run `provisionr workflow install " + name + "` once the upgrade is finished; in a copy that you have edited, " +
+			"give nonDisruptive: true to the steps that interrupt no service"
+	}
+	for _, step := range w.GetSpec().GetSteps() {
+		if work := step.GetMachines(); work != nil && len(work.GetWaves()) == 0 {
+			add("step-turns", "step "+step.GetName()+" takes its machines out of service in turns, instead of running on all at once", remedy)
+		}
+	}
 }
 
 // drains reports whether a workflow, which may be nil, runs before a machine of the pool leaves.

@@ -23,6 +23,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		return declare("Pool", name, `os: {distribution: debian, release: "12"}, size: 1, provider: p, `+fields)
 	}
 	network := func(name, fields string) string { return declare("Network", name, "provider: p, "+fields) }
+	const backup = "backups-a-save, annotations: {provisionr/backups: a}"
 	const safe = "packageLock: auto, safety: {whenStopped: start}, "
 	var (
 		local    = declare("Provider", "p", "local: {}")
@@ -36,6 +37,9 @@ func TestUpgradeDifferences(t *testing.T) {
 		"adopted machines": {declare("Provider", "p", "static: {}") + pool("a", ""), ""},
 		"draining":         {draining + pool("a", safe), "must-drain"},
 		"drains already":   {draining + pool("a", safe+"rollout: {mustDrain: true}"), ""},
+		"step at once":     {declare("Workflow", "w", "steps: [{name: s, machines: {pool: a, steps: [{run: [id]}]}}]"), "step-turns"},
+		"step in waves":    {declare("Workflow", "w", `steps: [{name: s, machines: {pool: a, waves: ["1"], steps: [{run: [id]}]}}]`), ""},
+		"backup step":      {declare("Workflow", backup, "steps: [{name: s, machines: {pool: a, steps: [{run: [id]}]}}]"), ""},
 		"shared address":   {pool("a", reserves) + pool("b", reserves), "shared-address shared-address"},
 		"unlisted input":   {pool("a", service+"[a]"), "stricter-proofs service-inputs"},
 		"listed input":     {pool("a", service+"[{name: a, restartOn: [/etc/a.conf]}]"), "stricter-proofs"},
@@ -61,7 +65,7 @@ func TestUpgradeDifferences(t *testing.T) {
 }
 
 func TestUpgradeFindsWorkflowsWithAnOldMeaning(t *testing.T) {
-	const manifest = `{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: w}, spec: {steps: [{name: s, if: "no", machines: {pool: a, steps: [{run: [id]}]}}]}}`
+	const manifest = `{apiVersion: provisionr/v1, kind: Workflow, metadata: {name: w}, spec: {steps: [{name: s, if: "no", tell: hello}]}}`
 	objects, err := spec.Parse("test", []byte(manifest))
 	if err != nil {
 		t.Fatal(err)
