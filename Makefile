@@ -161,7 +161,7 @@ lint-editor: editor
 generate: ## Generate Go, gRPC, REST, OpenAPI, JSON Schema and the references in docs/
 	cd tools && go run ./protogen ..
 	go run ./internal/tools/schemagen .
-	go run ./internal/tools/eventgen .
+	go test ./internal/event -run TestReference -update
 	go test ./cmd/provisionr/internal/host -run TestCommandReference -update
 
 .PHONY: vulncheck

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -52,10 +53,10 @@ func TestWarningIsNotRepeated(t *testing.T) {
 	a := newTestCluster(t).join("a")
 	var got []string
 	for _, message := range []string{"one", "two", "one"} {
-		a.warner.Raise(t.Context(), "Test", message)
+		a.warner.Raise(t.Context(), event.BackupFailing.New(message))
 	}
 	for e := range a.store.Read().Events(0) {
-		if e.GetReason() == "Test" {
+		if event.BackupFailing.Is(e) {
 			got = append(got, e.GetMessage())
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -92,7 +93,7 @@ func (s *accessService) recordIssued(ctx context.Context, user string, chain []b
 		return err
 	}
 	message := fmt.Sprintf("user %s has certificate %s until %s", user, pki.Serial(leaf), leaf.NotAfter.UTC().Format(time.RFC3339))
-	_, err = s.write(ctx, "", recordEvent(&provisionrv1.Event{Reason: "CertificateIssued", Message: message}))
+	_, err = s.write(ctx, "", recordEvent(event.CertificateIssued.New(message)))
 	return err
 }
 

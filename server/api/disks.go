@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/plan"
@@ -82,7 +83,7 @@ func (s *infraService) deleteDisk(ctx context.Context, req *provisionrv1.DeleteI
 		}
 	}
 	message := fmt.Sprintf("disk %s of %s was deleted, with all its data", req.Name, disk.GetSlot())
-	return s.writeAndRespond(ctx, req.RequestId, recordEvent(&provisionrv1.Event{Reason: "DiskDeleted", Slot: disk.GetSlot(), Message: message}))
+	return s.writeAndRespond(ctx, req.RequestId, recordEvent(event.DiskDeleted.ByName("", "", disk.GetSlot(), message)))
 }
 
 // isLastDisk reports whether disk is the last of its slot's data disks: the state locates the slot's data at this provider, and the

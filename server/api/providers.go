@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
@@ -107,7 +108,7 @@ func (s *infraService) deleteProvider(ctx context.Context, req *provisionrv1.Del
 	resp, err := s.writeAsApprovedAndRespond(ctx, req, deleteObject(req.Kind, req.Name))
 	if err == nil && abandoned != "" {
 		message := "provider " + req.Name + " was deleted, abandoning " + abandoned
-		s.tryRecordEvent(ctx, &provisionrv1.Event{Reason: "ProviderAbandoned", Warning: true, Message: message})
+		s.tryRecordEvent(ctx, event.ProviderAbandoned.New(message))
 	}
 	return resp, err
 }
@@ -128,7 +129,7 @@ func (s *infraService) clearProvider(ctx context.Context, snapshot *state.Snapsh
 			return false
 		}
 		message := "the firewall group of the former pool " + pool + " at provider " + name + " was deleted"
-		s.tryRecordEvent(ctx, &provisionrv1.Event{Reason: "FirewallDeleted", Message: message})
+		s.tryRecordEvent(ctx, event.FirewallDeleted.New(message))
 		return true
 	})
 	return remains, nil

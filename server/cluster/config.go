@@ -65,7 +65,7 @@ type Hooks struct {
 	// Remove removes another member under the rules of the API.
 	Remove func(ctx context.Context, caller *provisionrv1.Caller, name string) error
 	// Warn raises a warning for the operators.
-	Warn func(ctx context.Context, reason, message string)
+	Warn func(context.Context, *provisionrv1.Event)
 }
 
 // check rejects a data directory in which the member cannot start.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -195,7 +196,7 @@ func (k *dataKeyRepairer) repair(ctx context.Context, f keyFaults) error {
 				return err
 			}
 		}
-		k.record(ctx, &provisionrv1.Event{Reason: "DataKeyReplaced", Message: "server " + k.self + " replaced the data key: " + f.String()})
+		k.record(ctx, event.DataKeyReplaced.New("server "+k.self+" replaced the data key: "+f.String()))
 		return nil
 	}
 	var failed error
@@ -205,7 +206,7 @@ func (k *dataKeyRepairer) repair(ctx context.Context, f keyFaults) error {
 			failed = err
 			continue
 		}
-		k.record(ctx, &provisionrv1.Event{Reason: "DataKeyWrapped", Message: "server " + k.self + " wrapped the data key for server " + name + ", which had none"})
+		k.record(ctx, event.DataKeyWrapped.New("server "+k.self+" wrapped the data key for server "+name+", which had none"))
 	}
 	return failed
 }
@@ -223,15 +224,15 @@ func (k *dataKeyRepairer) do(ctx context.Context, cmd *raftlogv1.Command) error 
 	return err
 }
 
-// warn logs the message when it changes. If event is set, it also records an event, once until the fault clears.
-func (k *dataKeyRepairer) warn(ctx context.Context, message string, event bool) {
+// warn logs the message when it changes. If report is set, it also records an event, once until the fault clears.
+func (k *dataKeyRepairer) warn(ctx context.Context, message string, report bool) {
 	if message != k.logged {
 		k.logged = message
 		k.log.Warn("the cluster's secrets cannot be opened everywhere", "reason", message)
 	}
-	if event && !k.reported {
+	if report && !k.reported {
 		k.reported = true
-		k.record(ctx, &provisionrv1.Event{Reason: "DataKeyFault", Warning: true, Message: message})
+		k.record(ctx, event.DataKeyFault.New(message))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -83,10 +84,11 @@ func (d *deadMembers) remove(ctx context.Context) error {
 			// After a refusal, the next attempt is a full period later.
 			delete(down, name)
 			if err := d.hooks.Remove(ctx, d.caller, name); err != nil {
-				d.hooks.Warn(ctx, "DeadMemberKept", fmt.Sprintf("server %s is unreachable but was not removed: %v", name, err))
+				d.hooks.Warn(ctx, event.DeadMemberKept.New(fmt.Sprintf("server %s is unreachable but was not removed: %v", name, err)))
 				continue
 			}
-			d.hooks.Warn(ctx, "DeadMemberRemoved", fmt.Sprintf("server %s was removed after being unreachable for %s", name, d.after))
+			d.hooks.Warn(ctx, event.DeadMemberRemoved.New(
+				fmt.Sprintf("server %s was removed after being unreachable for %s", name, d.after)))
 		}
 	}
 }

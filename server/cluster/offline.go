@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/consensus"
@@ -143,7 +144,7 @@ func (o *Offline) recreate(from *state.Store, message string) error {
 	if self == nil {
 		return errs.New(errs.Conflict, "%s is not a member of the cluster in this data", o.Name)
 	}
-	founded, err := o.disk.Found(self, from, &provisionrv1.Event{Reason: "ClusterRecovered", Message: message, Warning: true})
+	founded, err := o.disk.Found(self, from, event.ClusterRecovered.New(message))
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ func clusterThatDrains(t *testing.T, level uint32) *state.Snapshot {
 	tx.PutCluster(&provisionrv1.Cluster{FeatureLevel: level})
 	tx.Put(&provisionrv1.Workflow{
 		Metadata: &provisionrv1.Metadata{Name: "leave"},
-		Spec:     &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: state.Draining, Pool: "db"}}},
+		Spec:     &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: "MachineDraining", Pool: "db"}}},
 	})
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)

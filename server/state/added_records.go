@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
@@ -61,6 +62,6 @@ func (s *Snapshot) OwnersUnknown(zone *provisionrv1.Zone) bool {
 		return true
 	}
 	return slices.ContainsFunc(events, func(e *provisionrv1.Event) bool {
-		return e.GetReason() == "FeatureLevelRaised" && e.GetTime().AsTime().After(created)
+		return event.FeatureLevelRaised.Is(e) && e.GetTime().AsTime().After(created)
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -173,24 +174,14 @@ func (s *Snapshot) disruption(w Work) string {
 	return ""
 }
 
-// Reasons of events that are special to triggers.
-const (
-	// Draining means that a machine is about to be removed. The removal waits until the triggered runs have succeeded or a timeout
-	// expires.
-	Draining = "MachineDraining"
-	// TriggerMissed means that a trigger did not start its run. This event never fires a trigger, because that could loop.
-	TriggerMissed = "TriggerMissed"
-	// Recovered and Acknowledged end the failure of a workflow. Their messages begin with "workflow NAME ".
-	Recovered, Acknowledged = "WorkflowRecovered", "WorkflowAcknowledged"
-)
-
 // Triggers reports whether t fires for an event with this reason and pool. PoolReady is the triggers' name for RolloutDone.
+// TriggerMissed never fires a trigger, because that could loop.
 func Triggers(t *provisionrv1.WorkflowTrigger, reason, pool string) bool {
 	isOtherPool := t.GetPool() != "" && t.GetPool() != pool
-	if t.GetEvent() == "" || reason == TriggerMissed || isOtherPool {
+	if t.GetEvent() == "" || reason == event.TriggerMissed.Reason() || isOtherPool {
 		return false
 	}
-	return t.GetEvent() == reason || (t.GetEvent() == "PoolReady" && reason == "RolloutDone")
+	return t.GetEvent() == reason || (t.GetEvent() == "PoolReady" && reason == event.RolloutDone.Reason())
 }
 
 // IsDrill reports whether a pool exists only for a drill, which tests restoring a backup on a temporary machine. Such a pool triggers
@@ -204,8 +195,9 @@ func (s *Snapshot) BeforeLeaving(pool string) (names []string) {
 	if s.IsDrill(pool) {
 		return nil
 	}
+	onDrain := func(t *provisionrv1.WorkflowTrigger) bool { return Triggers(t, event.MachineDraining.Reason(), pool) }
 	for w := range s.Workflows() {
-		if slices.ContainsFunc(w.GetSpec().GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return Triggers(t, Draining, pool) }) {
+		if slices.ContainsFunc(w.GetSpec().GetTriggers(), onDrain) {
 			names = append(names, w.GetMetadata().GetName())
 		}
 	}

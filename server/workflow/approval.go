@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runplan"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -36,7 +37,9 @@ func (p *planner) advanceApproval(a *provisionrv1.Approval, defaultExpiry time.D
 		s := p.editStep()
 		s.Gate = state.ShallowCopy(gate)
 		s.Gate.Answers = valid
-		p.event(&provisionrv1.Event{Reason: "WorkflowQuestionChanged", Warning: true, Message: "run " + p.name() + ": " + lapsedApproval})
+		changed := event.WorkflowQuestionChanged.New(p.name(), "run "+p.name()+": "+lapsedApproval)
+		changed.Warning = true
+		p.record(changed)
 		return false
 	}
 	// question is nil while the plan is being computed. This function is called in every planning pass, so a later pass continues.
@@ -91,7 +94,9 @@ func (p *planner) recordPlanChanged(steps []string, approvalsDiscarded bool) {
 	if len(steps) > 0 {
 		message += " in step " + joinNames(steps)
 	}
-	p.event(&provisionrv1.Event{Reason: "WorkflowQuestionChanged", Warning: approvalsDiscarded, Message: message + ": earlier approvals are void"})
+	changed := event.WorkflowQuestionChanged.New(p.name(), message+": earlier approvals are void")
+	changed.Warning = approvalsDiscarded
+	p.record(changed)
 }
 
 // requestApproval stores gate in the current step, and makes the run wait for approval.

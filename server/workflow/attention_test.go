@@ -8,7 +8,6 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/state"
 )
 
 // backUpX is a step that runs the command "backup X" on pool web, where X is the parameter x.
@@ -51,7 +50,7 @@ func TestSuccessEndsOnlyTheFailureOfTheSameJob(t *testing.T) {
 		w.must(w.startWorkflow("flow", map[string]string{"x": "a"}))
 		untilMinute(8)
 		w.wantFailures(0, "")
-		w.wantContains(w.events(state.Recovered)[0], "flow-4 succeeded")
+		w.wantContains(w.events("WorkflowRecovered")[0], "flow-4 succeeded")
 	})
 }
 
@@ -99,8 +98,8 @@ func TestSuspendedTimesAreNeitherRunNorMissed(t *testing.T) {
 				}
 				untilMinute(8)
 				w.wantTriggeredRuns("") // Exactly one run, with an empty parameter.
-				if s := w.Read().Workflow("flow").GetStatus(); s.GetSuspension() != nil || len(w.events(state.TriggerMissed)) > 0 {
-					t.Errorf("got the status %v and the misses %q, want neither a suspension nor a miss", s, w.events(state.TriggerMissed))
+				if s := w.Read().Workflow("flow").GetStatus(); s.GetSuspension() != nil || len(w.events("TriggerMissed")) > 0 {
+					t.Errorf("got the status %v and the misses %q, want neither a suspension nor a miss", s, w.events("TriggerMissed"))
 				}
 			})
 		})

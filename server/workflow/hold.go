@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -70,7 +71,7 @@ func (w *wavePlanner) warnOfRepairs() {
 	}
 	for e := range w.snapshot.Events(0) {
 		subject := state.SubjectOf(e)
-		if e.GetReason() != "DriftRepaired" || !strings.HasPrefix(subject, "service/") || e.GetTime().AsTime().Before(w.step.GetStarted().AsTime()) {
+		if !event.DriftRepaired.Is(e) || !strings.HasPrefix(subject, "service/") || e.GetTime().AsTime().Before(w.step.GetStarted().AsTime()) {
 			continue
 		}
 		if slices.ContainsFunc(w.step.GetMachines(), func(m *provisionrv1.MachineRun) bool { return m.GetId() == e.GetMachine() }) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/text/mask"
@@ -125,7 +126,7 @@ func (p *planner) editStep() *provisionrv1.StepRun {
 	return c.Step
 }
 
-func (p *planner) event(e *provisionrv1.Event) {
+func (p *planner) record(e *provisionrv1.Event) {
 	c := p.editRun()
 	c.Events = append(c.Events, e)
 }
@@ -324,7 +325,7 @@ func (p *planner) failStep(cause string) {
 	reason := fmt.Sprintf("step %s failed: %s", p.step.GetName(), cause)
 	switch onFailure := p.spec().GetOnFailure(); {
 	case p.step.GetUndoes(): // Earlier steps are still undone.
-		p.event(&provisionrv1.Event{Reason: "WorkflowUndoFailed", Warning: true, Message: "the undo of " + reason})
+		p.record(event.WorkflowUndoFailed.New(p.name(), "the undo of "+reason))
 	// The run's state does not change: it is already being undone, or it continues with the next step.
 	case p.run.GetOutcome() != "", onFailure == "continue":
 	case onFailure == "pause":

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	"github.com/provisionr/provisionr/internal/times"
@@ -137,7 +138,7 @@ func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (fi
 		}
 		key := fmt.Sprintf("event-%d-%d-%d", v.GetIncarnation(), v.GetIndex(), v.GetSub())
 		// The machine's removal waits for this run, and looks it up by this key.
-		if e.GetReason() == state.Draining {
+		if event.MachineDraining.Is(e) {
 			key = state.LeavingKey(e.GetMachine(), e.GetTime().AsTime())
 		}
 		cause := joinReasons("event "+triggers[i].GetEvent(), e.GetMessage())

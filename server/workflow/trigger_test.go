@@ -54,7 +54,7 @@ func TestMissedSchedulesAreReportedNotRepeated(t *testing.T) {
 		w.startLeader()
 		time.Sleep(time.Minute)
 		w.wantTriggeredRuns() // No run has started.
-		if missed := w.events(state.TriggerMissed); len(missed) != 1 {
+		if missed := w.events("TriggerMissed"); len(missed) != 1 {
 			t.Errorf("missed = %q, want one event", missed)
 		}
 	})
@@ -66,7 +66,7 @@ func TestScheduleDoesNotOverlapItself(t *testing.T) {
 		w.installWithTriggers(`{schedule: "* * * * *"}`, `{name: a, approve: {}}`)
 		time.Sleep(3 * time.Minute)
 		w.wantTriggeredRuns("") // Exactly one run, with an empty parameter.
-		w.wantContains(w.events(state.TriggerMissed)[0], "flow-1 is still waiting")
+		w.wantContains(w.events("TriggerMissed")[0], "flow-1 is still waiting")
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -118,7 +119,9 @@ func (w *wavePlanner) canaryApproved() bool {
 // auditCommands adds an audit event for each command that is about to start. The events are committed before the commands run.
 func (w *wavePlanner) auditCommands() {
 	for _, command := range slices.Sorted(maps.Keys(w.started)) {
-		w.event(&provisionrv1.Event{Reason: "WorkflowCommand", Message: joinNames(w.started[command]) + ": " + command, Caller: w.run.GetStarter()})
+		e := event.WorkflowCommand.New(w.name(), joinNames(w.started[command])+": "+command)
+		e.Caller = w.run.GetStarter()
+		w.record(e)
 	}
 }
 

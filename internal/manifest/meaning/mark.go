@@ -8,6 +8,7 @@ import (
 	"cmp"
 	"iter"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -44,11 +45,11 @@ func FromEvents(w *provisionrv1.Workflow, all iter.Seq[*provisionrv1.Workflow], 
 	}
 	for e := range events {
 		switch e.GetReason() {
-		case "ClusterInitialised":
+		case event.ClusterInitialised.Reason():
 			hasAllEvents = true
-		case "FeatureLevelRaised":
+		case event.FeatureLevelRaised.Reason():
 			raised = e
-		case "WorkflowCreated", "WorkflowChanged":
+		case event.WorkflowCreated.Reason(), event.WorkflowChanged.Reason():
 			if compare(e.GetVersion(), m.GetVersion()) == 0 {
 				relabelled--
 			}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
@@ -32,7 +33,8 @@ type workflowChecker struct {
 
 // RunsOnDrain reports whether a workflow is triggered by machines that are about to be terminated. Its steps take no turns.
 func RunsOnDrain(s *provisionrv1.WorkflowSpec) bool {
-	return slices.ContainsFunc(s.GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == "MachineDraining" })
+	return slices.ContainsFunc(s.GetTriggers(),
+		func(t *provisionrv1.WorkflowTrigger) bool { return t.GetEvent() == event.MachineDraining.Reason() })
 }
 
 const writtenForHint = "delete the line: all workflows follow the same rules; if it names 0.2.0, review the workflow first"
@@ -219,16 +221,18 @@ func (f *workflowChecker) checkApproval(path string, a *provisionrv1.Approval) {
 
 // triggerEvents can start a run. The list is closed because a misspelt event would never fire, and nobody would notice.
 var triggerEvents = []string{
-	"PoolReady", "PoolScaled", "MachineReady", "MachineDegraded", "MachineFailed", "MachineDraining", "ProofFailed", "ProofRecovered",
-	"DriftRepaired", "RolloutHalted", "RolloutUndone", "SecretChanged", "BackupFailing", "WorkflowSucceeded", "WorkflowFailed",
-	"PoolExpiring", "DemandUnknown",
+	"PoolReady", event.PoolScaled.Reason(), event.MachineReady.Reason(), event.MachineDegraded.Reason(), event.MachineFailed.Reason(),
+	event.MachineDraining.Reason(), event.ProofFailed.Reason(), event.ProofRecovered.Reason(),
+	event.DriftRepaired.Reason(), event.RolloutHalted.Reason(), event.RolloutUndone.Reason(), event.SecretChanged.Reason(),
+	event.BackupFailing.Reason(), event.WorkflowSucceeded.Reason(), event.WorkflowFailed.Reason(),
+	event.PoolExpiring.Reason(), event.DemandUnknown.Reason(),
 }
 
 func (f *workflowChecker) checkTrigger(path string, t *provisionrv1.WorkflowTrigger, parameters []*provisionrv1.WorkflowParameter) {
 	f.checkExactlyOne(path, "the trigger", map[string]bool{"schedule": t.GetSchedule() != "", "event": t.GetEvent() != ""})
-	if event := t.GetEvent(); event != "" && !slices.Contains(triggerEvents, event) {
-		f.addProblem(join(path, "event"), cmp.Or(wording.DidYouMean(event, triggerEvents), "docs/reference/workflows.md lists them"),
-			"%s is not an event that can start a run", wording.Show(event))
+	if name := t.GetEvent(); name != "" && !slices.Contains(triggerEvents, name) {
+		f.addProblem(join(path, "event"), cmp.Or(wording.DidYouMean(name, triggerEvents), "docs/reference/workflows.md lists them"),
+			"%s is not an event that can start a run", wording.Show(name))
 	}
 	if t.GetSchedule() != "" {
 		_, err := schedule.Parse(t.GetSchedule(), t.GetTimezone())

@@ -11,16 +11,12 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// Sent and Failed are the reasons of delivery events. An event's message is "TARGET: KEY", where KEY identifies the notice. After a
-// failure, NotDelivered and the error follow.
-const (
-	Sent         = "NoticeSent"
-	Failed       = "NoticeFailed"
-	NotDelivered = "; not delivered: "
-)
+// NotDelivered precedes the error in the message of the event NoticeFailed.
+const NotDelivered = "; not delivered: "
 
 const (
 	// Repeat is how often the leader repeats a warning.
@@ -44,7 +40,7 @@ func FailingTargets(events iter.Seq[*provisionrv1.Event], now time.Time) []Faili
 	failing := map[string]FailingTarget{}
 	for e := range events {
 		target := e.GetNoticeTarget()
-		if e.GetReason() == Failed && now.Sub(e.GetTime().AsTime()) < failingFor {
+		if event.NoticeFailed.Is(e) && now.Sub(e.GetTime().AsTime()) < failingFor {
 			failing[target] = FailingTarget{
 				Target: target,
 				Latest: strings.TrimPrefix(e.GetMessage(), target+": "),

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -25,7 +26,7 @@ func (r callerView) redact(m proto.Message) proto.Message {
 			return &provisionrv1.Caller{Name: m.GetName(), Kind: m.GetKind(), TraceParent: m.GetTraceParent()}
 		}
 	case *provisionrv1.Event:
-		if m.GetReason() == "SnapshotRestored" {
+		if event.SnapshotRestored.Is(m) {
 			m = state.ShallowCopy(m)
 			m.Message, _, _ = strings.Cut(m.Message, ";") // The rest lists tokens and users.
 			return m

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -71,7 +72,7 @@ var accessReason = regexp.MustCompile(`^(User|Token|JoinToken|Session|SshCertifi
 
 // aboutAccess reports whether an event is about a user or a credential.
 func aboutAccess(e *provisionrv1.Event) bool {
-	if e.GetReason() == "Deleted" {
+	if event.Deleted.Is(e) {
 		// The event has a subject only once the upgrade from 0.5.0 is finished, but its message always begins with the object's kind.
 		kind, _, _ := strings.Cut(e.GetMessage(), " ")
 		return kind == "user" || kind == "token"

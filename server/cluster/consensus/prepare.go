@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -240,7 +241,9 @@ func restoreEvent(by string, before, saved *state.Snapshot) *provisionrv1.Event 
 	text += listMissing("servers that remain removed", saved.Members(), before.Member)
 	text += listMissing("tokens that remain deleted", saved.Tokens(), before.Token)
 	revived := listMissing("deleted users that are back, but disabled", saved.Users(), before.User)
-	return &provisionrv1.Event{Reason: "SnapshotRestored", Message: text + revived, Warning: revived != ""}
+	e := event.SnapshotRestored.New(text + revived)
+	e.Warning = revived != ""
+	return e
 }
 
 // listMissing returns "; LABEL: NAMES" for the rows that find does not find, or "".

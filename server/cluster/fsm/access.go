@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -36,7 +37,7 @@ func (a *applier) applyUser(wanted *provisionrv1.User, uid string) *errs.Error {
 		}
 	}
 	a.Put(&provisionrv1.User{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec()})
-	a.changeEvent(change, "User", name, "")
+	a.changeEvent(change, "User", name, event.UserCreated, event.UserChanged)
 	a.userChanged(present, a.User(name))
 	return nil
 }
@@ -102,7 +103,7 @@ func (a *applier) applyToken(wanted *provisionrv1.Token, uid string) *errs.Error
 	token.Metadata = m
 	a.Put(token)
 	if token.GetSession() == nil {
-		a.changeEvent(created, "Token", name, "")
+		a.record(event.TokenCreated.New("Token " + name + " was created"))
 		a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.Token, Name: name, Subject: token.User, Expires: token.Expires})
 	}
 	return nil

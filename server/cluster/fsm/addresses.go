@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -164,6 +165,6 @@ func (a *applier) adoptMachine(c *raftlogv1.AdoptMachine) *errs.Error {
 		return nil
 	}
 	a.Put(m)
-	a.event("MachineAdopted", fmt.Sprintf("%s will be the machine at %s", slot, m.GetStatus().GetAddress()), false, "", m)
+	a.record(event.MachineAdopted.New(m, fmt.Sprintf("%s will be the machine at %s", slot, m.GetStatus().GetAddress())))
 	return nil
 }

@@ -279,23 +279,9 @@ func (a *applier) dispatch(c *raftlogv1.Command) *errs.Error {
 	return errs.New(errs.Invalid, "the request holds no command")
 }
 
-// event appends an event caused by this request. The machine may be nil.
-func (a *applier) event(reason, message string, warning bool, pool string, m *provisionrv1.Machine) {
-	a.addEvent(newEvent(reason, message, warning, pool, m))
-}
-
-func newEvent(reason, message string, warning bool, pool string, m *provisionrv1.Machine) *provisionrv1.Event {
-	e := &provisionrv1.Event{
-		Reason: reason, Message: clip(message, maxMessage), Warning: warning, Pool: pool,
-		Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
-	}
-	if m != nil {
-		e.Pool = m.GetSpec().GetPool()
-	}
-	return e
-}
-
-func (a *applier) addEvent(e *provisionrv1.Event) {
+// record appends an event that this request has caused.
+func (a *applier) record(e *provisionrv1.Event) {
+	e.Message = clip(e.Message, maxMessage)
 	e.Time = cmp.Or(e.Time, a.now)
 	e.Caller = cmp.Or(e.Caller, a.request.GetCaller())
 	e.RequestId = cmp.Or(e.RequestId, a.request.GetId())

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replay"
@@ -45,7 +46,7 @@ func (a *applier) putAuthority(wanted *raftlogv1.Authority) *errs.Error {
 		return nil
 	}
 	a.Put(proto.CloneOf(wanted))
-	a.event("AuthorityChanged", fmt.Sprintf("signing key %.16s is %s", wanted.GetId(), wanted.GetState()), false, "", nil)
+	a.record(event.AuthorityChanged.New(fmt.Sprintf("signing key %.16s is %s", wanted.GetId(), wanted.GetState())))
 	return nil
 }
 

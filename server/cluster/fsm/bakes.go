@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -29,8 +30,8 @@ func (a *applier) recordBake(c *raftlogv1.RecordBake) *errs.Error {
 	}
 	// Forget deletes the record, while CLEARED keeps it. Either way, the image has been deleted.
 	if deleted := c.GetForget() || b.GetPhase() == raftlogv1.Bake_PHASE_CLEARED; deleted && present.GetImage() != "" {
-		a.event("ImageDeleted", fmt.Sprintf("image %s at provider %s was deleted: %s", present.GetImage(), b.GetProvider(), b.GetReason()),
-			false, b.GetPool(), nil)
+		a.record(event.ImageDeleted.New(b.GetPool(),
+			fmt.Sprintf("image %s at provider %s was deleted: %s", present.GetImage(), b.GetProvider(), b.GetReason())))
 		b.Image = ""
 	}
 	if c.GetForget() {
@@ -78,12 +79,12 @@ func (a *applier) putBake(present, b *raftlogv1.Bake) {
 	switch at := " at provider " + b.GetProvider(); {
 	case b.GetFailed() && !present.GetFailed():
 		b.Failures++
-		a.event("BakeFailed", "machines"+at+" get no new image for now: "+b.GetReason(), true, b.GetPool(), nil)
+		a.record(event.BakeFailed.New(b.GetPool(), "machines"+at+" get no new image for now: "+b.GetReason()))
 	case b.GetPhase() == present.GetPhase():
 	case b.GetPhase() == raftlogv1.Bake_PHASE_INSTALLING:
-		a.event("ImageBaking", "machine "+b.GetId()+at+" bakes an image", false, b.GetPool(), nil)
+		a.record(event.ImageBaking.New(b.GetPool(), "machine "+b.GetId()+at+" bakes an image"))
 	case b.GetPhase() == raftlogv1.Bake_PHASE_READY:
-		a.event("ImageBaked", state.BakedImage(b), false, b.GetPool(), nil)
+		a.record(event.ImageBaked.New(b.GetPool(), state.BakedImage(b)))
 	}
 	a.Put(b)
 }

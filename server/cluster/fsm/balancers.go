@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -45,14 +46,14 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 		// The state is unchanged, so there is no event.
 		case recordOfSameGroup(before, record).GetState():
 		case provisionrv1.Membership_STATE_HEALTHY:
-			a.event("BalancerJoined", fmt.Sprintf("%s is healthy in load balancer %s", slot, name), false, "", m)
+			a.record(event.BalancerJoined.New(m, fmt.Sprintf("%s is healthy in load balancer %s", slot, name)))
 		case provisionrv1.Membership_STATE_DRAINING:
-			a.event("BalancerLeft", fmt.Sprintf("%s drains from load balancer %s", slot, name), false, "", m)
+			a.record(event.BalancerLeft.New(m, fmt.Sprintf("%s drains from load balancer %s", slot, name)))
 		}
 	}
 	for _, w := range poolview.BalancerWarnings(m) {
 		if !slices.ContainsFunc(warned, func(o *provisionrv1.Failure) bool { return o.GetSubject() == w.GetSubject() }) {
-			a.event("BalancerFailed", findings.Headline(slot, w), true, "", m)
+			a.record(event.BalancerFailed.New(m, findings.Headline(slot, w)))
 		}
 	}
 	return nil

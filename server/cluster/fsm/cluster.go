@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -36,7 +37,7 @@ func (a *applier) initCluster(c *raftlogv1.InitCluster) *errs.Error {
 	if err := a.applyObjects(c.GetObjects(), nil); err != nil {
 		return err
 	}
-	a.event("ClusterInitialised", fmt.Sprintf("cluster %s was initialised", cluster.GetName()), false, "", nil)
+	a.record(event.ClusterInitialised.New(fmt.Sprintf("cluster %s was initialised", cluster.GetName())))
 	return nil
 }
 
@@ -96,7 +97,7 @@ func (a *applier) putMember(c *raftlogv1.PutMember) *errs.Error {
 	// Members appear in the zones as name servers.
 	a.dnsChanged = true
 	if present == nil {
-		a.event("MemberAdded", fmt.Sprintf("server %s is a member", name), false, "", nil)
+		a.record(event.MemberAdded.New(fmt.Sprintf("server %s is a member", name)))
 	}
 	return nil
 }
@@ -114,7 +115,7 @@ func (a *applier) removeMember(name string) *errs.Error {
 		a.ReleaseName(state.MemberName(z.GetMetadata().GetName(), present))
 	}
 	a.dnsChanged = true
-	a.event("MemberRemoved", fmt.Sprintf("server %s is no longer a member", name), false, "", nil)
+	a.record(event.MemberRemoved.New(fmt.Sprintf("server %s is no longer a member", name)))
 	return nil
 }
 
@@ -140,7 +141,7 @@ func (a *applier) setFeatureLevel(level uint32) *errs.Error {
 	cluster = proto.CloneOf(a.Cluster())
 	cluster.FeatureLevel = level
 	a.PutCluster(cluster)
-	a.event("FeatureLevelRaised", fmt.Sprintf("the cluster is at feature level %d", level), false, "", nil)
+	a.record(event.FeatureLevelRaised.New(fmt.Sprintf("the cluster is at feature level %d", level)))
 	return nil
 }
 
@@ -160,6 +161,6 @@ func (a *applier) beginIncarnation(c *raftlogv1.BeginIncarnation) *errs.Error {
 	a.PutCluster(cluster)
 	a.dnsChanged = true
 	a.extendRestoredPools()
-	a.event("ClusterRestored", fmt.Sprintf("the state was restored from a snapshot: incarnation %d begins", c.GetIncarnation()), true, "", nil)
+	a.record(event.ClusterRestored.New(fmt.Sprintf("the state was restored from a snapshot: incarnation %d begins", c.GetIncarnation())))
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -65,7 +66,7 @@ func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
 		a.assignSlot(slot, slot.GetHolder(), "")
 	}
 	a.forgetDataLocation(m)
-	a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced, and starts with %s: %s", m.GetSpec().GetSlot(), next, why), false, "", m)
+	a.record(event.ReplacementAsked.New(m, fmt.Sprintf("%s will be replaced, and starts with %s: %s", m.GetSpec().GetSlot(), next, why)))
 	return a.deleteMachine(slot.GetHolder())
 }
 

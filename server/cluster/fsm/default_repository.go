@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -53,7 +54,7 @@ func (a *applier) setDefaultRepository(c *raftlogv1.SetDefaultRepository) *errs.
 	}
 	cluster.DefaultRepository = wanted
 	a.PutCluster(cluster)
-	a.event("DefaultRepositorySet", "the default repository is now "+cmp.Or(wanted.GetUrl(), "unset"), false, "", nil)
+	a.record(event.DefaultRepositorySet.New("the default repository is now " + cmp.Or(wanted.GetUrl(), "unset")))
 	return nil
 }
 
@@ -85,7 +86,8 @@ func (a *applier) moveBackups(name string, to *provisionrv1.DefaultRepository) *
 			a.Put(slot)
 		}
 	}
-	a.event("BackupsMoved", fmt.Sprintf("pool %s now backs up to %s; its earlier snapshots stay in %s", name, newURL, oldURL), false, name, nil)
+	a.record(event.BackupsMoved.New(name,
+		fmt.Sprintf("pool %s now backs up to %s; its earlier snapshots stay in %s", name, newURL, oldURL)))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 )
@@ -16,7 +17,7 @@ func (a *applier) setFacts(m *provisionrv1.Machine, facts *provisionrv1.Facts) {
 	facts = rules.CleanFacts(facts)
 	if key := facts.GetVpnPublicKey(); key != "" {
 		if owner := a.vpnKeyOwner(m, key); owner != "" {
-			a.event("FactsRefused", fmt.Sprintf("%s claims the vpn key of %s", m.GetSpec().GetSlot(), owner), true, "", m)
+			a.record(event.FactsRefused.New(m, fmt.Sprintf("%s claims the vpn key of %s", m.GetSpec().GetSlot(), owner)))
 			return
 		}
 	}

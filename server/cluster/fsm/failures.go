@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -31,22 +32,21 @@ func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 		switch {
 		case known:
 		case w.GetKind() == provisionrv1.FailureKind_FAILURE_KIND_DISK:
-			a.failureEvent("DiskLow", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
+			a.recordFailure(event.DiskLow.New(m, findings.Headline(m.GetSpec().GetSlot(), w)), w)
 		case w.GetSubject() == poolview.BackupFailed:
-			a.failureEvent("DataBackupFailed", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
+			a.recordFailure(event.DataBackupFailed.New(m, findings.Headline(m.GetSpec().GetSlot(), w)), w)
 		case w.GetSubject() == poolview.BackupSuspect:
-			a.failureEvent("DataBackupSuspect", findings.Headline(m.GetSpec().GetSlot(), w), true, m, w)
+			a.recordFailure(event.DataBackupSuspect.New(m, findings.Headline(m.GetSpec().GetSlot(), w)), w)
 		case strings.HasPrefix(w.GetSubject(), "certificate/"):
-			a.failureEvent("CertificateOverdue", m.GetSpec().GetSlot()+": "+w.GetCause(), true, m, w)
+			a.recordFailure(event.CertificateOverdue.New(m, m.GetSpec().GetSlot()+": "+w.GetCause()), w)
 		}
 	}
 }
 
-// failureEvent records an event about a machine with its failure, which may be nil.
-func (a *applier) failureEvent(reason, message string, warning bool, m *provisionrv1.Machine, f *provisionrv1.Failure) {
-	e := newEvent(reason, message, warning, "", m)
+// recordFailure records an event with its failure, which may be nil.
+func (a *applier) recordFailure(e *provisionrv1.Event, f *provisionrv1.Failure) {
 	e.Failure = f
-	a.addEvent(e)
+	a.record(e)
 }
 
 // countRepetition merges a repeated failure into its earlier event by incrementing that event's count, and reports whether it did. A
@@ -61,7 +61,7 @@ func (a *applier) countRepetition(e *provisionrv1.Event) bool {
 		}
 		was := earlier.GetFailure()
 		if earlier.GetReason() != e.GetReason() || was.GetSubject() != f.GetSubject() || was.GetGeneration() != f.GetGeneration() {
-			return nil, earlier.GetReason() == "MachineReady"
+			return nil, event.MachineReady.Is(earlier)
 		}
 		next := state.ShallowCopy(earlier)
 		next.Message, next.Failure = e.GetMessage(), f

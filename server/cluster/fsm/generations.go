@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -79,7 +80,7 @@ func (a *applier) nextGeneration(present *provisionrv1.Pool, why string) *errs.E
 	if err := a.replacePool(present, pool, 0); err != nil {
 		return err
 	}
-	a.event("PoolChanged", why, false, pool.GetMetadata().GetName(), nil)
+	a.record(event.PoolChanged.New(pool.GetMetadata().GetName(), why))
 	return nil
 }
 
@@ -175,5 +176,6 @@ func (a *applier) proveRevision(pool *provisionrv1.Pool) {
 	}
 	r.Proven = true
 	a.Put(r)
-	a.event("RolloutDone", fmt.Sprintf("generation %d is proven on all machines of pool %s", r.GetGeneration(), r.GetPool()), false, r.GetPool(), nil)
+	a.record(event.RolloutDone.New(r.GetPool(),
+		fmt.Sprintf("generation %d is proven on all machines of pool %s", r.GetGeneration(), r.GetPool())))
 }

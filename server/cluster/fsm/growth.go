@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -29,6 +30,6 @@ func (a *applier) recordGrowth(c *raftlogv1.RecordGrowth) *errs.Error {
 	}
 	m.Status.GrownDisks[number-1] = c.GetSizeGib()
 	a.Put(m)
-	a.event("DiskGrown", fmt.Sprintf("disk %d of %s has grown from %d to %d GiB", number, slot, before, c.GetSizeGib()), false, "", m)
+	a.record(event.DiskGrown.New(m, fmt.Sprintf("disk %d of %s has grown from %d to %d GiB", number, slot, before, c.GetSizeGib())))
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -33,7 +34,7 @@ func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
 		m.Status.Hold.Since = before.GetSince()
 	}
 	a.Put(m)
-	a.event("MachineHeld", slot+" is "+findings.Held(m.Status.Hold), false, "", m)
+	a.record(event.MachineHeld.New(m, slot+" is "+findings.Held(m.Status.Hold)))
 	return nil
 }
 
@@ -73,12 +74,12 @@ func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Er
 	case hold == nil:
 		return nil
 	case !expired:
-		a.event("MachineReleased", fmt.Sprintf("%s is released, and repairs resume: %s", slot, hold.GetReason()), false, "", m)
+		a.record(event.MachineReleased.New(m, fmt.Sprintf("%s is released, and repairs resume: %s", slot, hold.GetReason())))
 	case hold.GetUntil().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Conflict, "the hold of machine %s has not run out", slot)
 	default:
-		a.event("HoldExpired", fmt.Sprintf("the hold of %s by %s has run out, and repairs resume: %s", slot, hold.GetBy(), hold.GetReason()),
-			true, "", m)
+		a.record(event.HoldExpired.New(m,
+			fmt.Sprintf("the hold of %s by %s has run out, and repairs resume: %s", slot, hold.GetBy(), hold.GetReason())))
 	}
 	a.endHold(m)
 	a.Put(m)

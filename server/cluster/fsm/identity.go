@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -43,7 +44,7 @@ func (a *applier) bindKey(c *raftlogv1.BindKey) *errs.Error {
 	case "":
 		s.KeyFingerprint, s.CertificateSerial = key, serial
 		a.Put(m)
-		a.event("MachineJoined", fmt.Sprintf("the agent of %s joined", slot), false, "", m)
+		a.record(event.MachineJoined.New(m, fmt.Sprintf("the agent of %s joined", slot)))
 		return nil
 	}
 	a.putQuarantined(m, "a second key used its join token")
@@ -69,7 +70,7 @@ func (a *applier) putQuarantined(m *provisionrv1.Machine, reason string) {
 	a.Put(m)
 	s := m.GetStatus()
 	a.dnsChanged = a.dnsChanged || s.GetPhase() == provisionrv1.Phase_PHASE_READY || s.GetStillServes() || s.GetLastResort()
-	a.event("MachineQuarantined", fmt.Sprintf("%s is quarantined: %s", m.GetSpec().GetSlot(), reason), true, "", m)
+	a.record(event.MachineQuarantined.New(m, fmt.Sprintf("%s is quarantined: %s", m.GetSpec().GetSlot(), reason)))
 }
 
 // sessionSeen invalidates the join token once the agent has shown that it holds the key.
@@ -89,6 +90,6 @@ func (a *applier) sessionSeen(c *raftlogv1.SessionSeen) *errs.Error {
 	if t := a.JoinToken(c.GetId()); state.IsMachineToken(t) && a.AdoptionToken(c.GetId()) == nil {
 		a.EndJoinToken(t) // It comes from a replaced join key, which was accepted only for this launch.
 	}
-	a.event("MachineConnected", fmt.Sprintf("the agent of %s is connected", m.GetSpec().GetSlot()), false, "", m)
+	a.record(event.MachineConnected.New(m, fmt.Sprintf("the agent of %s is connected", m.GetSpec().GetSlot())))
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -44,13 +45,13 @@ func (a *applier) pinImage(c *raftlogv1.PinImage) *errs.Error {
 	change := fmt.Sprintf("new machines get image %s instead of %s", state.Named(image.GetName(), image.GetId()), c.GetReplaces())
 	switch {
 	case image.GetNewerId() != "" && image.GetNewerId() != present.GetNewerId():
-		a.event("NewerImage", state.NewerImage(name, image), false, name, nil)
+		a.record(event.NewerImage.New(name, state.NewerImage(name, image)))
 	// No image was replaced by a different one, so there is no event.
 	case same, c.GetReplaces() == "", c.GetReplaces() == image.GetId():
 	case c.GetGone() != "":
-		a.event("ImageGone", change+", which can no longer be used: "+c.GetGone(), true, name, nil)
+		a.record(event.ImageGone.New(name, change+", which can no longer be used: "+c.GetGone()))
 	default:
-		a.event("ImageAdopted", change, false, name, nil)
+		a.record(event.ImageAdopted.New(name, change))
 	}
 	return nil
 }

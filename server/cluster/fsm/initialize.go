@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -47,7 +48,8 @@ func (a *applier) initializeService(c *raftlogv1.InitializeService) *errs.Error 
 	pool.Metadata.Version = a.version
 	a.Put(pool)
 	if c.GetCompleted() {
-		a.event("ServiceInitialized", fmt.Sprintf("%s has its data on %s, and will not be initialized again", c.GetService(), m.GetSpec().GetSlot()), false, "", m)
+		a.record(event.ServiceInitialized.New(m,
+			fmt.Sprintf("%s has its data on %s, and will not be initialized again", c.GetService(), m.GetSpec().GetSlot())))
 	}
 	return nil
 }

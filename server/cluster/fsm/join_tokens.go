@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
@@ -76,7 +77,7 @@ func (a *applier) useJoinToken(c *raftlogv1.UseJoinToken) *errs.Error {
 	for _, holder := range t.GetHolders() {
 		a.attributeTo(holder, &raftlogv1.Attribution{Kind: lasting.Server, Name: c.GetMember()})
 	}
-	a.event("JoinTokenUsed", fmt.Sprintf("server %s used join token %s", c.GetMember(), c.GetId()), false, "", nil)
+	a.record(event.JoinTokenUsed.New(fmt.Sprintf("server %s used join token %s", c.GetMember(), c.GetId())))
 	return nil
 }
 
@@ -111,7 +112,7 @@ func (a *applier) deleteJoinToken(id string) *errs.Error {
 		return rules.NotFound("join token", id).WithHint("`provisionr cluster join-token list` shows the IDs")
 	}
 	a.EndJoinToken(t)
-	a.event("JoinTokenDeleted", fmt.Sprintf("join token %s was deleted", id), false, "", nil)
+	a.record(event.JoinTokenDeleted.New(fmt.Sprintf("join token %s was deleted", id)))
 	return nil
 }
 
@@ -133,6 +134,6 @@ func (a *applier) rotateJoinKey(salt []byte) *errs.Error {
 		return errs.New(errs.Invalid, "a new join key needs a salt and a data key")
 	}
 	a.ReplaceJoinKey(salt)
-	a.event("JoinKeyRotated", "the key of machines' join tokens was replaced", false, "", nil)
+	a.record(event.JoinKeyRotated.New("the key of machines' join tokens was replaced"))
 	return nil
 }

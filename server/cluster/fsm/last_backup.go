@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -43,12 +44,12 @@ func (a *applier) recordLastBackup(c *raftlogv1.RecordLastBackup) *errs.Error {
 		}
 	case c.GetError() == "":
 		latest.Ended, latest.Error = a.now, ""
-		a.event("LastBackupMade", slot+" was backed up before it leaves", false, "", m)
+		a.record(event.LastBackupMade.New(m, slot+" was backed up before it leaves"))
 	default:
 		repeated := latest.GetError() != ""
 		latest.Ended, latest.Error = a.now, clip(c.GetError(), maxDetail)
 		if !repeated {
-			a.event("LastBackupFailed", "the last backup of "+slot+" has failed: "+latest.GetError(), true, "", m)
+			a.record(event.LastBackupFailed.New(m, "the last backup of "+slot+" has failed: "+latest.GetError()))
 		}
 	}
 	a.Put(m)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -49,7 +50,7 @@ func (a *applier) expirePool(name string) *errs.Error {
 		pool.Fleet.Scaling = nil
 		pool.Metadata.Version = a.version
 		a.Put(pool)
-		a.event("PoolExpired", fmt.Sprintf("the ttl of pool %s has ended", name), true, name, nil)
+		a.record(event.PoolExpired.New(name, fmt.Sprintf("the ttl of pool %s has ended", name)))
 	}
 	if pool.GetSpec().GetJobs() != nil && a.HasMachines(name) {
 		return a.scalePool(name, 0)

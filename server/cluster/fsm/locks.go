@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -61,7 +62,7 @@ func (a *applier) setLock(c *raftlogv1.SetLock) *errs.Error {
 	}
 	a.restartDeadlines(pool, resolved)
 	message := fmt.Sprintf("generation %d of pool %s has package lock %s", slices.Max(resolved), c.GetPool(), lock.GetId())
-	a.event("PackagesLocked", message, false, c.GetPool(), nil)
+	a.record(event.PackagesLocked.New(c.GetPool(), message))
 	return nil
 }
 
@@ -89,7 +90,8 @@ func (a *applier) recordLockFailure(c *raftlogv1.RecordLockFailure) *errs.Error 
 		return errs.New(errs.Conflict, "pool %s has no generation %d with a package lock", clip(c.GetPool(), maxName), c.GetGeneration())
 	}
 	if r.GetLockFailure() == "" && c.GetReason() != "" {
-		a.event("LockFailed", fmt.Sprintf("the packages of pool %s cannot be resolved: %s", r.GetPool(), c.GetReason()), true, r.GetPool(), nil)
+		a.record(event.LockFailed.New(r.GetPool(),
+			fmt.Sprintf("the packages of pool %s cannot be resolved: %s", r.GetPool(), c.GetReason())))
 	}
 	r = state.ShallowCopy(r)
 	r.LockFailure = clip(c.GetReason(), maxMessage)

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -98,7 +99,7 @@ func (a *applier) createMachine(c *raftlogv1.CreateMachine) *errs.Error {
 	}
 	a.setFallback(m.GetSpec().GetSlot(), "")
 	a.Put(m)
-	a.event("MachineCreated", message, false, "", m)
+	a.record(event.MachineCreated.New(m, message))
 	return nil
 }
 
@@ -183,7 +184,7 @@ func (a *applier) beginLaunch(c *raftlogv1.BeginLaunch) *errs.Error {
 	s.SessionSeen = false
 	s.BootStage = ""
 	a.Put(m)
-	a.event("MachineLaunching", fmt.Sprintf("%s is being launched, attempt %d", m.GetSpec().GetSlot(), s.GetAttempt()), false, "", m)
+	a.record(event.MachineLaunching.New(m, fmt.Sprintf("%s is being launched, attempt %d", m.GetSpec().GetSlot(), s.GetAttempt())))
 	return nil
 }
 
@@ -201,7 +202,7 @@ func (a *applier) deleteMachine(name string) *errs.Error {
 	}
 	m.Metadata.Deleted = a.now
 	a.Put(m)
-	a.event("MachineDeleting", fmt.Sprintf("%s is being deleted", m.GetSpec().GetSlot()), false, "", m)
+	a.record(event.MachineDeleting.New(m, fmt.Sprintf("%s is being deleted", m.GetSpec().GetSlot())))
 	return nil
 }
 

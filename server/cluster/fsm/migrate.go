@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/status/delivery"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replay"
@@ -111,15 +111,15 @@ func withFieldsFromMessage(e *provisionrv1.Event) *provisionrv1.Event {
 	e = state.ShallowCopy(e)
 	first, rest, _ := strings.Cut(e.GetMessage(), " ")
 	second, _, _ := strings.Cut(rest, " ")
-	switch reason := e.GetReason(); {
+	switch {
 	// The message is "TARGET: KEY", and after a failure the error follows.
-	case reason == delivery.Sent, reason == delivery.Failed:
+	case event.NoticeSent.Is(e), event.NoticeFailed.Is(e):
 		notice, _, _ := strings.Cut(e.GetMessage(), "; not delivered: ")
 		e.NoticeTarget, e.NoticeKey, _ = strings.Cut(notice, ": ")
 	// The message begins with "KIND NAME".
-	case reason == "Deleted":
+	case event.Deleted.Is(e):
 		e.Subject = first + "/" + second
-	case reason == state.Recovered, reason == state.Acknowledged:
+	case event.WorkflowRecovered.Is(e), event.WorkflowAcknowledged.Is(e):
 		e.Subject = "workflow/" + second
 	// An agent's message begins with its resource, such as service/nginx.service.
 	case e.GetMachine() != "" && strings.Contains(first, "/"):

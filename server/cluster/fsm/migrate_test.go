@@ -99,7 +99,7 @@ func TestMigrationStoresFieldsOfEvents(t *testing.T) {
 		{Reason: "NoticeSent", Message: "mailto:ann@example.com: pool/db", NoticeTarget: "mailto:ann@example.com", NoticeKey: "pool/db"},
 		{Reason: "NoticeFailed", Message: "https://a.example: k; not delivered: status: 500", NoticeTarget: "https://a.example", NoticeKey: "k"},
 		{Reason: "Deleted", Message: "user ann was deleted", Subject: "user/ann"},
-		{Reason: state.Recovered, Message: "workflow nightly has recovered", Subject: "workflow/nightly"},
+		{Reason: "WorkflowRecovered", Message: "workflow nightly has recovered", Subject: "workflow/nightly"},
 		{Reason: "DriftRepaired", Message: "service/nginx.service had drifted", Machine: "m-1", Subject: "service/nginx.service"},
 		{Reason: "MachineReady", Message: "db-1 is ready", Machine: "m-1"},
 	}

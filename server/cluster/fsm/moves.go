@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -19,7 +20,7 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 	name, to := pool.GetMetadata().GetName(), a.NamedPlaces(pool)
 	left := slices.DeleteFunc(a.NamedPlaces(present), func(at state.Place) bool { return slices.Contains(to, at) })
 	if len(left) > 0 && a.HasMachines(name) {
-		a.event("PoolMoving", fmt.Sprintf("pool %s moves from %s to %s", name, poolview.Places(left), poolview.Places(to)), false, name, nil)
+		a.record(event.PoolMoving.New(name, fmt.Sprintf("pool %s moves from %s to %s", name, poolview.Places(left), poolview.Places(to))))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
@@ -49,7 +50,7 @@ func (a *applier) applyNetwork(wanted *provisionrv1.Network, uid string) *errs.E
 		HostRoutes: a.HostRoutes(present, wanted),
 	})
 	a.dnsChanged = true
-	a.changeEvent(change, "Network", name, "")
+	a.changeEvent(change, "Network", name, event.NetworkCreated, event.NetworkChanged)
 	return nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
@@ -140,12 +141,12 @@ func (a *applier) mergeMetadata(kind string, wanted, present *provisionrv1.Metad
 }
 
 // changeEvent records an event if an object was created or its spec has changed.
-func (a *applier) changeEvent(c change, kind, name, pool string) {
+func (a *applier) changeEvent(c change, kind, name string, ifCreated, ifChanged event.AboutCluster) {
 	switch c {
 	case created:
-		a.event(kind+"Created", fmt.Sprintf("%s %s was created", kind, name), false, pool, nil)
+		a.record(ifCreated.New(fmt.Sprintf("%s %s was created", kind, name)))
 	case specChanged:
-		a.event(kind+"Changed", fmt.Sprintf("%s %s was changed", kind, name), false, pool, nil)
+		a.record(ifChanged.New(fmt.Sprintf("%s %s was changed", kind, name)))
 	}
 }
 
@@ -193,11 +194,11 @@ func (a *applier) deleteObject(kind, name string) *errs.Error {
 }
 
 func (a *applier) deletionEvent(kind, name string) {
-	e := newEvent("Deleted", fmt.Sprintf("%s %s was deleted", kind, name), false, "", nil)
-	if !a.Replays(replay.DeletionsHaveNoSubject) {
-		e.Subject = kind + "/" + name
+	e := event.Deleted.New(kind, name, fmt.Sprintf("%s %s was deleted", kind, name))
+	if a.Replays(replay.DeletionsHaveNoSubject) {
+		e.Subject = ""
 	}
-	a.addEvent(e)
+	a.record(e)
 }
 
 func inUse(kind, name, by string) *errs.Error {

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -203,23 +203,35 @@ func (a *applier) loseMachines(provider string) *errs.Error {
 	if present := a.Provider(provider); present.GetStatus() != nil {
 		a.setAccount(present, nil)
 	}
-	a.event("ProviderLost", fmt.Sprintf("%d machines of provider %s were declared lost", lost, provider), true, "", nil)
+	a.record(event.ProviderLost.New(fmt.Sprintf("%d machines of provider %s were declared lost", lost, provider)))
 	return nil
+}
+
+// phaseEvents has the event of entering each phase. No machine returns to the phase pending.
+var phaseEvents = map[provisionrv1.Phase]event.AboutMachine{
+	provisionrv1.Phase_PHASE_LAUNCHING:   event.MachineLaunching,
+	provisionrv1.Phase_PHASE_BOOTING:     event.MachineBooting,
+	provisionrv1.Phase_PHASE_JOINING:     event.MachineJoining,
+	provisionrv1.Phase_PHASE_CONVERGING:  event.MachineConverging,
+	provisionrv1.Phase_PHASE_READY:       event.MachineReady,
+	provisionrv1.Phase_PHASE_DEGRADED:    event.MachineDegraded,
+	provisionrv1.Phase_PHASE_UNREACHABLE: event.MachineUnreachable,
+	provisionrv1.Phase_PHASE_FAILED:      event.MachineFailed,
+	provisionrv1.Phase_PHASE_DRAINING:    event.MachineDraining,
+	provisionrv1.Phase_PHASE_TERMINATING: event.MachineTerminating,
+	provisionrv1.Phase_PHASE_GONE:        event.MachineGone,
 }
 
 func (a *applier) phaseEvent(m *provisionrv1.Machine) {
 	phase := m.GetStatus().GetPhase()
-	name := state.PhaseName(phase)
-	warning := phase == provisionrv1.Phase_PHASE_FAILED || phase == provisionrv1.Phase_PHASE_DEGRADED || phase == provisionrv1.Phase_PHASE_UNREACHABLE
-	message := fmt.Sprintf("%s is %s", m.GetSpec().GetSlot(), name)
+	kind, message := phaseEvents[phase], fmt.Sprintf("%s is %s", m.GetSpec().GetSlot(), state.PhaseName(phase))
 	if reason := m.GetStatus().GetReason(); reason != "" {
 		message += ": " + reason
 	}
-	if warning && a.InMaintenance(m) {
+	if kind.Warns() && a.InMaintenance(m) {
 		// Use a different event, so that no workflow is triggered to repair the machine. The leader reports the failure if the machine
 		// is still down after the maintenance.
-		a.failureEvent("DownForMaintenance", message, false, m, m.GetStatus().GetFailure())
-		return
+		kind = event.DownForMaintenance
 	}
-	a.failureEvent("Machine"+strings.ToUpper(name[:1])+name[1:], message, warning, m, m.GetStatus().GetFailure())
+	a.recordFailure(kind.New(m, message), m.GetStatus().GetFailure())
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -44,7 +45,12 @@ func (a *applier) applyPool(wanted *provisionrv1.Pool, uid string) *errs.Error {
 	if err := a.replacePool(present, pool, 0); err != nil {
 		return err
 	}
-	a.changeEvent(change, "Pool", name, name)
+	switch change {
+	case created:
+		a.record(event.PoolCreated.New(name, "Pool "+name+" was created"))
+	case specChanged:
+		a.record(event.PoolChanged.New(name, "Pool "+name+" was changed"))
+	}
 	return a.checkLast(func() *errs.Error { return a.CheckReservedAddresses(present, pool) })
 }
 
@@ -209,7 +215,7 @@ func (a *applier) deletePool(name string) *errs.Error {
 	pool.Metadata.Deleted, pool.Metadata.Version = a.now, a.version
 	a.Put(pool)
 	a.dnsChanged = true
-	a.event("PoolDeleting", fmt.Sprintf("pool %s is being deleted", name), false, name, nil)
+	a.record(event.PoolDeleting.New(name, fmt.Sprintf("pool %s is being deleted", name)))
 	a.removeIfEmpty(pool)
 	return nil
 }
@@ -230,7 +236,7 @@ func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 	a.rememberRepository(pool)
 	a.Delete(pool)
 	a.dnsChanged = true
-	a.event("PoolDeleted", fmt.Sprintf("pool %s is gone", name), false, name, nil)
+	a.record(event.PoolDeleted.New(name, fmt.Sprintf("pool %s is gone", name)))
 }
 
 // findPool returns the name of the first pool for which uses is true, or "".

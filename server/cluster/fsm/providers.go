@@ -4,6 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -39,7 +40,7 @@ func (a *applier) applyProvider(wanted *provisionrv1.Provider, uid string) *errs
 		provider.Status = present.GetStatus()
 	}
 	a.Put(provider)
-	a.changeEvent(change, "Provider", name, "")
+	a.changeEvent(change, "Provider", name, event.ProviderCreated, event.ProviderChanged)
 	return nil
 }
 
@@ -57,9 +58,9 @@ func (a *applier) recordAccount(c *raftlogv1.RecordAccount) *errs.Error {
 	a.setAccount(present, status)
 	switch {
 	case status.GetOtherAccount() != "":
-		a.event("ProviderAccountChanged", state.AccountFault(a.Provider(c.GetProvider())), true, "", nil)
+		a.record(event.ProviderAccountChanged.New(state.AccountFault(a.Provider(c.GetProvider()))))
 	case present.GetStatus() != nil:
-		a.event("ProviderAccountFound", "provider "+c.GetProvider()+" finds its machines in account "+status.GetAccount(), false, "", nil)
+		a.record(event.ProviderAccountFound.New("provider " + c.GetProvider() + " finds its machines in account " + status.GetAccount()))
 	}
 	return nil
 }

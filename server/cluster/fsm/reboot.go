@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -42,7 +43,7 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	if s.GetReboot().GetReason() != "" {
 		message += ": " + s.GetReboot().GetReason()
 	}
-	a.event("RebootBegun", message, false, "", m)
+	a.record(event.RebootBegun.New(m, message))
 	return nil
 }
 
@@ -62,11 +63,11 @@ func (a *applier) endReboot(m *provisionrv1.Machine) {
 	case booted && (!proving || overdue):
 		m.Status.Reboot, m.Status.LastReboot = nil, r
 		a.dnsChanged = true
-		a.event("RebootDone", fmt.Sprintf("%s has booted again", slot), false, "", m)
+		a.record(event.RebootDone.New(m, fmt.Sprintf("%s has booted again", slot)))
 	case overdue:
 		m.Status.Reboot, m.Status.LastReboot = nil, r
 		a.dnsChanged = true
-		a.event("RebootOverdue", fmt.Sprintf("%s did not reboot by %s", slot, r.GetDeadline().AsTime().Format("15:04:05Z")), true, "", m)
+		a.record(event.RebootOverdue.New(m, fmt.Sprintf("%s did not reboot by %s", slot, r.GetDeadline().AsTime().Format("15:04:05Z"))))
 	}
 }
 
@@ -87,14 +88,14 @@ func (a *applier) recordRestart(c *raftlogv1.RecordRestart) *errs.Error {
 		s.Restart.Accepted = true
 	case isResponse:
 		s.Restart.Error = clip(c.GetError(), maxDetail)
-		a.event("RestartFailed", fmt.Sprintf("the provider did not restart %s: %s", slot, s.GetRestart().GetError()), true, "", m)
+		a.record(event.RestartFailed.New(m, fmt.Sprintf("the provider did not restart %s: %s", slot, s.GetRestart().GetError())))
 	case a.Paused(a.Pool(m.GetSpec().GetPool())):
 		return errs.New(errs.Conflict, "machine %s is not restarted while its pool is paused", slot)
 	case s.GetHold() != nil:
 		return errs.New(errs.Conflict, "machine %s is not restarted while it is held", slot)
 	default:
 		s.Restart = &provisionrv1.Restart{Since: a.now}
-		a.event("RestartBegun", slot+" is restarted through its provider, because its agent is silent", true, "", m)
+		a.record(event.RestartBegun.New(m, slot+" is restarted through its provider, because its agent is silent"))
 	}
 	a.Put(m)
 	return nil

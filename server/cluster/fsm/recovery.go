@@ -5,6 +5,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -53,7 +54,7 @@ func (a *applier) endRecovery(c *raftlogv1.EndRecovery) *errs.Error {
 		if byPerson {
 			message = "the cluster was resumed by " + caller.GetName()
 		}
-		a.event("ClusterResumed", message, false, "", nil)
+		a.record(event.ClusterResumed.New(message))
 	}
 	if last := a.Cluster().GetLastRecovery(); byPerson && len(last.GetReview()) > 0 {
 		cluster := state.ShallowCopy(a.Cluster())

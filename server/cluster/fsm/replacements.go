@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -99,7 +100,7 @@ func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provi
 		replacement.Status.Reason, replacement.Status.Deadline = "has taken over "+name, nil
 	}
 	a.Put(replacement)
-	a.event("SlotHandedOver", fmt.Sprintf("%s is now machine %s instead of %s: %s", name, id, slot.GetHolder(), why), false, "", replacement)
+	a.record(event.SlotHandedOver.New(replacement, fmt.Sprintf("%s is now machine %s instead of %s: %s", name, id, slot.GetHolder(), why)))
 }
 
 // recordNotice records or withdraws a provider's notice about a machine, such as the imminent reclaim of a spot instance. A notice
@@ -131,7 +132,7 @@ func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
 	}
 	slot := m.GetSpec().GetSlot()
 	if notice == nil {
-		a.event("NoticeWithdrawn", fmt.Sprintf("the provider no longer announces anything for %s", slot), false, "", m)
+		a.record(event.NoticeWithdrawn.New(m, fmt.Sprintf("the provider no longer announces anything for %s", slot)))
 		return nil
 	}
 	message := fmt.Sprintf("the provider announces %s for %s", notice.GetKind(), slot)
@@ -141,7 +142,7 @@ func (a *applier) recordNotice(c *raftlogv1.RecordNotice) *errs.Error {
 	if notice.GetMessage() != "" {
 		message += ": " + notice.GetMessage()
 	}
-	a.event("MachineNotice", message, true, "", m)
+	a.record(event.MachineNotice.New(m, message))
 	return nil
 }
 
@@ -166,9 +167,9 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	m.Status.Replace = clip(c.GetReason(), maxDetail)
 	a.Put(m)
 	if m.Status.Replace == "" {
-		a.event("ReplacementCancelled", slot+" stays", false, "", m)
+		a.record(event.ReplacementCancelled.New(m, slot+" stays"))
 	} else {
-		a.event("ReplacementAsked", fmt.Sprintf("%s will be replaced: %s", slot, m.GetStatus().GetReplace()), false, "", m)
+		a.record(event.ReplacementAsked.New(m, fmt.Sprintf("%s will be replaced: %s", slot, m.GetStatus().GetReplace())))
 	}
 	return nil
 }

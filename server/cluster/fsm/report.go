@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -71,7 +72,7 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		reported := rules.CleanEvent(e)
 		reported.Machine, reported.Slot, reported.Pool = c.GetId(), m.GetSpec().GetSlot(), m.GetSpec().GetPool()
 		if !a.countRepetition(reported) {
-			a.addEvent(reported)
+			a.record(reported)
 		}
 	}
 	return nil
@@ -152,9 +153,10 @@ func (a *applier) proofEvent(m *provisionrv1.Machine, before, after *provisionrv
 	switch {
 	case failed(after) && !failed(before):
 		what := cmp.Or(findings.Line(after.GetFailure()), fmt.Sprintf("expected %s, found %s", after.GetExpected(), after.GetFound()))
-		a.failureEvent("ProofFailed", fmt.Sprintf("%s does not hold on %s: %s", after.GetAssumption(), slot, what), true, m, after.GetFailure())
+		a.recordFailure(event.ProofFailed.New(m,
+			fmt.Sprintf("%s does not hold on %s: %s", after.GetAssumption(), slot, what)), after.GetFailure())
 	case after.GetState() != provisionrv1.ProofState_PROOF_STATE_FAILED && failed(before):
-		a.event("ProofRecovered", fmt.Sprintf("%s holds again on %s", after.GetAssumption(), slot), false, "", m)
+		a.record(event.ProofRecovered.New(m, fmt.Sprintf("%s holds again on %s", after.GetAssumption(), slot)))
 	}
 }
 
@@ -162,6 +164,6 @@ func (a *applier) recordEvent(e *provisionrv1.Event) *errs.Error {
 	if e.GetReason() == "" {
 		return errs.New(errs.Invalid, "an event needs a reason")
 	}
-	a.addEvent(rules.CleanEvent(e))
+	a.record(rules.CleanEvent(e))
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -62,7 +63,7 @@ func (a *applier) deleteUnknown(u *provisionrv1.UnknownInstance) {
 	u = proto.CloneOf(u)
 	u.Deleted = true
 	a.putUnknown(u)
-	a.event("MachineDeleting", fmt.Sprintf("instance %s is being deleted", u.GetId()), false, "", nil)
+	a.record(event.MachineDeleting.New(nil, fmt.Sprintf("instance %s is being deleted", u.GetId())))
 }
 
 func (a *applier) checkRestore(id int64) *errs.Error {

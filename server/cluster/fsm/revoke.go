@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -39,7 +40,7 @@ func (a *applier) revoke(wanted *raftlogv1.Revocation) *errs.Error {
 	r.Time = cmp.Or(r.Time, a.now)
 	a.Put(r)
 	if kind == "serial" {
-		a.event("CertificateRevoked", fmt.Sprintf("certificate %s is refused from now on", strings.TrimPrefix(id, "serial/")), false, "", nil)
+		a.record(event.CertificateRevoked.New(fmt.Sprintf("certificate %s is refused from now on", strings.TrimPrefix(id, "serial/"))))
 	}
 	return nil
 }

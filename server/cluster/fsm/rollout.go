@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -55,7 +56,7 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 		}
 		pool.Rollout.Settled = generation
 		a.Put(pool)
-		a.event("GenerationSettled", fmt.Sprintf("generation %d of pool %s goes to all machines", generation, name), false, name, nil)
+		a.record(event.GenerationSettled.New(name, fmt.Sprintf("generation %d of pool %s goes to all machines", generation, name)))
 		a.syncVpn(nil, pool)
 		return nil
 	}
@@ -70,7 +71,7 @@ func (a *applier) releaseGeneration(c *raftlogv1.ReleaseGeneration) *errs.Error 
 		m.Status.Release = generation
 		a.Put(m)
 		a.releaseToReplacement(m)
-		a.event("GenerationReleased", fmt.Sprintf("%s gets generation %d before the others", m.GetSpec().GetSlot(), generation), false, "", m)
+		a.record(event.GenerationReleased.New(m, fmt.Sprintf("%s gets generation %d before the others", m.GetSpec().GetSlot(), generation)))
 	}
 	a.syncVpn(nil, pool)
 	return nil
@@ -115,7 +116,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 		s.Turn.Stage = provisionrv1.Turn_STAGE_LEAVING
 	}
 	a.Put(m)
-	a.event("TurnBegun", fmt.Sprintf("%s has its turn: %s", slot, cmp.Or(s.GetTurn().GetReason(), "to change")), false, "", m)
+	a.record(event.TurnBegun.New(m, fmt.Sprintf("%s has its turn: %s", slot, cmp.Or(s.GetTurn().GetReason(), "to change"))))
 	return nil
 }
 
@@ -164,7 +165,7 @@ func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
 	m.Status.Turn = nil
 	a.Put(m)
 	took := a.now.AsTime().Sub(turn.GetSince().AsTime()).Round(time.Second)
-	a.event("TurnEnded", fmt.Sprintf("%s is proven again after %s: %s", m.GetSpec().GetSlot(), took, turn.GetReason()), false, "", m)
+	a.record(event.TurnEnded.New(m, fmt.Sprintf("%s is proven again after %s: %s", m.GetSpec().GetSlot(), took, turn.GetReason())))
 	return nil
 }
 
@@ -183,36 +184,34 @@ func (a *applier) steerRollout(c *raftlogv1.SteerRollout) *errs.Error {
 		a.publishWait(pool, c.GetWait())
 		return nil
 	}
-	record := func(reason, message string, warning bool) { a.event(reason, message, warning, name, nil) }
 	// Halted and Paused contain reasons. In the command, nil leaves the state unchanged, and "" ends the halt or pause.
 	if c.Halted != nil && r.GetHalted() != c.GetHalted() {
 		r.Failed, r.Failure = clip(c.GetFailed(), maxName), rules.CleanFailure(c.GetFailure())
 		if r.Halted = clip(c.GetHalted(), maxMessage); r.Halted != "" {
 			message := fmt.Sprintf("generation %d of pool %s is halted: %s", generation, name, r.GetHalted())
-			e := newEvent("RolloutHalted", message, true, name, nil)
-			e.Failure = r.GetFailure()
-			a.addEvent(e)
+			a.recordFailure(event.RolloutHalted.New(name, message), r.GetFailure())
 		} else {
 			r.Since = a.now
-			record("RolloutResumed", fmt.Sprintf("generation %d of pool %s is resumed", generation, name), false)
+			a.record(event.RolloutResumed.New(name, fmt.Sprintf("generation %d of pool %s is resumed", generation, name)))
 		}
 	}
 	if c.Paused != nil && r.GetPaused() != c.GetPaused() {
 		if r.Paused = clip(c.GetPaused(), maxDetail); r.Paused != "" {
-			record("RolloutPaused", fmt.Sprintf("no working machine of pool %s is interrupted: %s", name, r.GetPaused()), true)
+			a.record(event.RolloutPaused.New(name, fmt.Sprintf("no working machine of pool %s is interrupted: %s", name, r.GetPaused())))
 		} else {
-			record("RolloutResumed", fmt.Sprintf("machines of pool %s have turns again", name), false)
+			a.record(event.RolloutResumed.New(name, fmt.Sprintf("machines of pool %s have turns again", name)))
 			defer a.postponeExpiry(name) // It reads the pool that is stored below.
 		}
 	}
 	if c.GetApproved() && r.GetApproved() != generation {
 		r.Approved = generation
-		record("RolloutApproved", fmt.Sprintf("generation %d of pool %s continues after its first wave", generation, name), false)
+		a.record(event.RolloutApproved.New(name, fmt.Sprintf("generation %d of pool %s continues after its first wave", generation, name)))
 	}
 	if c.GetAtOnce() && r.GetAtOnce() != generation {
 		r.Settled, r.AtOnce = generation, generation
 		r.Halted, r.Failed, r.Failure = "", "", nil
-		record("RolloutAtOnce", fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation), true)
+		a.record(event.RolloutAtOnce.New(name,
+			fmt.Sprintf("all machines of pool %s take generation %d at once, as requested", name, generation)))
 		a.syncVpn(nil, pool)
 	}
 	if c.GetRetry() {
@@ -258,7 +257,7 @@ func (a *applier) setMembers(pool *provisionrv1.Pool, members uint32) *errs.Erro
 	r.Members = members
 	a.Put(pool)
 	a.dnsChanged = true
-	a.event("PoolResized", fmt.Sprintf("pool %s is resizing to %d of %d machines", name, members, size), false, name, nil)
+	a.record(event.PoolResized.New(name, fmt.Sprintf("pool %s is resizing to %d of %d machines", name, members, size)))
 	return a.syncSlots(pool)
 }
 
@@ -273,12 +272,12 @@ func (a *applier) pauseAll(c *raftlogv1.SteerRollout) *errs.Error {
 	cluster.Paused = clip(c.GetPaused(), maxDetail)
 	a.PutCluster(cluster)
 	if cluster.Paused == "" {
-		a.event("RolloutResumed", "machines of all pools have turns again", false, "", nil)
+		a.record(event.RolloutResumed.New("", "machines of all pools have turns again"))
 		for pool := range a.Pools() {
 			a.postponeExpiry(pool.GetMetadata().GetName())
 		}
 	} else {
-		a.event("RolloutPaused", "no working machine of any pool is interrupted: "+cluster.GetPaused(), true, "", nil)
+		a.record(event.RolloutPaused.New("", "no working machine of any pool is interrupted: "+cluster.GetPaused()))
 	}
 	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state/replay"
@@ -53,9 +54,9 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	}
 	switch {
 	case status.Error != "" && before.GetError() == "":
-		a.event("DemandUnknown", fmt.Sprintf("pool %s does not shrink while its demand is unknown: %s", name, status.Error), true, name, nil)
+		a.record(event.DemandUnknown.New(name, fmt.Sprintf("pool %s does not shrink while its demand is unknown: %s", name, status.Error)))
 	case status.Error == "" && before.GetError() != "":
-		a.event("DemandKnown", fmt.Sprintf("the demand of pool %s can be read again", name), false, name, nil)
+		a.record(event.DemandKnown.New(name, fmt.Sprintf("the demand of pool %s can be read again", name)))
 	}
 	// Do not increment the version, so that changing demand does not make users' conditional writes fail.
 	pool.Fleet = &provisionrv1.FleetStatus{Expires: pool.GetFleet().GetExpires(), Scaling: status}
@@ -63,7 +64,7 @@ func (a *applier) autoscale(c *raftlogv1.Autoscale) *errs.Error {
 	if c.GetSize() == pool.GetSpec().GetSize() {
 		return nil
 	}
-	a.event("PoolAutoscaled", fmt.Sprintf("pool %s needs size %d: %s", name, status.Needed, status.Reason), false, name, nil)
+	a.record(event.PoolAutoscaled.New(name, fmt.Sprintf("pool %s needs size %d: %s", name, status.Needed, status.Reason)))
 	if err := a.resize(pool, c.GetSize(), 0); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -66,11 +67,11 @@ func (a *applier) putSecret(c *raftlogv1.PutSecret) *errs.Error {
 	}
 	a.Put(secret)
 	a.attributeToCaller(lasting.SecretValue(secret))
-	reason := "SecretChanged"
+	kind := event.SecretChanged
 	if change == created {
-		reason = "SecretCreated"
+		kind = event.SecretCreated
 	}
-	a.event(reason, fmt.Sprintf("secret %s is at revision %d", name, wanted.GetRevision()), false, "", nil)
+	a.record(kind.New(fmt.Sprintf("secret %s is at revision %d", name, wanted.GetRevision())))
 	return a.rollOutSecret(name)
 }
 

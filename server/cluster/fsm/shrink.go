@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -77,7 +78,7 @@ func (a *applier) resize(present *provisionrv1.Pool, size, leaver uint32) *errs.
 	case n > 0:
 		text += ", without " + strings.Join(leaving, ", ")
 	}
-	a.event("PoolScaled", text, false, name, nil)
+	a.record(event.PoolScaled.New(name, text))
 	return nil
 }
 

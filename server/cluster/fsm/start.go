@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -28,10 +29,10 @@ func (a *applier) recordStart(c *raftlogv1.RecordStart) *errs.Error {
 		return errs.New(errs.Conflict, "machine %s is not being started", slot)
 	case c.GetAccepted():
 		s.Start.Accepted = true
-		a.event("MachineStarted", slot+" had stopped, and was started through its provider", true, "", m)
+		a.record(event.MachineStarted.New(m, slot+" had stopped, and was started through its provider"))
 	case isResponse:
 		s.Start.Error = clip(c.GetError(), maxDetail)
-		a.event("StartFailed", fmt.Sprintf("%s has stopped, and the provider did not start it: %s", slot, s.Start.Error), true, "", m)
+		a.record(event.StartFailed.New(m, fmt.Sprintf("%s has stopped, and the provider did not start it: %s", slot, s.Start.Error)))
 	case a.Paused(a.Pool(m.GetSpec().GetPool())):
 		return errs.New(errs.Conflict, "machine %s is not started while its pool is paused", slot)
 	case s.GetHold() != nil:

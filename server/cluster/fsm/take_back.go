@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -47,7 +48,8 @@ func (a *applier) takeBack(r *raftlogv1.Receipt) *errs.Error {
 	}
 	a.Put(m)
 	a.replaceUnknown(func(u *provisionrv1.UnknownInstance) bool { return u.GetId() == id })
-	a.event("MachineTakenBack", fmt.Sprintf("%s is machine %s, which is newer than the restored snapshot", machineSpec.GetSlot(), id), false, "", m)
+	a.record(event.MachineTakenBack.New(m,
+		fmt.Sprintf("%s is machine %s, which is newer than the restored snapshot", machineSpec.GetSlot(), id)))
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -40,7 +41,7 @@ func (a *applier) applyVpn(wanted *provisionrv1.Vpn, uid string) *errs.Error {
 	a.Put(&provisionrv1.Vpn{
 		ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: wanted.GetSpec(), Held: a.frozenVpnSpec(present, wanted),
 	})
-	a.changeEvent(change, "Vpn", name, "")
+	a.changeEvent(change, "Vpn", name, event.VpnCreated, event.VpnChanged)
 	a.admitWaiting(name)
 	return nil
 }
@@ -85,7 +86,7 @@ func (a *applier) applyVpnPeer(wanted *provisionrv1.VpnPeer, uid string) *errs.E
 		}
 	}
 	a.Put(&provisionrv1.VpnPeer{ApiVersion: wanted.GetApiVersion(), Kind: wanted.GetKind(), Metadata: m, Spec: spec, Address: address})
-	a.changeEvent(change, "VpnPeer", name, "")
+	a.changeEvent(change, "VpnPeer", name, event.VpnPeerCreated, event.VpnPeerChanged)
 	if a.VpnPeer(name).GetSpec().GetPublicKey() != present.GetSpec().GetPublicKey() {
 		a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.VpnPeer, Name: name})
 	}
@@ -127,9 +128,10 @@ func (a *applier) joinVpn(pool *provisionrv1.Pool, m *provisionrv1.Machine) {
 	slot := m.GetSpec().GetSlot()
 	switch joined, err := a.assignVpnAddress(pool, m, nil); {
 	case err != nil:
-		a.event("VpnAddressMissing", fmt.Sprintf("%s gets no address: %s", slot, err.Message), true, "", m)
+		a.record(event.VpnAddressMissing.New(m, fmt.Sprintf("%s gets no address: %s", slot, err.Message)))
 	case joined:
-		a.event("VpnAddressAssigned", fmt.Sprintf("%s has the address %s in vpn %s", slot, m.Status.GetVpnAddress(), m.Status.GetVpn()), false, "", m)
+		a.record(event.VpnAddressAssigned.New(m,
+			fmt.Sprintf("%s has the address %s in vpn %s", slot, m.Status.GetVpnAddress(), m.Status.GetVpn())))
 	}
 }
 
@@ -216,9 +218,10 @@ func (a *applier) assignVpnAddresses(pool *provisionrv1.Pool, selected func(*pro
 		}
 	}
 	if given > 0 {
-		a.event("VpnAddressAssigned", fmt.Sprintf("%d machines of pool %s were given addresses in vpn %s", given, name, vpn.GetMetadata().GetName()), false, name, nil)
+		a.record(event.VpnAddressAssigned.ByName(name, "", "",
+			fmt.Sprintf("%d machines of pool %s were given addresses in vpn %s", given, name, vpn.GetMetadata().GetName())))
 	}
 	if missing > 0 {
-		a.event("VpnAddressMissing", fmt.Sprintf("%d machines of pool %s get no address: %s", missing, name, why), true, name, nil)
+		a.record(event.VpnAddressMissing.ByName(name, "", "", fmt.Sprintf("%d machines of pool %s get no address: %s", missing, name, why)))
 	}
 }

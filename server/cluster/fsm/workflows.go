@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -43,7 +44,7 @@ func (a *applier) applyWorkflow(w *provisionrv1.Workflow, uid string) *errs.Erro
 	status = state.ShallowCopy(status)
 	status.WrittenFor = meaning.Mark(&provisionrv1.Workflow{Spec: w.GetSpec(), Status: present.GetStatus()})
 	a.Put(&provisionrv1.Workflow{ApiVersion: w.GetApiVersion(), Kind: w.GetKind(), Metadata: m, Spec: w.GetSpec(), Status: status})
-	a.changeEvent(change, "Workflow", name, "")
+	a.changeEvent(change, "Workflow", name, event.WorkflowCreated, event.WorkflowChanged)
 	a.attributeToCaller(&raftlogv1.Attribution{Kind: lasting.Workflow, Name: name})
 	return nil
 }
@@ -62,5 +63,5 @@ func (a *applier) deleteWorkflow(name string) *errs.Error {
 
 // runs returns the handler of the commands that concern runs (executions of workflows), bound to this request's transaction.
 func (a *applier) runs() *runs.Applier {
-	return &runs.Applier{Tx: a.Tx, Caller: a.request.GetCaller(), Now: a.now, Position: a.version, Record: a.addEvent}
+	return &runs.Applier{Tx: a.Tx, Caller: a.request.GetCaller(), Now: a.now, Position: a.version, Record: a.record}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -119,7 +120,7 @@ func (a *applier) putKey(key *provisionrv1.ZoneKey, to string, signed *timestamp
 	key.Metadata.Version = a.version
 	a.Put(key)
 	a.dnsChanged = true
-	a.event("ZoneKeyChanged", fmt.Sprintf("key %d of zone %s is %s", key.GetTag(), key.GetOrigin(), to), false, "", nil)
+	a.record(event.ZoneKeyChanged.New(fmt.Sprintf("key %d of zone %s is %s", key.GetTag(), key.GetOrigin(), to)))
 }
 
 func (a *applier) zoneKeyInState(origin, keyState string) *provisionrv1.ZoneKey {
@@ -144,7 +145,7 @@ func (a *applier) removeZoneKey(name string) *errs.Error {
 	}
 	a.Delete(key)
 	a.dnsChanged = true
-	a.event("ZoneKeyRemoved", fmt.Sprintf("key %d of zone %s was removed", key.GetTag(), key.GetOrigin()), false, "", nil)
+	a.record(event.ZoneKeyRemoved.New(fmt.Sprintf("key %d of zone %s was removed", key.GetTag(), key.GetOrigin())))
 	return nil
 }
 

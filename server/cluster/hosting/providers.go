@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -178,9 +179,8 @@ func (h *Providers) reportBroken(ctx context.Context, p *provisionrv1.Provider, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	failed := h.config.Record(ctx, &provisionrv1.Event{
-		Reason: "ProviderFailed", Warning: true, Message: "provider " + p.GetMetadata().GetName() + " on member " + self + ": " + err.Error(),
-	})
+	failed := h.config.Record(ctx, event.ProviderFailed.New(
+		"provider "+p.GetMetadata().GetName()+" on member "+self+": "+err.Error()))
 	if failed != nil && ctx.Err() == nil {
 		h.config.Env.Logger.Warn("cannot record an event", "err", failed)
 	}

@@ -3,9 +3,9 @@ package chart
 import (
 	"cmp"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/console/format"
 	"github.com/provisionr/provisionr/server/console/lists"
@@ -21,25 +21,25 @@ const (
 // phaseEntered returns the phase that a machine entered with an event, or unspecified for other events.
 func phaseEntered(e *provisionrv1.Event) provisionrv1.Phase {
 	switch e.GetReason() {
-	case "MachineCreated":
+	case event.MachineCreated.Reason():
 		return provisionrv1.Phase_PHASE_PENDING
-	case "MachineLaunching":
+	case event.MachineLaunching.Reason():
 		return provisionrv1.Phase_PHASE_LAUNCHING
-	case "MachineBooting":
+	case event.MachineBooting.Reason():
 		return provisionrv1.Phase_PHASE_BOOTING
-	case "MachineJoining", "MachineJoined":
+	case event.MachineJoining.Reason(), event.MachineJoined.Reason():
 		return provisionrv1.Phase_PHASE_JOINING
-	case "MachineConverging", "MachineConnected":
+	case event.MachineConverging.Reason(), event.MachineConnected.Reason():
 		return provisionrv1.Phase_PHASE_CONVERGING
-	case "MachineReady":
+	case event.MachineReady.Reason():
 		return provisionrv1.Phase_PHASE_READY
-	case "MachineDegraded":
+	case event.MachineDegraded.Reason():
 		return provisionrv1.Phase_PHASE_DEGRADED
-	case "MachineUnreachable":
+	case event.MachineUnreachable.Reason():
 		return provisionrv1.Phase_PHASE_UNREACHABLE
-	case "MachineFailed":
+	case event.MachineFailed.Reason():
 		return provisionrv1.Phase_PHASE_FAILED
-	case "MachineDraining", "MachineTerminating", "MachineGone":
+	case event.MachineDraining.Reason(), event.MachineTerminating.Reason(), event.MachineGone.Reason():
 		return provisionrv1.Phase_PHASE_GONE
 	}
 	return provisionrv1.Phase_PHASE_UNSPECIFIED
@@ -127,13 +127,13 @@ func ConvergeTimes(events []*provisionrv1.Event) []Bar {
 	var bars []Bar
 	for _, e := range events {
 		k := key{e.GetMachine(), "first boot"}
-		if strings.HasPrefix(e.GetReason(), "Turn") {
+		if event.TurnBegun.Is(e) || event.TurnEnded.Is(e) {
 			k.kind = "turn"
 		}
 		switch e.GetReason() {
-		case "MachineConnected", "TurnBegun":
+		case event.MachineConnected.Reason(), event.TurnBegun.Reason():
 			began[k] = e.GetTime().AsTime()
-		case "MachineReady", "TurnEnded":
+		case event.MachineReady.Reason(), event.TurnEnded.Reason():
 			if start, ok := began[k]; ok {
 				took := max(0, e.GetTime().AsTime().Sub(start))
 				bars = append(bars, Bar{Label: e.GetSlot() + " · " + k.kind, Value: format.Duration(took), Tone: "busy", to: took})

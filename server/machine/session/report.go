@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/machine/interruption"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
@@ -382,28 +383,31 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 
 // eventOf returns the event for a failure, an audit difference or a drift repair, and nil for other changes.
 func eventOf(s *session, c *agentv1.ResourceChange, generation uint64) *provisionrv1.Event {
-	e := &provisionrv1.Event{Time: c.GetAt(), Machine: s.machine, Slot: s.slot, Subject: text.Head(c.GetResource(), maxText)}
+	var (
+		kind    event.AboutMachine
+		message string
+		failure *provisionrv1.Failure
+	)
 	switch {
 	case c.GetError() != "":
-		e.Reason, e.Warning = "ResourceFailed", true
-		e.Message = fmt.Sprintf("%s cannot be brought to its desired state: %s", c.GetResource(), c.GetError())
-		if e.Failure = failureOf(c.GetFailure()); e.Failure != nil {
-			e.Message = findings.Line(e.Failure)
+		kind, message = event.ResourceFailed, fmt.Sprintf("%s cannot be brought to its desired state: %s", c.GetResource(), c.GetError())
+		if failure = failureOf(c.GetFailure()); failure != nil {
+			message = findings.Line(failure)
 		} else { // A change that was rolled back, such as the agent's upgrade, has only a text.
-			e.Failure = state.FailureFromText(text.Head(c.GetResource(), maxText), text.Head(c.GetError(), maxText))
+			failure = state.FailureFromText(text.Head(c.GetResource(), maxText), text.Head(c.GetError(), maxText))
 		}
-		e.Failure.Generation = generation
+		failure.Generation = generation
 	case c.GetAudit():
-		e.Reason, e.Warning = "AuditDifference", true
-		e.Message = fmt.Sprintf("%s differs from its desired state, and was left unchanged: %s", c.GetResource(), c.GetDiff())
+		kind = event.AuditDifference
+		message = fmt.Sprintf("%s differs from its desired state, and was left unchanged: %s", c.GetResource(), c.GetDiff())
 	case c.GetDrift():
-		e.Reason = "DriftRepaired"
-		e.Message = fmt.Sprintf("%s had drifted and was repaired: %s", c.GetResource(), c.GetDiff())
+		kind, message = event.DriftRepaired, fmt.Sprintf("%s had drifted and was repaired: %s", c.GetResource(), c.GetDiff())
 	case c.GetResource() == "copy":
-		e.Reason, e.Warning, e.Message = "CopySlow", true, c.GetDiff()
+		kind, message = event.CopySlow, c.GetDiff()
 	default:
 		return nil
 	}
-	e.Message = text.Head(e.Message, maxText)
+	e := kind.ByName("", s.machine, s.slot, text.Head(message, maxText))
+	e.Time, e.Subject, e.Failure = c.GetAt(), text.Head(c.GetResource(), maxText), failure
 	return e
 }

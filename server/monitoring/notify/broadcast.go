@@ -11,7 +11,7 @@ import (
 	"sync"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/status/delivery"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -42,7 +42,7 @@ func (w *Warner) SendRunMessage(ctx context.Context, run, id, text string) error
 	n := Notice{Workflow: w.Store.Read().Run(run).GetWorkflow(), Run: run, Subject: strings.TrimRight(subject, ": "), Message: text}
 	key, pending := fmt.Sprintf("message %08x of run %s", crc32.ChecksumIEEE([]byte(id)), run), slices.Clone(w.Targets)
 	for e := range w.Store.Read().Events(0) {
-		if target := e.GetNoticeTarget(); e.GetNoticeKey() == key && e.GetReason() == delivery.Sent {
+		if target := e.GetNoticeTarget(); e.GetNoticeKey() == key && event.NoticeSent.Is(e) {
 			pending = slices.DeleteFunc(pending, func(t Target) bool { return t.String() == target })
 		}
 	}

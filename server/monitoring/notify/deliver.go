@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -61,12 +62,13 @@ func (s Sender) complete(n Notice) Notice {
 }
 
 func (s Sender) record(ctx context.Context, t Target, key string, n Notice, failure error) {
-	e := &provisionrv1.Event{Reason: delivery.Sent, Message: t.String() + ": " + key, Pool: n.Pool, Run: n.Run}
-	e.NoticeTarget, e.NoticeKey = t.String(), key
+	kind, message := event.NoticeSent, t.String()+": "+key
 	if failure != nil {
-		e.Reason, e.Warning, e.Message = delivery.Failed, true, e.Message+delivery.NotDelivered+failure.Error()
+		kind, message = event.NoticeFailed, message+delivery.NotDelivered+failure.Error()
 		s.Logger.Warn("cannot send a notification", "target", t.String(), "notice", key, "err", failure)
 	}
+	e := kind.New(n.Pool, message)
+	e.Run, e.NoticeTarget, e.NoticeKey = n.Run, t.String(), key
 	if err := s.commitEvent(ctx, e); err != nil && ctx.Err() == nil {
 		s.Logger.Warn("cannot record a notification; it may be sent again", "target", t.String(), "err", err)
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/pki/expiry"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -30,8 +31,8 @@ type renewal struct{ pool, message string }
 func (w *Warner) announceRenewals(ctx context.Context, before map[renewal]bool) map[renewal]bool {
 	snapshot, announced := w.Store.Read(), map[renewal]bool{}
 	for _, r := range dueRenewals(snapshot, time.Now()) {
-		event := &provisionrv1.Event{Reason: "RenewalNeeded", Pool: r.pool, Message: r.message, Warning: true}
-		announced[r] = before[r] || recordedSince(snapshot, event, time.Time{}) || w.announce(ctx, event)
+		e := event.RenewalNeeded.New(r.pool, r.message)
+		announced[r] = before[r] || recordedSince(snapshot, e, time.Time{}) || w.announce(ctx, e)
 	}
 	return announced
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -133,7 +134,7 @@ func (n *Notifier) notify(ctx context.Context, snapshot *state.Snapshot, r *prov
 
 // notifyKeyFault passes on a recent event DataKeyFault, which any server may record, even while it starts.
 func (n *Notifier) notifyKeyFault(ctx context.Context, snapshot *state.Snapshot) {
-	const reason = "DataKeyFault"
+	reason := event.DataKeyFault.Reason()
 	var latest *provisionrv1.Event
 	for e := range snapshot.Events(0) {
 		if e.GetReason() == reason {

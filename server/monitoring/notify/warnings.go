@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -24,10 +25,6 @@ const (
 	// maxTokenWarnings bounds the tokens that are warned about at a time.
 	maxTokenWarnings = 20
 )
-
-// warning is a problem that needs an operator. The message must stay the same while the problem lasts, because it is used to
-// suppress repetitions.
-type warning struct{ reason, message string }
 
 // Warner warns operators about problems of the whole cluster, by recording events and notifying the targets. All fields are required,
 // but Targets may be empty.
@@ -62,17 +59,17 @@ func (w *Warner) Run(ctx context.Context) error {
 			w.Logger.Warn("cannot check the servers for problems", "err", err)
 		}
 		for _, found := range slices.Concat(warnings, overdueWarnings(w.Store.Read()), w.targetWarnings(time.Now())) {
-			w.Raise(ctx, found.reason, found.message)
+			w.Raise(ctx, found)
 		}
 	}
 }
 
 // targetWarnings returns a warning for each failing target, so that the other targets report it.
-func (w *Warner) targetWarnings(now time.Time) (all []warning) {
+func (w *Warner) targetWarnings(now time.Time) (all []*provisionrv1.Event) {
 	for _, f := range delivery.FailingTargets(w.Store.Read().Events(0), now) {
 		if slices.ContainsFunc(w.Targets, func(t Target) bool { return t.String() == f.Target }) {
-			all = append(all, warning{"NoticesFailing",
-				"a notification did not reach " + f.Target + "; `provisionr cluster test-notice` shows whether it works now"})
+			all = append(all, event.NoticesFailing.New(
+				"a notification did not reach "+f.Target+"; `provisionr cluster test-notice` shows whether it works now"))
 		}
 	}
 	return all
@@ -84,65 +81,70 @@ func expiresSoon(expiry *timestamppb.Timestamp, now time.Time) bool {
 
 func dateOf(t *timestamppb.Timestamp) string { return t.AsTime().Format(time.DateOnly) }
 
-func expiryWarnings(s *state.Snapshot, authorities []*provisionrv1.AuthorityStatus, now time.Time) (all []warning) {
+func expiryWarnings(s *state.Snapshot, authorities []*provisionrv1.AuthorityStatus, now time.Time) (all []*provisionrv1.Event) {
 	for t := range s.Tokens() {
 		// A token that was created with a short life is meant to expire.
 		shortLived := expiresSoon(t.GetExpires(), t.GetMetadata().GetCreated().AsTime())
 		if expiresSoon(t.GetExpires(), now) && !shortLived && len(all) < maxTokenWarnings {
-			all = append(all, warning{"TokenExpiring", fmt.Sprintf("token %s of user %s expires on %s; replace it with `provisionr token create`",
-				t.GetMetadata().GetName(), t.GetUser(), dateOf(t.GetExpires()))})
+			all = append(all, event.TokenExpiring.New(fmt.Sprintf(
+				"token %s of user %s expires on %s; replace it with `provisionr token create`",
+				t.GetMetadata().GetName(), t.GetUser(), dateOf(t.GetExpires()))))
 		}
 	}
 	for _, a := range authorities {
 		if a.GetPurpose() == "tls" && expiresSoon(a.GetUntil(), now) {
-			all = append(all, warning{"AuthorityExpiring", fmt.Sprintf(
-				"user certificates of authority %.16s stop working on %s; replace them with `provisionr user issue-cert`", a.GetId(), dateOf(a.GetUntil()))})
+			all = append(all, event.AuthorityExpiring.New(fmt.Sprintf(
+				"user certificates of authority %.16s stop working on %s; replace them with `provisionr user issue-cert`",
+				a.GetId(), dateOf(a.GetUntil()))))
 		}
 	}
 	return all
 }
 
-func overdueWarnings(s *state.Snapshot) (all []warning) {
+func overdueWarnings(s *state.Snapshot) (all []*provisionrv1.Event) {
 	for p := range s.Pools() {
 		if name := p.GetMetadata().GetName(); spec.BackedUp(p.GetSpec()) && slices.ContainsFunc(slices.Collect(s.MachinesOf(name)), poolview.Overdue) {
-			all = append(all, warning{"DataBackupOverdue", "a backup of pool " + name + " is overdue; `provisionr verify " + name + "` shows why"})
+			all = append(all, event.DataBackupOverdue.New(
+				"a backup of pool "+name+" is overdue; `provisionr verify "+name+"` shows why"))
 		}
 	}
 	return all
 }
 
-func memberWarnings(members []*provisionrv1.MemberStatus, now time.Time) (all []warning) {
+func memberWarnings(members []*provisionrv1.MemberStatus, now time.Time) (all []*provisionrv1.Event) {
 	for _, m := range members {
 		name := m.GetMember().GetMetadata().GetName()
 		if expiry := m.GetCertificateExpires(); expiresSoon(expiry, now) {
-			all = append(all, warning{"CertificateExpiring",
-				fmt.Sprintf("server %s has not renewed its certificate, which expires on %s; its log has the cause", name, dateOf(expiry))})
+			all = append(all, event.CertificateExpiring.New(
+				fmt.Sprintf("server %s has not renewed its certificate, which expires on %s; its log has the cause", name, dateOf(expiry))))
 		}
 		if m.GetBackupError() != "" {
-			all = append(all, warning{"BackupFailing", "backups of server " + name + " fail; `provisionr cluster members` shows the cause"})
+			all = append(all, event.BackupFailing.New("backups of server "+name+" fail; `provisionr cluster members` shows the cause"))
 		}
 		if m.GetFilesError() != "" {
-			all = append(all, warning{"LockFilesMissing", "server " + name + " lacks files of package locks; `provisionr status` shows the remedy"})
+			all = append(all, event.LockFilesMissing.New(
+				"server "+name+" lacks files of package locks; `provisionr status` shows the remedy"))
 		}
 		if m.GetAuditError() != "" {
-			all = append(all, warning{"AuditFailing", "server " + name + " cannot write its audit trail; `provisionr cluster members` shows the cause"})
+			all = append(all, event.AuditFailing.New(
+				"server "+name+" cannot write its audit trail; `provisionr cluster members` shows the cause"))
 		}
 	}
 	return all
 }
 
-// Raise records a warning event and notifies the configured targets, unless any leader did so within warningRepeat.
-func (w *Warner) Raise(ctx context.Context, reason, message string) {
-	event := &provisionrv1.Event{Reason: reason, Message: message, Warning: true}
-	if !recordedSince(w.Store.Read(), event, time.Now().Add(-warningRepeat)) {
-		w.announce(ctx, event)
+// Raise records a warning event and notifies the configured targets, unless any leader did so within warningRepeat. The message must
+// stay the same while the problem lasts, because it is used to suppress repetitions.
+func (w *Warner) Raise(ctx context.Context, e *provisionrv1.Event) {
+	if !recordedSince(w.Store.Read(), e, time.Now().Add(-warningRepeat)) {
+		w.announce(ctx, e)
 	}
 }
 
 // recordedSince reports whether an event with the same reason and message was recorded after a time.
-func recordedSince(s *state.Snapshot, event *provisionrv1.Event, since time.Time) bool {
+func recordedSince(s *state.Snapshot, like *provisionrv1.Event, since time.Time) bool {
 	for e := range s.Events(0) {
-		if e.GetReason() == event.GetReason() && e.GetMessage() == event.GetMessage() && e.GetTime().AsTime().After(since) {
+		if e.GetReason() == like.GetReason() && e.GetMessage() == like.GetMessage() && e.GetTime().AsTime().After(since) {
 			return true
 		}
 	}

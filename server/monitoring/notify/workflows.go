@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/status/delivery"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -44,7 +44,7 @@ func (n *Notifier) loadAlarms(snapshot *state.Snapshot) {
 	for e := range snapshot.Events(0) {
 		target, key := e.GetNoticeTarget(), e.GetNoticeKey()
 		if notice, ok := notices[key]; ok && target == n.config.Target.String() {
-			n.updateAlarm(notice.Workflow, notice.State, e.GetReason() == delivery.Sent, e.GetTime().AsTime())
+			n.updateAlarm(notice.Workflow, notice.State, event.NoticeSent.Is(e), e.GetTime().AsTime())
 		}
 	}
 }
@@ -104,10 +104,10 @@ func endOfFailure(snapshot *state.Snapshot, w *provisionrv1.Workflow) Notice {
 	subject := "workflow " + name + " no longer needs a person"
 	notice := Notice{Workflow: name, State: recovered, Subject: subject, Message: subject}
 	for e := range snapshot.Events(0) {
-		ending := e.GetReason() == state.Recovered || e.GetReason() == state.Acknowledged
+		ending := event.WorkflowRecovered.Is(e) || event.WorkflowAcknowledged.Is(e)
 		if ending && state.SubjectOf(e) == "workflow/"+name {
 			notice.State, notice.Message, notice.Run = recovered, e.GetMessage(), e.GetRun()
-			if e.GetReason() == state.Acknowledged {
+			if event.WorkflowAcknowledged.Is(e) {
 				notice.State = acknowledged
 			}
 		}

@@ -8,7 +8,6 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/status/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -44,8 +43,8 @@ func TestFailingWorkflowIsToldOnceADayAndWhenItEnds(t *testing.T) {
 // Events are recognised by their structured fields, whatever their messages say.
 func TestEventsAreReadByTheirFields(t *testing.T) {
 	events := []*provisionrv1.Event{
-		{Reason: delivery.Sent, Message: "reworded", NoticeTarget: "test", NoticeKey: workflowKey("backup", failing)},
-		{Reason: state.Acknowledged, Message: "reworded", Subject: "workflow/backup"},
+		{Reason: "NoticeSent", Message: "reworded", NoticeTarget: "test", NoticeKey: workflowKey("backup", failing)},
+		{Reason: "WorkflowAcknowledged", Message: "reworded", Subject: "workflow/backup"},
 	}
 	store := state.New()
 	tx := store.Begin()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -16,16 +17,16 @@ import (
 func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	var own, predecessorEvents, poolEvents []*provisionrv1.Event
 	for e := range s.Events(0) {
-		switch reason := e.GetReason(); {
+		switch {
 		case e.GetMachine() == m.GetMetadata().GetName():
 			own = append(own, e)
 		case e.GetPool() != m.GetSpec().GetPool():
-		case reason == "PoolCreated" && len(own) == 0:
+		case event.PoolCreated.Is(e) && len(own) == 0:
 			predecessorEvents, poolEvents = nil, []*provisionrv1.Event{e} // Earlier events concern another pool of this name.
-		case reason == "PoolChanged", reason == "PoolScaled":
+		case event.PoolChanged.Is(e), event.PoolScaled.Is(e):
 			poolEvents = append(poolEvents, e)
 		// Before the machine's own first event, events about its slot concern a predecessor.
-		case len(own) == 0 && e.GetSlot() == m.GetSpec().GetSlot() && explainsDeparture(reason):
+		case len(own) == 0 && e.GetSlot() == m.GetSpec().GetSlot() && explainsDeparture(e.GetReason()):
 			// Keep only the events of the most recent predecessor.
 			predecessorEvents = append(slices.DeleteFunc(predecessorEvents, func(p *provisionrv1.Event) bool { return p.GetMachine() != e.GetMachine() }), e)
 		}
@@ -34,7 +35,7 @@ func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 	for _, e := range predecessorEvents {
 		steps = append(steps, eventStep(e, "request", "previous machine "+e.GetMachine()+": "+e.GetMessage()))
 	}
-	if len(own) == 0 || own[0].GetReason() != "MachineCreated" {
+	if len(own) == 0 || !event.MachineCreated.Is(own[0]) {
 		steps = append(steps, &step{Stage: "request", Time: m.GetMetadata().GetCreated(), Text: fmt.Sprintf(
 			"the machine was created for generation %d of pool %s; its earliest events have expired", m.GetSpec().GetPoolGeneration(), m.GetSpec().GetPool())})
 	}
@@ -59,12 +60,12 @@ func history(s *state.Snapshot, m *provisionrv1.Machine) []*step {
 // eventText returns an event's message as an explanation shows it. Stored messages cannot be reworded, because servers of all
 // releases must derive the same state from the log.
 func eventText(e *provisionrv1.Event) string {
-	switch reason := e.GetReason(); {
-	case reason == "AuditDifference" && e.GetSubject() != "":
+	switch {
+	case event.AuditDifference.Is(e) && e.GetSubject() != "":
 		return e.GetSubject() + " differs from its desired state, and was left unchanged" // Without the diff.
-	case reason == "GenerationReleased":
+	case event.GenerationReleased.Is(e):
 		return e.GetSlot() + " gets the change before the others"
-	case reason == "TurnBegun":
+	case event.TurnBegun.Is(e):
 		return strings.Replace(e.GetMessage(), "has its turn", "is being interrupted", 1)
 	}
 	return e.GetMessage()
@@ -72,22 +73,26 @@ func eventText(e *provisionrv1.Event) string {
 
 // explainsDeparture reports whether an event with this reason explains why a machine was removed.
 func explainsDeparture(reason string) bool {
-	return slices.Contains([]string{"MachineDeleting", "ReplacementAsked", "MachineNotice", "MachineFailed", "MachineDraining", "MachineTerminating"}, reason)
+	return slices.Contains([]string{event.MachineDeleting.Reason(), event.ReplacementAsked.Reason(), event.MachineNotice.Reason(),
+		event.MachineFailed.Reason(), event.MachineDraining.Reason(), event.MachineTerminating.Reason()}, reason)
 }
 
 // stageOf returns the category under which the timeline shows an event with this reason.
 func stageOf(reason string) string {
 	switch reason {
-	case "MachineCreated", "MachineAdopted", "MachineDeleting", "ReplacementAsked", "ReplacementCancelled":
+	case event.MachineCreated.Reason(), event.MachineAdopted.Reason(), event.MachineDeleting.Reason(), event.ReplacementAsked.Reason(),
+		event.ReplacementCancelled.Reason():
 		return "request"
-	case "MachineLaunching":
+	case event.MachineLaunching.Reason():
 		return "launch"
-	case "MachineBooting", "MachineJoining", "MachineJoined", "MachineConnected", "MachineConverging", "RebootBegun", "RebootDone",
-		"RestartBegun", "RestartFailed", "MachineStarted", "StartFailed":
+	case event.MachineBooting.Reason(), event.MachineJoining.Reason(), event.MachineJoined.Reason(), event.MachineConnected.Reason(),
+		event.MachineConverging.Reason(), event.RebootBegun.Reason(), event.RebootDone.Reason(),
+		event.RestartBegun.Reason(), event.RestartFailed.Reason(), event.MachineStarted.Reason(), event.StartFailed.Reason():
 		return "boot"
-	case "GenerationReleased", "TurnBegun", "TurnEnded", "DriftRepaired", "ResourceFailed", "DiskGrown", "DiskNotGrown":
+	case event.GenerationReleased.Reason(), event.TurnBegun.Reason(), event.TurnEnded.Reason(), event.DriftRepaired.Reason(),
+		event.ResourceFailed.Reason(), event.DiskGrown.Reason(), event.DiskNotGrown.Reason():
 		return "change"
-	case "MachineReady", "MachineDegraded", "ProofFailed", "ProofRecovered":
+	case event.MachineReady.Reason(), event.MachineDegraded.Reason(), event.ProofFailed.Reason(), event.ProofRecovered.Reason():
 		return "proof"
 	}
 	return "event"

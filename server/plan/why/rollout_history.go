@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -40,19 +41,19 @@ func rolloutHistories(snapshot *state.Snapshot) map[string]rolloutHistory {
 	for e := range snapshot.Events(0) {
 		history := out[e.GetPool()]
 		switch e.GetReason() {
-		case "RolloutPaused":
+		case event.RolloutPaused.Reason():
 			history.paused = e.GetTime()
-		case "RolloutHalted":
+		case event.RolloutHalted.Reason():
 			history.halted = e.GetTime()
-		case "GenerationReleased", "GenerationSettled":
+		case event.GenerationReleased.Reason(), event.GenerationSettled.Reason():
 			history.released = e.GetTime()
-		case "ResourceFailed":
+		case event.ResourceFailed.Reason():
 			delete(begun, e.GetMachine()) // A failed turn does not predict the duration of the next.
 			continue
-		case "TurnBegun":
+		case event.TurnBegun.Reason():
 			begun[e.GetMachine()] = e.GetTime().AsTime()
 			continue
-		case "TurnEnded":
+		case event.TurnEnded.Reason():
 			at, ok := begun[e.GetMachine()]
 			if !ok {
 				continue

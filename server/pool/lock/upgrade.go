@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -48,8 +49,8 @@ func (r *Resolver) upgrade(ctx context.Context, p *provisionrv1.Pool) error {
 	name := p.GetMetadata().GetName()
 	lock, err := r.Update(ctx, p, autoUpgrades(r.Store.Read(), p) != "all", nil)
 	if err != nil {
-		event := &provisionrv1.Event{Reason: "LockFailed", Warning: true, Pool: name, Message: "the automatic upgrade failed: " + errorWithHint(err)}
-		record := &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: event}}}
+		failed := event.LockFailed.New(name, "the automatic upgrade failed: "+errorWithHint(err))
+		record := &raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: failed}}}
 		return errors.Join(err, r.Commit(ctx, record))
 	}
 	s := r.Store.Read()

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -69,8 +70,8 @@ func (ps *poolState) upgradeOldAgents(p *planner) {
 			// upgrade.
 			if asked := p.memoryOf(id).Upgraded; !asked.IsZero() {
 				if p.due(asked.Add(UpgradeGrace)) {
-					p.warn("AgentOutdated", ps.name, m, fmt.Sprintf("the agent of %s is too old, and could not be upgraded; run `%s`",
-						m.GetSpec().GetSlot(), feature.UpgradeCommand(ps.name)))
+					p.record(event.AgentOutdated.New(m, fmt.Sprintf("the agent of %s is too old, and could not be upgraded; run `%s`",
+						m.GetSpec().GetSlot(), feature.UpgradeCommand(ps.name))))
 				}
 				return
 			}

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -38,7 +39,7 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	case s.holder.GetStatus().GetPhase() == unreachable:
 		return "the copy of its data waits for its silent agent; " + lostHolderAdvice
 	case c.GetError() != "":
-		p.warn("CopyFailing", ps.name, s.replacement, c.GetError())
+		p.record(event.CopyFailing.New(s.replacement, c.GetError()))
 		return "the copy of its data fails, and is tried again: " + c.GetError()
 	case !c.GetDone():
 		return s.copyProgress()

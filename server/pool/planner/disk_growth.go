@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
@@ -29,7 +30,8 @@ func (p *planner) planGrowth(ps *poolState, m *provisionrv1.Machine) {
 	}
 	g := growths[0]
 	if refused := p.memoryOf(id).NotGrown; refused.Growth == g {
-		p.warn("DiskNotGrown", ps.name, m, fmt.Sprintf("disk %d of %s does not grow to %d GiB: %s", g.Disk, m.GetSpec().GetSlot(), g.Gib, refused.Why))
+		p.record(event.DiskNotGrown.New(m,
+			fmt.Sprintf("disk %d of %s does not grow to %d GiB: %s", g.Disk, m.GetSpec().GetSlot(), g.Gib, refused.Why)))
 	}
 	p.add(Action{Op: Grow, Machine: id, Provider: m.GetSpec().GetProvider(), Growth: g})
 }

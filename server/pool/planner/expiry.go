@@ -3,6 +3,7 @@ package planner
 import (
 	"fmt"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -22,6 +23,7 @@ func (p *planner) planExpiry(ps *poolState) {
 	case p.due(end):
 		p.add(Action{Op: Expire, Pool: name})
 	case p.due(end.Add(-findings.ExpiryWarning(ps.pool))):
-		p.warn("PoolExpiring", name, nil, fmt.Sprintf("pool %s is deleted at %s; to keep it, change or remove spec.ttl", name, state.Moment(end)))
+		p.record(event.PoolExpiring.New(name,
+			fmt.Sprintf("pool %s is deleted at %s; to keep it, change or remove spec.ttl", name, state.Moment(end))))
 	}
 }

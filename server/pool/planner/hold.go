@@ -3,6 +3,7 @@ package planner
 import (
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -43,13 +44,13 @@ func (p *planner) planHold(m *provisionrv1.Machine) {
 	if p.passed(status.GetHold().GetUntil()) {
 		p.add(Action{Op: EndHold, Machine: id})
 	}
-	reason, released := "MachineDegraded", p.memoryOf(id).MaintenanceEnded
+	kind, released := event.MachineDegraded, p.memoryOf(id).MaintenanceEnded
 	if status.GetPhase() == unreachable {
-		reason = "MachineUnreachable"
+		kind = event.MachineUnreachable
 	}
 	down := status.GetPhase() == degraded || status.GetPhase() == unreachable
 	// The machine went down before its maintenance ended (released), and the grace period has not brought it back.
 	if down && status.GetSince().AsTime().Before(released) && p.now.Before(released.Add(reportWithin)) && !p.inMaintenanceOrGrace(m) {
-		p.warn(reason, m.GetSpec().GetPool(), m, m.GetSpec().GetSlot()+" is still "+state.PhaseName(status.GetPhase())+" after its maintenance")
+		p.record(kind.New(m, m.GetSpec().GetSlot()+" is still "+state.PhaseName(status.GetPhase())+" after its maintenance"))
 	}
 }

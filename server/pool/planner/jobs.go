@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
@@ -72,7 +73,8 @@ func (p *planner) jobEnded(ps *poolState, m *provisionrv1.Machine) bool {
 	if limit == nil || !p.due(since.Add(limit.AsDuration())) {
 		return false
 	}
-	p.warn("JobInterrupted", m.GetSpec().GetPool(), m, fmt.Sprintf("%s is deleted although it may be busy: jobs.finishWithin has passed", m.GetSpec().GetSlot()))
+	p.record(event.JobInterrupted.New(m,
+		fmt.Sprintf("%s is deleted although it may be busy: jobs.finishWithin has passed", m.GetSpec().GetSlot())))
 	return true
 }
 

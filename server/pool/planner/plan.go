@@ -150,8 +150,6 @@ func timestamp(t time.Time) *timestamppb.Timestamp {
 	return timestamppb.New(t)
 }
 
-func (p *planner) warn(reason, pool string, m *provisionrv1.Machine, message string) {
-	p.add(Action{Op: RecordEvent, Event: &provisionrv1.Event{
-		Reason: reason, Message: message, Warning: true, Pool: pool, Machine: m.GetMetadata().GetName(), Slot: m.GetSpec().GetSlot(),
-	}})
+func (p *planner) record(e *provisionrv1.Event) {
+	p.add(Action{Op: RecordEvent, Event: e})
 }

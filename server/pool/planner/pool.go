@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -208,7 +209,7 @@ func (ps *poolState) hasRoom(p *planner, s *slot, generation uint64) bool {
 	if _, asked := ps.room[key]; !asked {
 		err := p.Snapshot.CheckRoomForMachine(state.At(pool, key.provider))
 		if err != nil {
-			p.warn("NoRoom", ps.name, nil, "machines are missing: "+state.Sentence(err))
+			p.record(event.NoRoom.New(ps.name, "machines are missing: "+state.Sentence(err)))
 		}
 		ps.room[key] = err == nil
 	}

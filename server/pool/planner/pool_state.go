@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
@@ -207,8 +208,8 @@ func (ps *poolState) spendBudget(p *planner) {
 		p.move(c.machine, to, "replaced: "+c.why, time.Time{})
 	}
 	if postponed > 0 {
-		p.warn("RepairHeld", ps.name, nil, fmt.Sprintf(
-			"more machines must be replaced than safety.maxUnavailable (%d) allows at once: the others wait", ps.safety.maxUnavailable))
+		p.record(event.RepairHeld.New(ps.name, fmt.Sprintf(
+			"more machines must be replaced than safety.maxUnavailable (%d) allows at once: the others wait", ps.safety.maxUnavailable)))
 	}
 	ps.upgradeOldAgents(p)
 	ps.planRollout(p)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
@@ -152,7 +153,7 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	// Something else blocks the repair. Warn once the repair would have been due.
 	case r.blockedBy != "":
 		if p.due(p.repairDueAt(ps, m)) {
-			p.warn("RepairHeld", m.GetSpec().GetPool(), nil, r.blockedBy)
+			p.record(event.RepairHeld.New(m.GetSpec().GetPool(), r.blockedBy))
 		}
 	case !p.due(r.at):
 	case r.restarts:

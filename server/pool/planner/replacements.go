@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
@@ -233,8 +234,8 @@ func (ps *poolState) planReplacements(p *planner) {
 		ps.planReturnToSpot(p)
 	}
 	if postponed > 0 {
-		p.warn("RepairHeld", ps.name, nil, fmt.Sprintf(
-			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", ps.safety.maxUnavailable))
+		p.record(event.RepairHeld.New(ps.name, fmt.Sprintf(
+			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", ps.safety.maxUnavailable)))
 	}
 }
 

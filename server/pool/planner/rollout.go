@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -25,7 +26,7 @@ func (ps *poolState) planRollout(p *planner) {
 	p.due(plan.Wake) // Schedules the next plan.
 	name, generation := ps.name, ps.pool.GetMetadata().GetGeneration()
 	if plan.Warning != "" {
-		p.warn("ChangeHeld", name, nil, "a change waits: "+plan.Warning)
+		p.record(event.ChangeHeld.New(name, "a change waits: "+plan.Warning))
 	}
 	ps.publishWait(p, plan.Wait)
 	steer := func(s *raftlogv1.SteerRollout) {

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -102,7 +103,7 @@ func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 	case taken:
 		// Nothing is left to wait for, not even with rollout.mustDrain.
 		if _, unfinished := p.drained(ps, m, since); unfinished {
-			p.warn("LeaveFailed", ps.name, m, "the provider took "+m.GetSpec().GetSlot()+" away before beforeLeaving was seen to end")
+			p.record(event.LeaveFailed.New(m, "the provider took "+m.GetSpec().GetSlot()+" away before beforeLeaving was seen to end"))
 		}
 		p.add(Action{Op: Move, Machine: id, Phase: SetPhase(m, terminating, "the provider has reclaimed it", time.Time{}), EndsLeave: true})
 	// Continue the drain, but do not delete the machine when the drain is complete.

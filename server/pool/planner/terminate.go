@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -94,13 +95,15 @@ func (p *planner) planOrphans() {
 		}
 		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
 		if p.Snapshot.Cluster().GetPaused() != "" {
-			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+description+": it is kept while the cluster is paused")
+			p.record(event.OrphanFound.New(orphan,
+				"provider "+name+" has a machine "+description+": it is kept while the cluster is paused"))
 			continue
 		}
 		// A machine that was declared lost gets no grace period: its replacement may already be running.
 		givenUp := p.Snapshot.Machine(id).GetStatus().GetLost() || p.Snapshot.UnknownInstance(id).GetDeleted()
 		if !givenUp && !p.due(p.Unexplained[key].Add(grace)) {
-			p.warn("OrphanFound", "", orphan, "provider "+name+" has a machine "+description+": it is terminated after "+grace.String())
+			p.record(event.OrphanFound.New(orphan,
+				"provider "+name+" has a machine "+description+": it is terminated after "+grace.String()))
 			continue
 		}
 		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -276,9 +276,7 @@ func (t *term) trackAuthorization(a *providerAccount, op planner.Op, err error) 
 		return
 	}
 	if _, recorded := a.refused[op]; !recorded {
-		t.queueEvent(&provisionrv1.Event{
-			Reason: "ProviderUnauthorized", Warning: true, Message: "provider " + a.name + " refuses the credentials: " + err.Error(),
-		})
+		t.queueEvent(event.ProviderUnauthorized.New("provider " + a.name + " refuses the credentials: " + err.Error()))
 	}
 	a.refused[op] = err.Error()
 }

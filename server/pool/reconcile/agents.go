@@ -10,11 +10,11 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/state"
@@ -67,10 +67,8 @@ func (c executor) reboot(ctx context.Context, a planner.Action) result {
 	c.Hook("reboot.called")
 	// Canceled means that the session ended before the answer, which the reboot itself can cause.
 	if err != nil && !errs.Is(err, errs.Canceled) {
-		return result{err: err, event: &provisionrv1.Event{
-			Reason: "RebootDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: a.Machine, Slot: m.GetSpec().GetSlot(),
-			Message: "the agent has not accepted the reboot, and is asked again: " + err.Error(),
-		}}
+		return result{err: err, event: event.RebootDelayed.New(m,
+			"the agent has not accepted the reboot, and is asked again: "+err.Error())}
 	}
 	return result{}
 }
@@ -83,14 +81,14 @@ func (c executor) leave(ctx context.Context, a planner.Action) result {
 	if len(policy.GetBeforeLeaving()) == 0 {
 		return result{}
 	}
-	event := &provisionrv1.Event{Reason: "MachineLeft", Pool: a.Pool, Machine: a.Machine, Slot: slot, Message: "beforeLeaving succeeded on " + slot}
+	outcome := event.MachineLeft.ByName(a.Pool, a.Machine, slot, "beforeLeaving succeeded on "+slot)
 	if failure := c.runBeforeLeaving(ctx, a, policy.GetBeforeLeaving()); failure != "" {
-		event.Reason, event.Warning, event.Message = "LeaveFailed", true, "beforeLeaving failed on "+slot+", which leaves anyway: "+failure
+		outcome = event.LeaveFailed.ByName(a.Pool, a.Machine, slot, "beforeLeaving failed on "+slot+", which leaves anyway: "+failure)
 	}
 	if ctx.Err() != nil { // The next leader collects the result.
 		return result{err: ctx.Err()}
 	}
-	return result{err: c.propose(ctx, eventCommand(event))}
+	return result{err: c.propose(ctx, eventCommand(outcome))}
 }
 
 // runBeforeLeaving returns why the command failed, or "". It runs as a task of the agent, so a broken session or a new leader neither

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -57,7 +58,7 @@ func (c executor) autoscale(ctx context.Context, a planner.Action) result {
 	}
 	// Warn only if the pool's record is unchanged. Otherwise the commit may merely have lost a race with that change.
 	if r.err != nil && c.Store.Read().Pool(a.Pool) == pool {
-		r.event = &provisionrv1.Event{Reason: "ScalingFailed", Warning: true, Pool: a.Pool, Message: fmt.Sprintf("cannot scale pool %s to %d: %v", a.Pool, d.Size, r.err)}
+		r.event = event.ScalingFailed.New(a.Pool, fmt.Sprintf("cannot scale pool %s to %d: %v", a.Pool, d.Size, r.err))
 	}
 	return r
 }

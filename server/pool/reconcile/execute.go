@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -209,8 +210,8 @@ func (c executor) terminate(ctx context.Context, a planner.Action) error {
 		return nil
 	}
 	if err == nil && a.Op == planner.Reap {
-		return c.propose(ctx, eventCommand(&provisionrv1.Event{Reason: "OrphanReaped", Machine: a.Machine, Warning: true,
-			Message: "terminated at provider " + a.Provider + " an instance that had no machine record"}))
+		return c.propose(ctx, eventCommand(event.OrphanReaped.ByName("", a.Machine, "",
+			"terminated at provider "+a.Provider+" an instance that had no machine record")))
 	}
 	return err
 }
@@ -242,8 +243,8 @@ func (c executor) prune(ctx context.Context, a planner.Action) error {
 	if err != nil {
 		return err
 	}
-	return c.propose(ctx, eventCommand(&provisionrv1.Event{Reason: "DuplicatePruned", Machine: a.Machine, Pool: m.GetSpec().GetPool(), Slot: m.GetSpec().GetSlot(), Warning: true,
-		Message: "the provider created duplicate instances: only " + a.ProviderID + " is left"}))
+	return c.propose(ctx, eventCommand(event.DuplicatePruned.ByName(m.GetSpec().GetPool(), a.Machine, m.GetSpec().GetSlot(),
+		"the provider created duplicate instances: only "+a.ProviderID+" is left")))
 }
 
 // console returns the end of the machine's console; an error becomes part of the evidence.

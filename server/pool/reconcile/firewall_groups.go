@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
@@ -141,15 +141,12 @@ func (c executor) ensureFirewall(ctx context.Context, a planner.Action) result {
 	}
 	c.Hook("ensure firewall.called")
 	if err != nil && ctx.Err() == nil {
-		return result{err: err, event: &provisionrv1.Event{
-			Reason: "FirewallFailed", Warning: true, Pool: a.Pool, Message: kindName(err) + ": the firewall group of pool " + a.Pool + ": " + err.Error(),
-		}}
+		return result{err: err, event: event.FirewallFailed.New(a.Pool,
+			kindName(err)+": the firewall group of pool "+a.Pool+": "+err.Error())}
 	}
 	if undone := manualChanges(plan, a.Ensured.Previous); err == nil && undone != "" {
-		err = c.propose(ctx, eventCommand(&provisionrv1.Event{
-			Reason: "FirewallRepaired", Warning: true, Pool: a.Pool,
-			Message: "the firewall group of pool " + a.Pool + " differed from the manifest: " + undone,
-		}))
+		err = c.propose(ctx, eventCommand(event.FirewallRepaired.New(a.Pool,
+			"the firewall group of pool "+a.Pool+" differed from the manifest: "+undone)))
 	}
 	return result{err: err}
 }

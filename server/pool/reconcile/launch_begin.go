@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -137,10 +138,7 @@ func (c executor) beginFailed(ctx context.Context, m *provisionrv1.Machine, err 
 }
 
 func launchDelayed(m *provisionrv1.Machine, why string) *provisionrv1.Event {
-	return &provisionrv1.Event{
-		Reason: "LaunchDelayed", Warning: true, Pool: m.GetSpec().GetPool(), Machine: m.GetMetadata().GetName(),
-		Slot: m.GetSpec().GetSlot(), Message: why,
-	}
+	return event.LaunchDelayed.New(m, why)
 }
 
 func kindName(err error) string { return strings.ReplaceAll(string(provider.KindOf(err)), "_", " ") }

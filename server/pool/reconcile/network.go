@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -79,5 +80,5 @@ func withProviderSpec(n *provisionrv1.Network, spec *provisionrv1.NetworkSpec) *
 }
 
 func networkUnusableEvent(a planner.Action, err error) *provisionrv1.Event {
-	return &provisionrv1.Event{Reason: "NetworkUnusable", Warning: true, Message: "network " + a.Network + " cannot be used: " + err.Error()}
+	return event.NetworkUnusable.New("network " + a.Network + " cannot be used: " + err.Error())
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -90,7 +91,7 @@ func (c executor) undo(ctx context.Context, a planner.Action) error {
 	for _, note := range c.NotUndone(s, pool, proven) {
 		message += "; " + note
 	}
-	return c.propose(ctx, eventCommand(&provisionrv1.Event{
-		Reason: "RolloutUndone", Warning: true, Pool: a.Pool, Failure: why.GetFailure(), Message: message,
-	}))
+	undone := event.RolloutUndone.New(a.Pool, message)
+	undone.Failure = why.GetFailure()
+	return c.propose(ctx, eventCommand(undone))
 }

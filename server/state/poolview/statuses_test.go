@@ -73,7 +73,7 @@ func (s *fixture) randomWrite(random *rand.Rand, oneIn int) {
 			Status: randomStatus(random, oneIn),
 		})
 	case kind < 12:
-		triggers := []*provisionrv1.WorkflowTrigger{{Event: state.Draining}}[:random.IntN(2)]
+		triggers := []*provisionrv1.WorkflowTrigger{{Event: "MachineDraining"}}[:random.IntN(2)]
 		s.put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "drain"}, Spec: &provisionrv1.WorkflowSpec{Triggers: triggers}})
 	default:
 		s.setMachine(n, randomStatus(random, oneIn))

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -79,12 +80,15 @@ func (a *Applier) StartRun(c *raftlogv1.StartRun) *errs.Error {
 		State: runstate.Running, Reason: reason, Started: a.Now, Since: a.Now, Revision: 1, WrittenFor: w.GetStatus().GetWrittenFor(),
 		TurnsByDefault: r.GetTurnsByDefault(),
 	})
-	a.recordRunEvent(name, "WorkflowStarted", fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName())), false)
+	a.recordRunEvent(event.WorkflowStarted.New(name,
+		fmt.Sprintf("run %s was started by %s", name, cmp.Or(r.GetCause(), r.GetStarter().GetName()))))
 	return nil
 }
 
-func (a *Applier) recordRunEvent(run, reason, message string, warning bool) {
-	a.Record(&provisionrv1.Event{Reason: reason, Message: text.Head(strings.TrimSuffix(message, ": "), rules.MaxMessage), Warning: warning, Run: run})
+// recordRunEvent records an event whose message may end in ": ", because the reason that would follow is empty.
+func (a *Applier) recordRunEvent(e *provisionrv1.Event) {
+	e.Message = strings.TrimSuffix(e.Message, ": ")
+	a.Record(e)
 }
 
 // editRun returns a shallow copy of an active run, with its revision incremented. The caller may assign the fields of the run and of
@@ -107,7 +111,20 @@ func (a *Applier) editRun(name string) (*provisionrv1.WorkflowRun, *errs.Error) 
 	return r, nil
 }
 
-// setRunState records a change of state with the event Workflow<State>.
+// stateEvents has the event of entering each state of a run.
+var stateEvents = map[string]event.AboutRun{
+	runstate.Running:   event.WorkflowRunning,
+	runstate.Waiting:   event.WorkflowWaiting,
+	runstate.Paused:    event.WorkflowPaused,
+	runstate.Undoing:   event.WorkflowUndoing,
+	runstate.Succeeded: event.WorkflowSucceeded,
+	runstate.Failed:    event.WorkflowFailed,
+	runstate.Rejected:  event.WorkflowRejected,
+	runstate.Expired:   event.WorkflowExpired,
+	runstate.Cancelled: event.WorkflowCancelled,
+}
+
+// setRunState changes the state of a run, and records the event.
 func (a *Applier) setRunState(r *provisionrv1.WorkflowRun, to, reason string) {
 	r.Reason = text.Head(reason, rules.MaxMessage)
 	if r.GetState() == to {
@@ -118,8 +135,7 @@ func (a *Applier) setRunState(r *provisionrv1.WorkflowRun, to, reason string) {
 		r.Ended = a.Now
 	}
 	name := r.GetMetadata().GetName()
-	warning := slices.Contains([]string{runstate.Waiting, runstate.Paused, runstate.Failed, runstate.Rejected, runstate.Expired}, to)
-	a.recordRunEvent(name, "Workflow"+strings.ToUpper(to[:1])+to[1:], runstate.Describe(name, to, reason), warning)
+	a.recordRunEvent(stateEvents[to].New(name, runstate.Describe(name, to, reason)))
 }
 
 // AdvanceRun applies the leader's plan for a run, unless the run has changed since the plan was made.
@@ -154,7 +170,7 @@ func (a *Applier) AdvanceRun(c *raftlogv1.AdvanceRun) *errs.Error {
 	}
 	for _, e := range c.GetEvents() {
 		e = proto.CloneOf(e)
-		e.Run, e.Message = c.GetRun(), text.Head(e.GetMessage(), rules.MaxMessage)
+		e.Run = c.GetRun()
 		a.Record(e)
 	}
 	if r.GetEnded() != nil {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -32,8 +33,8 @@ func (a *Applier) AnswerGate(c *raftlogv1.AnswerGate) *errs.Error {
 	}
 	step.Gate = state.ShallowCopy(step.Gate)
 	step.Gate.Answers = append(slices.Clone(step.Gate.Answers), answer)
-	a.recordRunEvent(c.GetRun(), "WorkflowAnswered",
-		fmt.Sprintf("step %s of run %s was %s: %s", step.GetName(), c.GetRun(), describeAnswer(answer), answer.GetComment()), false)
+	a.recordRunEvent(event.WorkflowAnswered.New(c.GetRun(),
+		fmt.Sprintf("step %s of run %s was %s: %s", step.GetName(), c.GetRun(), describeAnswer(answer), answer.GetComment())))
 	a.Put(r)
 	return nil
 }

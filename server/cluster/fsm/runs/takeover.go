@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -23,7 +24,8 @@ func (a *Applier) takeOver(r *provisionrv1.WorkflowRun, resume bool) {
 		r.Starter.Role, r.Starter.Scope = provisionrv1.Role_ROLE_UNSPECIFIED, scope
 	}
 	a.renewDeadlines(r)
-	a.recordRunEvent(name, "WorkflowTakenOver", fmt.Sprintf("run %s was taken over from %s by %s", name, previous.GetName(), a.Caller.GetName()), false)
+	a.recordRunEvent(event.WorkflowTakenOver.New(name,
+		fmt.Sprintf("run %s was taken over from %s by %s", name, previous.GetName(), a.Caller.GetName())))
 
 	for _, present := range slices.Collect(a.ActiveRuns()) {
 		if present.GetParent() != name || !a.StarterLostRight(present) {

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/status/triggerstate"
 	"github.com/provisionr/provisionr/internal/text"
@@ -32,11 +33,11 @@ func (a *Applier) SeeTriggers(c *raftlogv1.SeeTriggers) *errs.Error {
 		s.SeenEvent, s.SeenTime = c.GetEvent(), c.GetTime()
 		if s.Suspension != nil && triggerstate.Suspension(w, c.GetTime().AsTime()) == nil {
 			s.Suspension = nil
-			a.recordWorkflowEvent("WorkflowUnsuspended", "the suspension of workflow "+c.GetWorkflow()+" has run out", false)
+			a.Record(event.WorkflowUnsuspended.New("the suspension of workflow " + c.GetWorkflow() + " has run out"))
 		}
 		for _, reason := range c.GetMissed() {
 			reason = text.Head(reason, rules.MaxDetail)
-			a.recordWorkflowEvent(state.TriggerMissed, fmt.Sprintf("workflow %s was not started by %s", c.GetWorkflow(), reason), true)
+			a.Record(event.TriggerMissed.New(fmt.Sprintf("workflow %s was not started by %s", c.GetWorkflow(), reason)))
 			if !a.Replays(replay.TriggerFailuresForgotten) {
 				s.Failure = triggerstate.AfterMiss(s.Failure, reason, a.Now)
 			}
@@ -64,7 +65,7 @@ func (a *Applier) updateWorkflowFailure(r *provisionrv1.WorkflowRun) {
 		failure = triggerstate.AfterFailure(failure, r)
 	case failure != nil && r.GetState() == runstate.Succeeded:
 		if failure = triggerstate.AfterSuccess(failure, r, a.Runs()); failure == nil {
-			a.recordFailureEnded(w, state.Recovered, name, fmt.Sprintf("has recovered: run %s succeeded", name))
+			a.recordFailureEnded(w, event.WorkflowRecovered, name, fmt.Sprintf("has recovered: run %s succeeded", name))
 		}
 	default:
 		return
@@ -73,11 +74,12 @@ func (a *Applier) updateWorkflowFailure(r *provisionrv1.WorkflowRun) {
 }
 
 // recordFailureEnded records the event that a failed workflow has recovered or that its failure was acknowledged.
-func (a *Applier) recordFailureEnded(w *provisionrv1.Workflow, reason, run, how string) {
+func (a *Applier) recordFailureEnded(w *provisionrv1.Workflow, kind event.AboutObject, run, how string) {
 	name := w.GetMetadata().GetName()
-	e := &provisionrv1.Event{Reason: reason, Message: text.Head("workflow "+name+" "+how, rules.MaxMessage), Run: run}
-	if !a.Replays(replay.EventsHaveNoSubjects) {
-		e.Subject = "workflow/" + name
+	e := kind.New("workflow", name, "workflow "+name+" "+how)
+	e.Run = run
+	if a.Replays(replay.EventsHaveNoSubjects) {
+		e.Subject = ""
 	}
 	a.Record(e)
 }
@@ -121,17 +123,17 @@ func (a *Applier) SteerWorkflow(c *raftlogv1.SteerWorkflow) *errs.Error {
 		}
 		suspension := &provisionrv1.Suspension{Reason: reason, By: caller, Since: a.Now, Until: c.GetUntil()}
 		a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Suspension = suspension })
-		a.recordWorkflowEvent("WorkflowSuspended", "workflow "+name+" is "+triggerstate.DescribeSuspension(suspension), false)
+		a.Record(event.WorkflowSuspended.New("workflow " + name + " is " + triggerstate.DescribeSuspension(suspension)))
 	case triggerstate.Resume:
 		if triggerstate.Suspension(w, a.Now.AsTime()) != nil {
 			// Moving the cursor keeps the suspended times from counting as missed.
 			a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Suspension, s.SeenTime = nil, a.Now })
-			a.recordWorkflowEvent("WorkflowUnsuspended", "the suspension of workflow "+name+" was ended "+by, false)
+			a.Record(event.WorkflowUnsuspended.New("the suspension of workflow " + name + " was ended " + by))
 		}
 	case triggerstate.Acknowledge:
 		if w.GetStatus().GetFailure() != nil {
 			a.editWorkflowStatus(w, func(s *provisionrv1.WorkflowStatus) { s.Failure = nil })
-			a.recordFailureEnded(w, state.Acknowledged, "", "had failed, which was acknowledged "+by)
+			a.recordFailureEnded(w, event.WorkflowAcknowledged, "", "had failed, which was acknowledged "+by)
 		}
 	default:
 		return errs.New(errs.Invalid, "unknown action %q", text.Head(c.GetAction(), rules.MaxName)).WithHint("use suspend, resume or acknowledge")
@@ -154,8 +156,4 @@ func (a *Applier) MayChangeWorkflow(present *provisionrv1.Workflow) *errs.Error 
 		return errs.New(errs.Denied, "cannot change workflow %s: it requires the role %s", present.GetMetadata().GetName(), state.RoleName(required))
 	}
 	return nil
-}
-
-func (a *Applier) recordWorkflowEvent(reason, message string, warning bool) {
-	a.Record(&provisionrv1.Event{Reason: reason, Message: text.Head(message, rules.MaxMessage), Warning: warning})
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -33,7 +34,7 @@ var (
 	// urlSecrets matches a URL. Its user, path and query can each contain a credential.
 	urlSecrets = regexp.MustCompile(`([a-z][a-z0-9]*://)(?:\S*@)?([^\s/?"']+)[^\s"']*`)
 	// quotingEvents have a file's diff or a command line after the first colon of their message.
-	quotingEvents = []string{"DriftRepaired", "AuditDifference", "WorkflowCommand"}
+	quotingEvents = []string{event.DriftRepaired.Reason(), event.AuditDifference.Reason(), event.WorkflowCommand.Reason()}
 )
 
 // minQuoted is the minimum length of a redacted line that is also removed where diagnostic fields quote it. Shorter lines would match

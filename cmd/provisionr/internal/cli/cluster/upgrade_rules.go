@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/examples/workflows"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/machine/distro"
 	"github.com/provisionr/provisionr/internal/manifest/meaning"
 	"github.com/provisionr/provisionr/internal/manifest/shebang"
@@ -165,7 +166,7 @@ func checkWorkflow(w *provisionrv1.Workflow, add addDifference) {
 // drains reports whether a workflow, which may be nil, runs before a machine of the pool leaves.
 func drains(w *provisionrv1.Workflow, pool *provisionrv1.Pool) bool {
 	return slices.ContainsFunc(w.GetSpec().GetTriggers(), func(t *provisionrv1.WorkflowTrigger) bool {
-		return t.GetEvent() == "MachineDraining" && (t.GetPool() == "" || t.GetPool() == pool.GetMetadata().GetName())
+		return t.GetEvent() == event.MachineDraining.Reason() && (t.GetPool() == "" || t.GetPool() == pool.GetMetadata().GetName())
 	})
 }
 

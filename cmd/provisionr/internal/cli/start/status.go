@@ -14,8 +14,8 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/attention"
-	"github.com/provisionr/provisionr/internal/status/delivery"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -124,7 +124,7 @@ func (s *survey) readCluster(ctx context.Context, c *session.Client) (err error)
 	if s.cluster, err = attention.ReadCluster(ctx, c.Conn); err != nil || s.leaderless {
 		return err
 	}
-	selector := "reason in (" + delivery.Sent + "," + delivery.Failed + ")"
+	selector := "reason in (" + event.NoticeSent.Reason() + "," + event.NoticeFailed.Reason() + ")"
 	events, err := c.Events.ListEvents(ctx, &provisionrv1.ListEventsRequest{Limit: object.MaxEvents, FieldSelector: selector})
 	s.deliveries = events.GetEvents()
 	return err
