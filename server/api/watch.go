@@ -75,7 +75,7 @@ func (s *watchService) asListed(snapshot *state.Snapshot, row watch.Row) watch.R
 	case *provisionrv1.Pool:
 		return s.withStatus(snapshot, row)
 	case *provisionrv1.Machine:
-		return snapshot.WithLabels(row)
+		return snapshot.WithLabels(state.WithRepair(row))
 	case *provisionrv1.Zone:
 		return snapshot.WholeZone(row.GetMetadata().GetName())
 	case *provisionrv1.WorkflowRun:

@@ -333,6 +333,8 @@ type Capabilities struct {
 	ManagedAddresses bool
 	// Adopted providers launch nothing: users join existing machines, without a deadline.
 	Adopted bool
+	// Ephemeral providers keep their machines in the memory of a server. A machine that they do not list is certainly gone.
+	Ephemeral bool
 	// Grouped tells other servers that a host-bound provider implements FirewallGroups.
 	Grouped bool
 	// Start says that the provider can start a stopped machine, as a [Starter].

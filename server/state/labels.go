@@ -31,9 +31,9 @@ func (s *Snapshot) WithLabels(m *provisionrv1.Machine) *provisionrv1.Machine {
 	return m
 }
 
-// Shown returns a machine as the API shows it, with the labels and hold that are derived instead of stored.
+// Shown returns a machine as the API shows it, with the labels, hold and words of its repair that are derived instead of stored.
 func (s *Snapshot) Shown(m *provisionrv1.Machine) *provisionrv1.Machine {
-	return s.WithLabels(s.WithHold(m))
+	return s.WithLabels(s.WithHold(WithRepair(m)))
 }
 
 // SelectPools returns the pools that match a name, a role and labels, or an error if no pool does. An empty criterion matches every

@@ -181,7 +181,7 @@ func TestRunKeepsAMachineThatStops(t *testing.T) {
 				w.cloud.PowerOff(id)
 				w.waitForRun(runstate.Paused, "the machine has stopped")
 				time.Sleep(5 * time.Minute)
-				w.wantContains(w.Read().Machine(id).GetStatus().GetFailure().GetNext(), "has not finished with it")
+				w.wantContains(state.WithRepair(w.Read().Machine(id)).GetStatus().GetFailure().GetNext(), "has not finished with it")
 			})
 		})
 	}

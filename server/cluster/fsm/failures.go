@@ -21,7 +21,11 @@ func (a *applier) setFailures(m *provisionrv1.Machine, c *raftlogv1.SetPhase) {
 	a.dnsChanged = a.dnsChanged || s.GetStillServes() != c.GetStillServes() || s.GetLastResort() != c.GetLastResort()
 	s.Failure = rules.CleanFailure(c.GetFailure())
 	s.StillServes, s.LastResort, s.FailsGate = c.GetStillServes(), c.GetLastResort(), c.GetFailsGate()
-	s.Warnings = nil
+	s.Warnings, s.Repair = nil, nil
+	if c.GetRepair() != nil && c.GetTo() == provisionrv1.Phase_PHASE_UNREACHABLE {
+		s.Repair = state.ShallowCopy(c.GetRepair())
+		s.Repair.BlockedBy, s.Repair.KeptDisks = clip(s.Repair.BlockedBy, maxDetail), clip(s.Repair.KeptDisks, maxDetail)
+	}
 	if s.Failure != nil { // CleanFailure drops InstanceState because agents must not set it. This command is the leader's.
 		s.Failure.InstanceState = clip(c.GetFailure().GetInstanceState(), maxName)
 	}

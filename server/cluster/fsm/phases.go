@@ -223,6 +223,7 @@ var phaseEvents = map[provisionrv1.Phase]event.AboutMachine{
 }
 
 func (a *applier) phaseEvent(m *provisionrv1.Machine) {
+	m = state.WithRepair(m)
 	phase := m.GetStatus().GetPhase()
 	kind, message := phaseEvents[phase], fmt.Sprintf("%s is %s", m.GetSpec().GetSlot(), state.PhaseName(phase))
 	if reason := m.GetStatus().GetReason(); reason != "" {

@@ -69,7 +69,7 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 		s := holder.Status
 		s.Phase, s.Reason = draining, clip(c.GetReason(), maxMessage)
 		s.Since, s.Deadline = a.now, nil
-		s.Failure, s.Restart = nil, nil
+		s.Failure, s.Repair, s.Restart = nil, nil, nil
 		s.StillServes, s.LastResort, s.FailsGate = false, false, false
 		a.Put(holder)
 		a.phaseEvent(holder)

@@ -119,7 +119,7 @@ func andOthers(count int) string {
 }
 
 func silenceNotice(m *provisionrv1.Machine, count int) Notice {
-	f, pool := m.GetStatus().GetFailure(), m.GetSpec().GetPool()
+	f, pool := state.WithRepair(m).GetStatus().GetFailure(), m.GetSpec().GetPool()
 	reason := findings.Headline(findings.Name(m), f) + andOthers(count)
 	for _, line := range f.GetEvidence() {
 		reason += "; " + line

@@ -83,7 +83,7 @@ func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot
 	}
 	if line.State == machineWaiting && !prepared {
 		line.State, line.Reason = machineChanging, progress
-		line.Since, line.Failure = status.GetSince(), status.GetFailure()
+		line.Since, line.Failure = status.GetSince(), state.WithRepair(replacement).GetStatus().GetFailure()
 		return
 	}
 	line.Reason += "; " + progress

@@ -27,7 +27,7 @@ const (
 // help. The timeline lists the machine's history, then its proofs (the results of checking each assumption of the manifest, such as
 // "nginx is running"), and then its current failure.
 func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisionrv1.MachineExplanation {
-	m = s.WithHold(m)
+	m = s.WithHold(state.WithRepair(m))
 	steps := slices.Concat(history(s, m), proofSteps(s, m), failureSteps(m))
 	if extra := len(steps) - maxSteps; extra > 0 {
 		steps = slices.Replace(steps, firstSteps, firstSteps+extra+1, &step{

@@ -182,7 +182,7 @@ func (p *planner) storeDiagnosisAndDeadline(m *provisionrv1.Machine, d diagnosis
 func keepPhase(m *provisionrv1.Machine) *raftlogv1.SetPhase {
 	status := m.GetStatus()
 	set := SetPhase(m, status.GetPhase(), status.GetReason(), time.Time{})
-	set.Deadline = status.GetDeadline()
+	set.Deadline, set.Repair = status.GetDeadline(), status.GetRepair()
 	return storedDiagnosis(m).attachTo(set)
 }
 

@@ -203,7 +203,8 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 	}
 	id, status, move := s.replacement.GetMetadata().GetName(), s.replacement.GetStatus(), out.Move
 	move.To, move.Failure, move.FailedReplacements =
-		state.PlaceOf(s.replacement).String(), status.GetFailure(), s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
+		state.PlaceOf(s.replacement).String(), state.WithRepair(s.replacement).GetStatus().GetFailure(),
+		s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
 	if f, diagnosed := p.failures[id]; diagnosed {
 		move.Failure = f
 	}

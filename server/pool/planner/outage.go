@@ -121,8 +121,8 @@ func (p *planner) outageWaitReason(ps *poolState, m *provisionrv1.Machine) strin
 		return "many machines are silent at once, so an outage is likely; `provisionr delete machine NAME` replaces one that is lost"
 	}
 	seen, grace := p.Presence[m.GetMetadata().GetName()], max(returnGrace, ps.safety.silentAfter)
-	// None of this machine's silence fell into an outage, so it gets no grace period.
-	if seen.SilenceInOutages == 0 {
+	// None of this machine's silence fell into an outage, so it gets no grace period. What an earlier leader saw is unknown.
+	if seen.SilenceInOutages == 0 && !p.inheritedSilence(m) {
 		return ""
 	}
 	var returned time.Time

@@ -51,7 +51,7 @@ func TestUnreachableProviderShowsInStatus(t *testing.T) {
 	diagnosis := sceneWithRemovedOwner(provisionrv1.Phase_PHASE_UNREACHABLE, told).status(t, now)
 	if got := sceneWithRemovedOwner(provisionrv1.Phase_PHASE_UNREACHABLE, func(m *provisionrv1.Machine) {
 		told(m)
-		m.Status.Failure, m.Status.Deadline = diagnosis.GetFailure(), diagnosis.GetDeadline()
+		m.Status.Failure, m.Status.Deadline, m.Status.Repair = diagnosis.GetFailure(), diagnosis.GetDeadline(), diagnosis.GetRepair()
 	}).plan(t, now); got != nil {
 		t.Errorf("once the status is stored: got %q, want no actions", got)
 	}

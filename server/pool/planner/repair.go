@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 )
 
-// repair is the next automatic step for a silent machine, one whose agent is disconnected. Both the planned actions and the status
-// shown to users are derived from it. With the default safety settings, and an agent that disconnects at 3:00:
+// repair is the next automatic step for a silent machine, one whose agent is disconnected. Both the planned actions and the stored
+// record are derived from it. With the default safety settings, and an agent that disconnects at 3:00:
 //
 //	the provider does not list the machine    replaced at 3:02
 //	the machine is stopped                    started at 3:00, with retries, and replaced if that still fails at 3:30
@@ -53,11 +53,11 @@ func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) 
 		return r
 	}
 	r.restarts, r.blockedBy = p.needsRestart(m), p.repairWaitReason(ps, m, serves)
-	switch status := m.GetStatus(); {
+	switch {
 	// The machine is not recorded as unreachable yet, or the repair is blocked. The time needs no adjustment.
-	case status.GetPhase() != unreachable, r.blockedBy != "":
-	case status.GetDeadline() != nil:
-		r.at = later(r.at, status.GetDeadline().AsTime()) // Nothing happens earlier than it was announced.
+	case m.GetStatus().GetPhase() != unreachable, r.blockedBy != "":
+	case !announced(m).IsZero():
+		r.at = later(r.at, announced(m))
 	// No time has been announced, which means that the repair was blocked until this plan.
 	default:
 		r.at = later(r.at, p.now.Add(p.cacheTime(m))) // The repair was just unblocked: allow time to leave DNS.
@@ -80,7 +80,7 @@ func (p *planner) repairDueAt(ps *poolState, m *provisionrv1.Machine) time.Time 
 	}
 	// Count from the disconnection or from the end of the machine's maintenance, whichever is later. Then allow time for any
 	// restart, start or reboot that is under way.
-	end := later(seen.SilentSince, p.memoryOf(id).MaintenanceEnded).Add(wait)
+	end := later(p.endOfWait(ps, m, wait), p.memoryOf(id).MaintenanceEnded.Add(wait))
 	if restart := status.GetRestart(); restart != nil {
 		end = later(end, restart.GetSince().AsTime().Add(ps.safety.bootDeadline))
 	}
@@ -123,8 +123,8 @@ func (p *planner) repairWaitReason(ps *poolState, m *provisionrv1.Machine, serve
 		return "the provider cannot be reached"
 	case p.Presence[m.GetMetadata().GetName()].Unsure && !p.surelyDown(m):
 		return "the agent may be connected to a server that does not answer or is behind"
-	// Simulated machines all end with their server. That looks like an outage, but they will not return.
-	case outage != "" && !p.simulationEnded(m):
+	// An ephemeral provider's machines all end with it. That looks like an outage, but they will not return.
+	case outage != "" && !p.endedWithProvider(m):
 		return outage
 	case serves && !others.MayInterrupt():
 		return fmt.Sprintf("it still serves, and other machines use up safety.maxUnavailable (%d)", others.Max)
@@ -136,7 +136,7 @@ func (p *planner) repairWaitReason(ps *poolState, m *provisionrv1.Machine, serve
 // ps.lost, from which spendBudget takes as many machines as the pool's disruption budget allows. The empty cases wait.
 func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
-	seen, known := p.Presence[id]
+	_, known := p.Presence[id]
 	// planStart plans the next attempt to start the machine. It returns true only once starting has failed for good.
 	if known && r.starts && !p.planStart(ps, m, r) {
 		return
@@ -159,41 +159,14 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	case r.restarts:
 		p.add(Action{Op: Restart, Machine: id, Provider: m.GetSpec().GetProvider(), Since: m.GetStatus().GetRestart().GetSince()})
 	case m.GetStatus().GetRestart().GetAccepted() && !p.stopped(m):
-		ps.lost = append(ps.lost, lostMachine{m, "the agent is still silent after a restart", seen.SilentSince})
+		ps.lost = append(ps.lost, lostMachine{m, "the agent is still silent after a restart", p.silentSince(m)})
 	case !p.stopped(m):
-		ps.lost = append(ps.lost, lostMachine{m, "the agent has been silent for too long", seen.SilentSince})
+		ps.lost = append(ps.lost, lostMachine{m, "the agent has been silent for too long", p.silentSince(m)})
 	// Before a stopped machine is replaced, a recent list of instances and a probe of its ports must confirm that it is down.
 	case !listing.Started.After(m.GetStatus().GetSince().AsTime()), !p.dueWithRecentList(listing, r.at), p.awaitsPortProbe(ps, m):
 	case r.starts:
-		ps.lost = append(ps.lost, lostMachine{m, "it had stopped and could not be started", seen.SilentSince})
+		ps.lost = append(ps.lost, lostMachine{m, "it had stopped and could not be started", p.silentSince(m)})
 	default:
-		ps.lost = append(ps.lost, lostMachine{m, "the agent is silent and the instance is not running", seen.SilentSince})
+		ps.lost = append(ps.lost, lostMachine{m, "the agent is silent and the instance is not running", p.silentSince(m)})
 	}
-}
-
-// describeRepair returns a message that says what will happen to a silent machine and when, which data is lost, and how to prevent it.
-func (p *planner) describeRepair(ps *poolState, m *provisionrv1.Machine, r repair) string {
-	loss := "everything on its disks is lost" + p.replaceDecision(ps, m).Exceptions()
-	restart, at := m.GetStatus().GetRestart(), state.Moment(r.at)
-	step, pauseHint := "it is restarted at ", fmt.Sprintf("`provisionr rollout pause %s` holds that", m.GetSpec().GetPool())
-	if restart != nil {
-		step = "the provider has not confirmed a restart, so it is kept, and that is tried again at "
-	}
-	switch {
-	case r.at.IsZero():
-		return "it stays as it is until its agent is back"
-	case p.stopped(m):
-		return p.describeStopped(ps, m, r, loss, pauseHint)
-	case r.blockedBy != "" && r.restarts:
-		return fmt.Sprintf("it is neither restarted nor replaced for now: %s", r.blockedBy)
-	case r.blockedBy != "":
-		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.blockedBy, loss)
-	case r.restarts:
-		return fmt.Sprintf("%s%s; if that does not bring its agent back, it is replaced at %s and %s; %s",
-			step, at, state.Moment(r.at.Add(ps.safety.bootDeadline)), loss, pauseHint)
-	case restart.GetAccepted():
-		return fmt.Sprintf("it was restarted at %s; unless its agent is back, it is replaced at %s and %s; %s",
-			state.Moment(restart.GetSince().AsTime()), at, loss, pauseHint)
-	}
-	return fmt.Sprintf("it is replaced at %s and %s; %s", at, loss, pauseHint)
 }

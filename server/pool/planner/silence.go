@@ -5,8 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/types/known/timestamppb"
-
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -68,7 +66,7 @@ func (p *planner) dueWithRecentList(l Listing, at time.Time) bool {
 // markUnreachable plans to record that a machine's agent is silent.
 func (p *planner) markUnreachable(ps *poolState, m *provisionrv1.Machine) {
 	d, r := p.diagnoseSilence(ps, m)
-	p.moveWithDiagnosis(m, unreachable, d, r.deadline())
+	p.recordSilence(ps, m, d, r)
 }
 
 // planSilence plans the next step of an unreachable machine whose agent is not back.
@@ -78,7 +76,7 @@ func (p *planner) planSilence(ps *poolState, m *provisionrv1.Machine) {
 	}
 	d, r := p.diagnoseSilence(ps, m)
 	p.planRepair(ps, m, r)
-	p.storeDiagnosisAndDeadline(m, d, timestamp(r.deadline()))
+	p.recordSilence(ps, m, d, r)
 	p.planPortProbe(ps, m)
 }
 
@@ -88,12 +86,8 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	s, cause, r := p.assessSilentMachine(ps, m)
 	f := &provisionrv1.Failure{
-		Kind: silent, Subject: "agent", Cause: cause, Since: timestamppb.New(p.Presence[id].SilentSince), Next: p.describeRepair(ps, m, r),
-		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent", InstanceState: p.instanceState(m),
-	}
-	// Keep the stored start of the silence, which an earlier leader may have observed.
-	if status.GetFailure().GetKind() == silent {
-		f.Since = status.GetFailure().GetSince()
+		Kind: silent, Subject: "agent", Cause: cause,
+		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent",
 	}
 	// SSH cannot work on a machine that is off or does not answer.
 	seemsDead := p.stopped(m) || p.memoryOf(id).PortProbe.unanswered()

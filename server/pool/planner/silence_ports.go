@@ -41,7 +41,7 @@ func (p *planner) planPortProbe(ps *poolState, m *provisionrv1.Machine) {
 // shouldProbePorts reports whether a silent machine's ports should be probed. They are probed even if the provider does not list the
 // machine as running, because the machine may have been moved to a host that the provider does not list.
 func (p *planner) shouldProbePorts(ps *poolState, m *provisionrv1.Machine) bool {
-	ended := p.stopped(m) && (p.endedAsPlanned(ps, m) || p.simulationEnded(m))
+	ended := p.stopped(m) && (p.endedAsPlanned(ps, m) || p.endedWithProvider(m))
 	return p.CanProbePorts && state.Served(m) && !ended
 }
 

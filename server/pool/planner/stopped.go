@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -39,16 +38,16 @@ func (p *planner) endedAsPlanned(ps *poolState, m *provisionrv1.Machine) bool {
 	return loss.PlannedEnd(ps.pool, m, p.instanceState(m), p.now) != loss.None
 }
 
-// simulationEnded reports whether a simulated machine is unlisted. It cannot be running elsewhere, and all of them end with their server.
-func (p *planner) simulationEnded(m *provisionrv1.Machine) bool {
-	return p.instanceState(m) == findings.InstanceUnlisted && spec.ProviderKind(p.Snapshot.Provider(m.GetSpec().GetProvider())) == "sim"
+// endedWithProvider reports whether an ephemeral provider does not list a machine, which then cannot be running elsewhere.
+func (p *planner) endedWithProvider(m *provisionrv1.Machine) bool {
+	return p.instanceState(m) == findings.InstanceUnlisted && p.Listings[m.GetSpec().GetProvider()].Capabilities.Ephemeral
 }
 
 // surelyDown reports whether the provider or a port probe confirms that a machine is down. Its repair then need not wait for an
 // unresponsive server to which the agent might be connected.
 func (p *planner) surelyDown(m *provisionrv1.Machine) bool {
 	if p.instanceState(m) == findings.InstanceUnlisted {
-		return p.simulationEnded(m) || p.probeSinceStop(m).unanswered()
+		return p.endedWithProvider(m) || p.probeSinceStop(m).unanswered()
 	}
 	return p.stopped(m)
 }
@@ -99,11 +98,11 @@ func (p *planner) stoppedRepairWaitReason(ps *poolState, m *provisionrv1.Machine
 // withWarningTime returns when to replace a machine that will not be started. That is normally at. If at has passed without being shown
 // to users, for example during a pause, the machine gets another silentAfter so that they can react.
 func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at time.Time) time.Time {
-	announced, latest := m.GetStatus().GetDeadline(), p.now.Add(ps.safety.silentAfter)
+	shown, latest := announced(m), p.now.Add(ps.safety.silentAfter)
 	switch {
 	// Users have already been shown a time that is at most silentAfter away. Do not act before it.
-	case m.GetStatus().GetPhase() == unreachable && announced != nil && !announced.AsTime().After(latest):
-		return later(at, announced.AsTime())
+	case !shown.IsZero() && !shown.After(latest):
+		return later(at, shown)
 	case at.After(p.now):
 		return at
 	}
@@ -115,13 +114,13 @@ func (p *planner) withWarningTime(ps *poolState, m *provisionrv1.Machine, at tim
 func (p *planner) startDeadline(ps *poolState, m *provisionrv1.Machine) time.Time {
 	status, within := m.GetStatus(), ps.safety.startWithin()
 	// No deadline has been announced yet, so the whole period is still ahead.
-	if status.GetPhase() != unreachable || status.GetDeadline() == nil {
+	if announced(m).IsZero() {
 		return p.now.Add(within)
 	}
 	if first := status.GetStart().GetTryingSince(); first != nil {
 		return first.AsTime().Add(within)
 	}
-	return later(status.GetDeadline().AsTime(), p.memoryOf(m.GetMetadata().GetName()).DownSince.Add(within))
+	return later(announced(m), p.memoryOf(m.GetMetadata().GetName()).DownSince.Add(within))
 }
 
 // planStart plans the next attempt to start a machine if it is due, and reports whether starting has failed for good: an attempt was
@@ -178,29 +177,6 @@ func (p *planner) awaitsReportOfBoot(m *provisionrv1.Machine) bool {
 	wasOff := findings.Stopped(m) || status.GetStart().GetTryingSince() != nil || status.GetRestart().GetAccepted()
 	stale := status.GetAgent().GetReported().AsTime().Before(status.GetSince().AsTime())
 	return wasOff && stale && !p.due(p.Presence[m.GetMetadata().GetName()].ReachableAgainAt.Add(bootReportWithin))
-}
-
-// describeStopped returns a message that says what will happen to a stopped or unlisted machine. loss describes the data that a
-// replacement destroys, and pause how to prevent that.
-func (p *planner) describeStopped(ps *poolState, m *provisionrv1.Machine, r repair, loss, pause string) string {
-	switch at := state.Moment(r.at); {
-	case r.blockedBy != "" && r.starts:
-		return "it is being started, and is not replaced for now: " + r.blockedBy
-	case r.blockedBy != "" && p.awaitsStart(ps, m):
-		return "it is neither started nor replaced for now: " + r.blockedBy
-	case r.blockedBy != "":
-		return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.blockedBy, loss)
-	case r.starts:
-		return fmt.Sprintf("it is being started; if it still does not start at %s, it is replaced and %s; %s", at, loss, pause)
-	case p.awaitsStart(ps, m):
-		return fmt.Sprintf("its provider cannot start machines; unless you switch it on, it is replaced at %s and %s; %s", at, loss, pause)
-	case p.endedAsPlanned(ps, m):
-		return fmt.Sprintf("it is replaced at %s, within safety.maxUnavailable, and %s; safety.repairDisabled in its pool prevents that", at, loss)
-	case p.instanceState(m) == findings.InstanceStopped && state.Served(m):
-		return fmt.Sprintf("it is replaced at %s and %s, because its pool does not set safety.whenStopped to start; %s", at, loss, pause)
-	default:
-		return fmt.Sprintf("it is replaced at %s and %s; %s", at, loss, pause)
-	}
 }
 
 // startsWarning returns the warning of a machine that runs again after many attempts to start it, or nil.

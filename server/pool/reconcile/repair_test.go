@@ -40,7 +40,6 @@ func withSilentAgent(t *testing.T, hook reconciletest.Hook, f func(*silentAgentF
 				return k.Open, k.Refused, k.ByPeer
 			}
 		}
-		w.declareRealProvider()
 		w.Keep(ctx, hook)
 		w.Pool("web", 2, func(s *provisionrv1.PoolSpec) {
 			s.Firewall = &provisionrv1.Firewall{Rules: []*provisionrv1.FirewallRule{{Name: "web", Ports: []string{"80"}, From: []string{"any"}}}}
@@ -55,7 +54,7 @@ func withSilentAgent(t *testing.T, hook reconciletest.Hook, f func(*silentAgentF
 }
 
 func (s *silentAgentFixture) status() *provisionrv1.MachineStatus {
-	return s.Read().Machine(s.id).GetStatus()
+	return state.WithRepair(s.Read().Machine(s.id)).GetStatus()
 }
 
 func (s *silentAgentFixture) replaced() bool { return s.Read().Slot("web-1").GetHolder() != s.id }

@@ -27,18 +27,9 @@ func withShortStartDeadline(s *provisionrv1.PoolSpec) {
 	s.Safety.BootDeadline = durationpb.New(time.Minute)
 }
 
-// declareRealProvider changes the provider's kind from sim to local. The planner assumes that an unlisted simulated machine is gone,
-// and would skip the precautions that these tests check.
-func (w *world) declareRealProvider() {
-	o := reconciletest.ProviderObject("local")
-	o.GetProvider().Spec.Type = &provisionrv1.ProviderSpec_Local{Local: &provisionrv1.LocalProvider{Owner: "s1"}}
-	w.Apply(o)
-}
-
 // startPoolOfTwo starts a leader and a pool of two, and returns a fixture for the machine of web-1. The fixture's wantRepairs takes the
 // expected number of restarts, and whether the machine should have been replaced.
 func (w *world) startPoolOfTwo(ctx context.Context, hook reconciletest.Hook, edits ...func(*provisionrv1.PoolSpec)) *silentAgentFixture {
-	w.declareRealProvider()
 	w.Keep(ctx, hook)
 	w.Pool("web", 2, append(edits, withShortStartDeadline)...)
 	w.Until("the pool is ready", w.PoolReady("web", 2))
@@ -192,7 +183,6 @@ func TestOutagePostponesRepairOfStoppedAndUnlistedMachines(t *testing.T) {
 
 // stopTwoNewMachines creates the pool web and powers off both of its machines before they are ready.
 func (w *world) stopTwoNewMachines(ctx context.Context) {
-	w.declareRealProvider()
 	w.Keep(ctx, nil)
 	w.Pool("web", 2)
 	stopped := map[string]bool{}

@@ -101,7 +101,7 @@ func (w *world) events(reason string) (n int) {
 // deleteMachinesInOutage deletes the machines whose repair is postponed by a suspected outage, as their status advises an operator to do.
 func (w *world) deleteMachinesInOutage(s *state.Snapshot) {
 	for m := range s.Machines() {
-		if strings.HasPrefix(m.GetStatus().GetFailure().GetNext(), "it is not replaced for now: many") && m.GetMetadata().GetDeleted() == nil {
+		if strings.HasPrefix(state.WithRepair(m).GetStatus().GetFailure().GetNext(), "it is not replaced for now: many") && m.GetMetadata().GetDeleted() == nil {
 			w.Remove("machines", m.GetMetadata().GetName())
 		}
 	}

@@ -81,7 +81,7 @@ func Capabilities(s *provisionrv1.SimProvider) provider.Capabilities {
 	}
 	return provider.Capabilities{
 		SettleWindow: 2*lag + time.Second, HostBound: true, Grouped: true, UserDataLimit: 16 << 10, ManagedAddresses: true, ListPage: listPage,
-		Start: true,
+		Start: true, Ephemeral: true,
 	}
 }
 

@@ -59,7 +59,7 @@ func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission pr
 func (l Loss) automaticPermission(s *state.Snapshot, pool *provisionrv1.Pool, now time.Time) provisionrv1.Permission {
 	status, safety := l.Machine.GetStatus(), pool.GetSpec().GetSafety()
 	repairIsDue := status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && !status.GetDeadline().AsTime().After(now)
-	switch end := PlannedEnd(pool, l.Machine, status.GetFailure().GetInstanceState(), now); {
+	switch end := PlannedEnd(pool, l.Machine, findings.InstanceState(l.Machine), now); {
 	case end != None:
 		return end
 	case provider.Reclaims(status.GetNotice()), l.Decision.Announced != "":
