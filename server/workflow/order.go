@@ -55,7 +55,7 @@ func lastOfPool(s *state.Snapshot, m *provisionrv1.Machine) []string {
 func (s *stepDraft) notePoolOrder(work *provisionrv1.MachineWork, names []string) {
 	snapshot := s.drafter.snapshot
 	isOrdered := func(name string) bool { return len(lastOfPool(snapshot, snapshot.MachineNamed(name))) > 0 }
-	if len(work.GetWaves()) > 0 && len(work.GetLast()) == 0 && len(names) > 1 && slices.ContainsFunc(names, isOrdered) {
+	if state.TakesTurns(s.run, work) && len(work.GetLast()) == 0 && len(names) > 1 && slices.ContainsFunc(names, isOrdered) {
 		s.addNote("machines that their pool's rollout.last selects move to the end; that command runs before each turn")
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // The step has no "last" of its own. The pool's rollout.last succeeds on web-1.
 func TestStepFollowsTheOrderOfItsPool(t *testing.T) {
-	for _, waves := range []string{`["1"]`, `["100%"]`} {
+	for _, waves := range []string{`[]`, `["1"]`, `["100%"]`} {
 		withWebPoolOfSize(t, 3, func(w *testEnv) {
 			w.Lead(w.machineID("web-1"))
 			w.Pool("web", 3, oneAtATime, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{Last: []string{"leads"}} })
