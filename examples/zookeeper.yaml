@@ -82,7 +82,8 @@ spec:
       on: one
 
   # The leader restarts last, so there is only one election. Members are added and removed one at a time to keep the quorum. A departing
-  # leader steps down first, because the others will not follow a server that their configuration no longer lists.
+  # leader steps down first, because the others will not follow a server that their configuration no longer lists. A restart needs
+  # no such step.
   rollout:
     last: [sh, -c, "printf srvr | nc -w 2 localhost 2181 | grep -q 'Mode: leader'"]
     membersAtOnce: 1
@@ -91,7 +92,7 @@ spec:
       - -c
       - |
         mode() { printf srvr | nc -w 2 localhost 2181 | grep "Mode: $1"; }
-        mode leader || exit 0
+        [ "$PROVISIONR_LEAVING_FOR" != change ] && mode leader || exit 0
         systemctl restart zookeeper
         until mode follower; do sleep 1; done
     leaveWithin: 60s

@@ -10,6 +10,10 @@ import (
 // machines come and go.
 const MaxShared = 24
 
+// SharedTTL is the TTL of a shared name's records, in seconds. It is short, because a machine that leaves the name must keep serving
+// until cached answers have expired.
+const SharedTTL = 1
+
 // Rank orders the machines that share a name pseudo-randomly; ties are broken by name. All servers must agree on it, so it must
 // never change. It is FNV-1a with the SplitMix64 finalizer, which spreads names that differ only in their last digits.
 func Rank(machine string) uint64 {
@@ -42,7 +46,9 @@ func Shared(name string, machines iter.Seq[[]netip.Addr]) []Record {
 				left = &v4Left
 			}
 			if *left--; *left >= 0 {
-				records = append(records, Address(name, addr))
+				r := Address(name, addr)
+				r.TTL = SharedTTL
+				records = append(records, r)
 			}
 		}
 	}

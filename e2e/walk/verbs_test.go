@@ -38,7 +38,7 @@ func verbs() []verb {
 		{name: "rollout image", argument: "POOL", weight: 1, do: (*walk).adoptImage},
 		{name: "machine replace", argument: "SLOT<||| --cancel>", weight: 8, do: splitArgument((*walk).replace)},
 		{name: "machine remove", argument: "SLOT", weight: 2, do: (*walk).remove},
-		{name: "machine reboot", argument: "SLOT", weight: 2, do: (*walk).reboot},
+		{name: "machine reboot", argument: "SLOT<||| --cancel>", weight: 2, do: splitArgument((*walk).reboot)},
 		{name: "machine hold", argument: "SLOT", weight: 3, do: func(w *walk, name string) error { return w.hold(name, false) }},
 		{name: "machine release", argument: "SLOT", weight: 1, do: func(w *walk, name string) error { return w.hold(name, true) }},
 		{name: "delete machine", argument: "SLOT", weight: 3, do: (*walk).deleteMachine},
@@ -199,8 +199,8 @@ func (w *walk) remove(name string) error {
 	return err
 }
 
-func (w *walk) reboot(name string) error {
-	return errorOf(w.RebootMachine(w.ctx, &provisionrv1.RebootMachineRequest{Name: name}))
+func (w *walk) reboot(name, flag string) error {
+	return errorOf(w.RebootMachine(w.ctx, &provisionrv1.RebootMachineRequest{Name: name, Cancel: flag != ""}))
 }
 
 func (w *walk) hold(name string, release bool) error {

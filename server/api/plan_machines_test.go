@@ -335,51 +335,6 @@ func TestUpgradeThatIsRolledBack(t *testing.T) {
 	}
 }
 
-func TestRebootMachine(t *testing.T) {
-	c := newCluster(t)
-	c.commit(poolWithVariables("web", 1, nil))
-	id := c.addRunningMachine("web", 1)
-	var asked *agentv1.Reboot
-	var refusal error
-	c.agents.ask = func(_ context.Context, _ string, ask *agentv1.Ask) (*agentv1.Answer, error) {
-		asked = ask.GetReboot()
-		return &agentv1.Answer{}, refusal
-	}
-	reboot := func(reason string) error {
-		_, err := provisionrv1.NewMachineServiceClient(c.dialAs(operator)).RebootMachine(t.Context(), &provisionrv1.RebootMachineRequest{
-			Name: "web-1", Reason: reason,
-		})
-		return errs.FromRPC(err)
-	}
-	if err := reboot(""); !errs.Is(err, errs.Conflict) || asked != nil {
-		t.Errorf("before its agent has reported: got %v, want Conflict", err)
-	}
-	c.report(id, &provisionrv1.AgentStatus{BootId: "b1"})
-	c.agents.connected = map[string]bool{}
-	if err := reboot(""); !errs.Is(err, errs.Unavailable) || asked != nil || c.store.Read().Machine(id).GetStatus().GetReboot() != nil {
-		t.Errorf("disconnected agent: got %v, want Unavailable and no recorded reboot", err)
-	}
-	c.agents.justConnected = []string{id}
-	c.must(reboot(""))
-	if asked.GetBootId() != "b1" || asked.GetReason() != "asked for by operator" {
-		t.Errorf("request to the agent = %v, want boot ID b1 and the default reason", asked)
-	}
-	if r := c.store.Read().Machine(id).GetStatus().GetReboot(); r.GetBootId() != "b1" || time.Until(r.GetDeadline().AsTime()) < 9*time.Minute {
-		t.Errorf("recorded reboot = %v, want boot ID b1 and a deadline at least 9 minutes away", r)
-	}
-	if err := reboot(""); !errs.Is(err, errs.Conflict) {
-		t.Errorf("during a reboot: got %v, want Conflict", err)
-	}
-	c.report(id, &provisionrv1.AgentStatus{BootId: "b2"})
-	refusal = errs.New(errs.Unavailable, "not connected")
-	if err := reboot("a new kernel"); !errs.Is(err, errs.Unavailable) || !strings.Contains(errs.HintOf(err), "is retried") {
-		t.Errorf("undelivered request: got %v, want Unavailable with a hint about retries", err)
-	}
-	if r := c.store.Read().Machine(id).GetStatus().GetReboot(); r.GetReason() != "a new kernel" {
-		t.Errorf("recorded reboot = %v, want the undelivered request", r)
-	}
-}
-
 func TestPlanWarnsOfMustDrainWithoutAWorkflow(t *testing.T) {
 	c, o := newCluster(t), pool("db", 1)
 	o.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{MustDrain: new(true)}

@@ -1,31 +1,51 @@
 package api
 
 import (
-	"context"
 	"testing"
+	"time"
 
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 )
 
-// If the pool has a beforeLeaving command, RebootMachine only records the reboot, so that the leader can drain the machine first.
-func TestRebootWaitsForBeforeLeaving(t *testing.T) {
+func TestRebootMachine(t *testing.T) {
 	c := newCluster(t)
-	p := pool("db", 1)
-	p.GetPool().Spec.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"/usr/local/bin/step-down"}}
-	c.commit(p)
-	id := c.addRunningMachine("db", 1)
-	report := &raftlogv1.ReportMachine{Id: id, Agent: &provisionrv1.AgentStatus{BootId: "first"}}
-	_, err := c.Do(t.Context(), nil, newID(), &raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
-	c.must(err)
-	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
-		t.Error("the agent was asked to reboot before the machine had drained")
-		return &agentv1.Answer{}, nil
+	c.commit(poolWithVariables("web", 1, nil))
+	id := c.addRunningMachine("web", 1)
+	status := func() *provisionrv1.MachineStatus { return c.store.Read().Machine(id).GetStatus() }
+	reboot := func(r *provisionrv1.RebootMachineRequest) error {
+		r.Name = "web-1"
+		_, err := provisionrv1.NewMachineServiceClient(c.dialAs(operator)).RebootMachine(t.Context(), r)
+		return errs.FromRPC(err)
 	}
-	_, err = provisionrv1.NewMachineServiceClient(c.dialAs(operator)).RebootMachine(t.Context(), &provisionrv1.RebootMachineRequest{Name: "db-1"})
-	c.must(err)
-	if c.store.Read().Machine(id).GetStatus().GetReboot() == nil {
-		t.Error("the reboot is not recorded for the leader")
+	if err := reboot(&provisionrv1.RebootMachineRequest{}); !errs.Is(err, errs.Conflict) {
+		t.Errorf("before its agent has reported: got %v, want Conflict", err)
+	}
+	c.report(id, &provisionrv1.AgentStatus{BootId: "b1"})
+	c.setPhase(id, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
+	c.agents.connected = map[string]bool{}
+	if err := reboot(&provisionrv1.RebootMachineRequest{}); !errs.Is(err, errs.Unavailable) || status().GetRequestedReboot() != nil {
+		t.Errorf("disconnected agent: got %v, want Unavailable and no recorded request", err)
+	}
+	c.agents.justConnected = []string{id}
+	c.must(reboot(&provisionrv1.RebootMachineRequest{}))
+	if status().GetRequestedReboot().GetReason() != "asked for by operator" || status().GetReboot() != nil {
+		t.Errorf("status = %v, want only a request with the default reason", status())
+	}
+	c.must(reboot(&provisionrv1.RebootMachineRequest{Cancel: true}))
+	if err := reboot(&provisionrv1.RebootMachineRequest{Cancel: true}); !errs.Is(err, errs.Conflict) {
+		t.Errorf("with nothing to cancel: got %v, want Conflict", err)
+	}
+	c.must(reboot(&provisionrv1.RebootMachineRequest{}))
+	c.report(id, &provisionrv1.AgentStatus{BootId: "b2"})
+	if r := status().GetRequestedReboot(); r != nil {
+		t.Errorf("the request %v outlasts a reboot from inside", r)
+	}
+	c.must(reboot(&provisionrv1.RebootMachineRequest{AtOnce: true}))
+	if r := status().GetReboot(); !r.GetAtOnce() || r.GetBootId() != "b2" || time.Until(r.GetDeadline().AsTime()) < 9*time.Minute {
+		t.Errorf("recorded reboot = %v, want one at once, of boot b2, with a deadline at least 9 minutes away", r)
+	}
+	if err := reboot(&provisionrv1.RebootMachineRequest{}); !errs.Is(err, errs.Conflict) {
+		t.Errorf("during a reboot: got %v, want Conflict", err)
 	}
 }

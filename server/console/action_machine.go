@@ -104,7 +104,7 @@ func proposeReboot(ctx context.Context, r *request) (*proposal, error) {
 		return nil, err
 	}
 	form.Losses, form.Fields = []string{"its services stop until it has booted again"}, reasonField()
-	form.Effects = append(form.Effects, "its disks and name stay", "the reboot is refused if the pool's safety limits do not allow it now")
+	form.Effects = append(form.Effects, "its disks and name stay", "it waits for its turn, and for its clients to leave")
 	return form, nil
 }
 
@@ -112,5 +112,5 @@ func rebootMachine(ctx context.Context, r *request) (*page, error) {
 	_, err := r.machines.RebootMachine(ctx, &provisionrv1.RebootMachineRequest{
 		Name: r.FormValue("id"), Reason: r.FormValue("reason"), RequestId: r.requestID(),
 	})
-	return r.redirectToMachine("The machine is rebooting."), err
+	return r.redirectToMachine("The machine reboots in its turn."), err
 }

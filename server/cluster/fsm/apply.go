@@ -232,6 +232,8 @@ func (a *applier) dispatch(c *raftlogv1.Command) *errs.Error {
 		return a.putSecret(kind.PutSecret)
 	case *raftlogv1.Command_BeginReboot:
 		return a.beginReboot(kind.BeginReboot)
+	case *raftlogv1.Command_RequestReboot:
+		return a.requestReboot(kind.RequestReboot)
 	case *raftlogv1.Command_HoldMachine:
 		return a.holdMachine(kind.HoldMachine)
 	case *raftlogv1.Command_LoseMachines:

@@ -37,6 +37,7 @@ func (a *applier) recordMemberships(c *raftlogv1.RecordMemberships) *errs.Error 
 		// The machine was withdrawn in a restored snapshot, and has returned since. It must leave again before it is interrupted or deleted.
 		if !poolview.WithdrawnApartFromTurn(m) {
 			m.Status.Turn.Stage = provisionrv1.Turn_STAGE_RETURNING
+			a.dnsChanged = a.dnsChanged || m.Status.Turn.GetHandsOver()
 		}
 	}
 	m.Status.LoadBalancers = proto.CloneOf(c).GetMemberships()
@@ -78,6 +79,7 @@ func (a *applier) stageTurn(c *raftlogv1.StageTurn) *errs.Error {
 	}
 	turn := m.Status.Turn
 	turn.Stage = c.GetStage()
+	a.dnsChanged = a.dnsChanged || turn.GetHandsOver()
 	if turn.Stage != provisionrv1.Turn_STAGE_RETURNING {
 		allowed := turn.GetDeadline().AsTime().Sub(turn.GetSince().AsTime())
 		turn.Since, turn.Deadline = a.now, timestamppb.New(a.now.AsTime().Add(allowed))

@@ -158,7 +158,7 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 func (a *applier) putGone(m *provisionrv1.Machine) {
 	s := m.Status
 	s.Deadline, s.Failure, s.Warnings = nil, nil, nil
-	s.Restart, s.Reboot, s.Turn = nil, nil, nil
+	s.Restart, s.Reboot, s.RequestedReboot, s.Turn = nil, nil, nil, nil
 	s.StillServes, s.LastResort, s.FailsGate = false, false, false
 	s.Vpn, s.VpnAddress = "", ""
 	s.Replace = ""

@@ -12,7 +12,47 @@ import (
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
-// beginReboot records a reboot request. The boot id keeps a delayed request from causing a second reboot.
+// requestReboot records or cancels an operator's request to reboot a machine in its turn.
+func (a *applier) requestReboot(c *raftlogv1.RequestReboot) *errs.Error {
+	m, err := a.editMachine(c.GetId())
+	if err != nil {
+		return err
+	}
+	slot, s := m.GetSpec().GetSlot(), m.Status
+	if c.GetReason() == "" {
+		if s.GetRequestedReboot() == nil {
+			return errs.New(errs.Conflict, "there is nothing to cancel: no reboot of %s waits for its turn", slot)
+		}
+		s.RequestedReboot = nil
+		a.Put(m)
+		return nil
+	}
+	if err := refuseReboot(m, c.GetBootId(), false); err != nil {
+		return err
+	}
+	s.RequestedReboot = &provisionrv1.Reboot{BootId: c.GetBootId(), Reason: clip(c.GetReason(), maxDetail), Since: a.now}
+	a.Put(m)
+	return nil
+}
+
+// refuseReboot returns why a machine cannot be rebooted, or nil. The boot id keeps a delayed request from causing a second reboot. A
+// reboot at once takes the place of one that may still be draining.
+func refuseReboot(m *provisionrv1.Machine, bootID string, atOnce bool) *errs.Error {
+	switch slot, s := m.GetSpec().GetSlot(), m.GetStatus(); {
+	// The phases of a running machine (converging, ready, degraded and unreachable) share READY's rank.
+	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
+		return errs.New(errs.Conflict, "machine %s is %s: it is not rebooted", slot, state.PhaseName(s.GetPhase()))
+	case m.GetMetadata().GetDeleted() != nil:
+		return errs.New(errs.Conflict, "machine %s is being deleted", slot)
+	case bootID == "" || bootID != s.GetAgent().GetBootId():
+		return errs.New(errs.Conflict, "machine %s has booted since the reboot was decided", slot).WithHint("check whether it is still needed")
+	case s.GetReboot() != nil && !atOnce:
+		return errs.New(errs.Conflict, "machine %s is being rebooted already", slot).WithHint("wait until it is back")
+	}
+	return nil
+}
+
+// beginReboot records a reboot, which the leader then asks the agent for.
 func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	m, err := a.editMachine(c.GetId())
 	if err != nil {
@@ -20,23 +60,19 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 	}
 	a.endReboot(m)
 	slot, s := m.GetSpec().GetSlot(), m.Status
-	switch boot := s.GetAgent().GetBootId(); {
-	// The phases of a running machine (converging, ready, degraded and unreachable) share READY's rank.
-	case rules.Rank(s.GetPhase()) != rules.Rank(provisionrv1.Phase_PHASE_READY):
-		return errs.New(errs.Conflict, "machine %s is %s: it is not rebooted", slot, state.PhaseName(s.GetPhase()))
-	case m.GetMetadata().GetDeleted() != nil:
-		return errs.New(errs.Conflict, "machine %s is being deleted", slot)
-	case c.GetBootId() == "" || c.GetBootId() != boot:
-		return errs.New(errs.Conflict, "machine %s has booted since the reboot was decided", slot).WithHint("check whether it is still needed")
-	case s.GetReboot() != nil:
-		return errs.New(errs.Conflict, "machine %s is being rebooted already", slot).WithHint("wait until it is back")
-	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
-		return errs.New(errs.Invalid, "the reboot of machine %s needs a deadline in the future", slot)
-	}
-	if err := a.checkBudget(m); err != nil {
+	if err := refuseReboot(m, c.GetBootId(), c.GetAtOnce()); err != nil {
 		return err
 	}
-	s.Reboot = &provisionrv1.Reboot{BootId: c.GetBootId(), Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
+	if !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()) {
+		return errs.New(errs.Invalid, "the reboot of machine %s needs a deadline in the future", slot)
+	}
+	if err := a.checkBudget(m); err != nil && !c.GetAtOnce() {
+		return err
+	}
+	s.RequestedReboot = nil
+	s.Reboot = &provisionrv1.Reboot{
+		BootId: c.GetBootId(), Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline(), AtOnce: c.GetAtOnce(),
+	}
 	a.Put(m)
 	a.dnsChanged = true // A rebooting machine leaves its pool's shared DNS names.
 	message := slot + " is being rebooted"
@@ -49,11 +85,13 @@ func (a *applier) beginReboot(c *raftlogv1.BeginReboot) *errs.Error {
 
 // endReboot closes a reboot once the machine has reported proofs from its new boot, or the deadline has passed. The caller stores m.
 func (a *applier) endReboot(m *provisionrv1.Machine) {
-	r, slot := m.GetStatus().GetReboot(), m.GetSpec().GetSlot()
+	r, slot, agent := m.GetStatus().GetReboot(), m.GetSpec().GetSlot(), m.GetStatus().GetAgent()
+	if agent.GetBootId() != "" && agent.GetBootId() != m.GetStatus().GetRequestedReboot().GetBootId() {
+		m.Status.RequestedReboot = nil // Any reboot fulfils the request.
+	}
 	if r == nil {
 		return
 	}
-	agent := m.GetStatus().GetAgent()
 	booted := agent.GetBootId() != "" && agent.GetBootId() != r.GetBootId()
 	overdue := !a.now.AsTime().Before(r.GetDeadline().AsTime())
 	// Until the agent has checked the machine once, the stored proofs are from the previous boot, and services may still be starting.

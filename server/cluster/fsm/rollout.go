@@ -110,9 +110,10 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 			return errs.New(errs.Conflict, "machine %s has no turn now: %d others of its pool are being repaired", slot, budget.Repairing)
 		}
 	}
-	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline()}
-	// The machine must leave its load balancers before it may interrupt its services.
-	if len(s.GetLoadBalancers()) > 0 {
+	s.Turn = &provisionrv1.Turn{Reason: clip(c.GetReason(), maxDetail), Since: a.now, Deadline: c.GetDeadline(), HandsOver: c.GetHandsOver()}
+	a.dnsChanged = a.dnsChanged || c.GetHandsOver()
+	// The machine's clients must leave before it may interrupt its services.
+	if c.GetHandsOver() || len(s.GetLoadBalancers()) > 0 {
 		s.Turn.Stage = provisionrv1.Turn_STAGE_LEAVING
 	}
 	a.Put(m)
@@ -163,6 +164,7 @@ func (a *applier) endTurn(c *raftlogv1.EndTurn) *errs.Error {
 	}
 	turn := m.Status.Turn
 	m.Status.Turn = nil
+	a.dnsChanged = a.dnsChanged || turn.GetHandsOver()
 	a.Put(m)
 	took := a.now.AsTime().Sub(turn.GetSince().AsTime()).Round(time.Second)
 	a.record(event.TurnEnded.New(m, fmt.Sprintf("%s is proven again after %s: %s", m.GetSpec().GetSlot(), took, turn.GetReason())))

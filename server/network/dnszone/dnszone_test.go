@@ -103,8 +103,8 @@ func TestRecords(t *testing.T) {
 		"p.internal | p.internal. 30 NS ns-s1.p.internal.",
 		"p.internal | p.internal. 30 NS ns-s2.p.internal.",
 		"p.internal | p.internal. 30 SOA ns-s1.p.internal. hostmaster.p.internal. 8 60 10 604800 10",
-		"p.internal | quorum.p.internal. 30 A 10.88.0.2",
-		"p.internal | quorum.p.internal. 30 A 10.88.0.4",
+		"p.internal | quorum.p.internal. 1 A 10.88.0.2",
+		"p.internal | quorum.p.internal. 1 A 10.88.0.4",
 		"p.internal | twin.p.internal. 30 A 10.88.0.2",
 		"p.internal | zk-1.p.internal. 30 A 10.88.0.2",
 		`p.internal | zk-1.p.internal. 30 TXT "pool=zk"`,
@@ -112,8 +112,8 @@ func TestRecords(t *testing.T) {
 		`p.internal | zk-2.p.internal. 30 TXT "pool=zk"`,
 		"p.internal | zk-3.p.internal. 30 A 10.88.0.4",
 		`p.internal | zk-3.p.internal. 30 TXT "pool=zk"`,
-		"p.internal | zk.p.internal. 30 A 10.88.0.2",
-		"p.internal | zk.p.internal. 30 A 10.88.0.4",
+		"p.internal | zk.p.internal. 1 A 10.88.0.2",
+		"p.internal | zk.p.internal. 1 A 10.88.0.4",
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)

@@ -52,12 +52,12 @@ func TestKindsOfRecords(t *testing.T) {
 		"ssh-ed25519 " + base64.StdEncoding.EncodeToString(key)}}))
 	records := dnszone.Records(w.store.Read())
 	want := []string{
-		"_http._tcp.web 60 SRV 0 1 80 web-1.p.internal.",
+		"_http._tcp.web 1 SRV 0 1 80 web-1.p.internal.",
 		"_ldap._tcp 60 SRV 1 2 389 web.p.internal.",
-		"_quic._udp.web 60 SRV 0 1 443 web-1.p.internal.",
-		"edge.role 60 A 10.88.0.2",
+		"_quic._udp.web 1 SRV 0 1 443 web-1.p.internal.",
+		"edge.role 1 A 10.88.0.2",
 		"far.away 60 CNAME example.org.",
-		"front.role 60 A 10.88.0.2",
+		"front.role 1 A 10.88.0.2",
 		"motto.web 60 TXT \"fast\"",
 		`p.internal. 60 CAA 128 issue "ca.example.net"`,
 		`p.internal. 60 TXT "say \"hi\" \\ \195\169"`,

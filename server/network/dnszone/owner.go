@@ -154,6 +154,7 @@ func (v *view) srvRecords(name string, g *readyGroup, port uint32) []zone.Record
 		if room -= owner + len(r.Data); room < 0 {
 			break
 		}
+		r.TTL = zone.SharedTTL
 		records = append(records, r)
 	}
 	return records

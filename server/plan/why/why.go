@@ -42,6 +42,9 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisi
 	if line := waits.describe(s.Works()[out.Id], &out.Remedies); line != "" {
 		out.Summary += "; " + line
 	}
+	if m.GetStatus().GetRequestedReboot() != nil {
+		out.Summary += withReason("; it waits for its turn to reboot", waits.Of(m, nil).String())
+	}
 	return out
 }
 

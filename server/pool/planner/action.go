@@ -65,7 +65,8 @@ const (
 	Reboot Op = "reboot"
 	// Release gives a pool's newest generation to the named machines, or to all if none is named: Pool, Generation, Machines.
 	Release Op = "release"
-	// BeginTurn lets a machine interrupt what it serves: Pool, Machine, Reason, Deadline. EndTurn ends that: Pool, Machine, Since.
+	// BeginTurn lets a machine interrupt what it serves: Pool, Machine, Reason, Deadline, HandsOver. EndTurn ends that: Pool,
+	// Machine, Since.
 	BeginTurn Op = "begin turn"
 	EndTurn   Op = "end turn"
 	// StageTurn takes a turn to another stage: Pool, Machine, Since, Stage.
@@ -93,7 +94,7 @@ const (
 	Autoscale Op = "autoscale"
 	// Expire ends a pool whose ttl is over: Pool.
 	Expire Op = "expire"
-	// Leave runs the beforeLeaving command: Pool, Machine, Since, Deadline.
+	// Leave runs the beforeLeaving command: Pool, Machine, Since, Deadline, and the departure's purpose as Reason.
 	Leave Op = "leave"
 	// BackUp runs a machine's last backup: Machine, Since of its latest attempt, and Deadline if a new attempt is to begin.
 	BackUp Op = "back up"
@@ -127,6 +128,8 @@ type Action struct {
 	ResizedFrom uint64
 	// InTurn makes HandOver fail if it would exceed the pool's disruption budget.
 	InTurn bool
+	// HandsOver makes BeginTurn take the machine out of its pool's shared names.
+	HandsOver bool
 	// SpotOnly makes Begin give the machine up unless there is spot capacity.
 	SpotOnly bool
 	// EndsLeave cancels the machine's Leave if that is under way.

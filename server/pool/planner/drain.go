@@ -17,8 +17,6 @@ const (
 	// maxDrain caps how long a machine keeps running for clients that have cached its address. Normally it waits one DNS TTL.
 	maxDrain   = time.Minute
 	defaultTTL = 30
-	// defaultLeaveWithin is the default of rollout.leaveWithin.
-	defaultLeaveWithin = 5 * time.Minute
 )
 
 // exitPhase returns the next phase of a machine that is being removed: draining, in which it is out of service but keeps running until
@@ -55,7 +53,7 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	// A machine stops its services for a move only once it has drained. A workflow or command that is added later must not prolong that.
 	stoppedForMove := s.awaitsReplacement(m) && m.GetStatus().GetStandby() != nil
 	switch {
-	case !stoppedForMove && !p.advanceDrain(ps, m, m.GetStatus().GetSince().AsTime()):
+	case !stoppedForMove && !p.advanceDrain(ps, m, p.removal(m)):
 		p.showStuckDrain(ps, m)
 	case ps.needsReconfiguration(m) && !ps.allUpToDate(p): // Wait for the remaining members.
 	case !p.jobEnded(ps, m): // Wait for the running job.
@@ -72,14 +70,14 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 // has failed, or leaveWithin has passed and the run is paused or never started, or the machine's agent is away.
 // It withdraws the request when that has changed.
 func (p *planner) showStuckDrain(ps *poolState, m *provisionrv1.Machine) {
-	id, status, d := m.GetMetadata().GetName(), m.GetStatus(), storedDiagnosis(m)
+	id, d := m.GetMetadata().GetName(), storedDiagnosis(m)
 	// Keep any other failure, such as the provider's notice that it takes the machine away, which ends the wait too.
 	if d.failure != nil && d.failure.GetSubject() != findings.DrainSubject {
 		return
 	}
 	d.failure = nil
 	workflow, run := p.Snapshot.PendingDrain(m)
-	overdueAt := p.readyToLeave(m, status.GetSince().AsTime()).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
+	overdueAt := p.readyToLeave(m, p.removal(m)).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
 	if run.GetEnded() != nil {
 		overdueAt = run.GetEnded().AsTime()
 	}
@@ -99,70 +97,16 @@ func (ps *poolState) needsReconfiguration(m *provisionrv1.Machine) bool {
 	return !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && ps.pool.GetSpec().GetRollout().GetMembersAtOnce() > 0
 }
 
-// advanceDrain reports whether a machine has drained, and plans the beforeLeaving command when it is due.
-func (p *planner) advanceDrain(ps *poolState, m *provisionrv1.Machine, since time.Time) bool {
-	if p.staysForLastBackup(ps, m) && p.due(p.readyToLeave(m, since)) {
-		p.beginLastBackup(ps, m)
-	}
-	done, runCommand := p.drained(ps, m, since)
-	if runCommand {
-		deadline := p.readyToLeave(m, since).Add(leaveWithin(ps.pool.GetSpec().GetRollout()))
-		p.add(Action{Op: Leave, Pool: ps.name, Machine: m.GetMetadata().GetName(), Since: timestamppb.New(since), Deadline: deadline})
-	}
-	return done
+// removal returns the departure of a draining machine.
+func (p *planner) removal(m *provisionrv1.Machine) departure {
+	return departure{since: m.GetStatus().GetSince().AsTime(), cached: p.cacheTime(m), purpose: forRemoval}
 }
 
-// drained reports whether a machine that began draining at since may stop: it has left its load balancers, its DNS records have
-// expired, and its beforeLeaving command and workflows have finished or timed out.
-//
-// runCommand is true if beforeLeaving should run now. It normally runs after the DNS records have expired. A spot machine that the
-// provider is reclaiming does not wait for that, because it may not live that long.
-func (p *planner) drained(ps *poolState, m *provisionrv1.Machine, since time.Time) (done, runCommand bool) {
-	if !p.due(poolview.DrainedAt(p.Snapshot, m, since)) || p.staysForLastBackup(ps, m) {
-		return false, false
-	}
-	clientsGoneAt := p.readyToLeave(m, since)
-	expired := p.due(clientsGoneAt)
-	if !expired && !p.reclaimed(m) {
-		return false, false
-	}
-	id, policy := m.GetMetadata().GetName(), ps.pool.GetSpec().GetRollout()
-	// The command is needed if there is one, it has not succeeded during this drain (Left), and leaveWithin has not passed.
-	runCommand = len(policy.GetBeforeLeaving()) > 0 && !p.memoryOf(id).Left.After(since) && !p.due(clientsGoneAt.Add(leaveWithin(policy)))
-	// Wait for the drain's workflows until leaveWithin has passed, or without limit if the pool must drain.
-	if m.GetStatus().GetPhase() == draining && (p.Snapshot.MustDrain(ps.pool) || !p.due(clientsGoneAt.Add(leaveWithin(policy)))) {
-		if workflow, _ := p.Snapshot.PendingDrain(m); workflow != "" {
-			return false, runCommand && p.reclaimed(m) // Otherwise the command follows the workflows.
-		}
-	}
-	return expired && !runCommand, runCommand
-}
-
-// readyToLeave returns when the clients of a machine that began draining at since have left it, or when its last backup ended if that is
-// later. rollout.leaveWithin counts from then.
-func (p *planner) readyToLeave(m *provisionrv1.Machine, since time.Time) time.Time {
-	unused := later(p.cachesExpire(m, since), poolview.DrainedAt(p.Snapshot, m, since))
-	return later(unused, m.GetStatus().GetLastBackup().GetEnded().AsTime())
-}
-
-// cachesExpire returns when the last cached DNS answer expires for a machine that left its pool's names at since.
-func (p *planner) cachesExpire(m *provisionrv1.Machine, since time.Time) time.Time {
-	return since.Add(p.cacheTime(m))
-}
-
-// cacheTime returns how long clients may use a machine after it has left its pool's names.
+// cacheTime returns how long clients may use a machine that is going away. Its own name has the zone's TTL.
 func (p *planner) cacheTime(m *provisionrv1.Machine) time.Duration {
-	spec := p.Snapshot.Pool(m.GetSpec().GetPool()).GetSpec()
-	if spec.GetJobs() != nil && len(spec.GetAliases())+len(spec.GetEndpoints())+len(spec.GetRoles()) == 0 {
-		return 0 // Workers fetch their jobs, and would take new ones while they wait.
-	}
-	if p.stopsWithoutWaiting(m) {
+	if hasNoClients(p.Snapshot.Pool(m.GetSpec().GetPool()).GetSpec()) || p.stopsWithoutWaiting(m) {
 		return 0
 	}
 	ttl := cmp.Or(p.Snapshot.Zone(m.GetSpec().GetZone()).GetSpec().GetTtl(), defaultTTL)
 	return min(time.Duration(ttl)*time.Second, maxDrain)
-}
-
-func leaveWithin(policy *provisionrv1.RolloutPolicy) time.Duration {
-	return orDefault(policy.GetLeaveWithin(), defaultLeaveWithin)
 }

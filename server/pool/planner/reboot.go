@@ -4,18 +4,27 @@ import (
 	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 const (
 	// RebootDeadline is how long a reboot may take.
 	RebootDeadline = 10 * time.Minute
-	// firstRebootRequestGrace is how long the server that committed a reboot has to send the request to the agent. After that the
-	// leader repeats the request every rebootRetryInterval, which allows time for shutting down.
-	firstRebootRequestGrace = 15 * time.Second
-	rebootRetryInterval     = 30 * time.Second
+	// rebootRetryInterval is the time between requests to the agent, which allows for shutting down.
+	rebootRetryInterval = 30 * time.Second
 	// minRebootInterval is the minimum time between a machine's coordinated reboots, which prevents a reboot loop.
 	minRebootInterval = 24 * time.Hour
 )
+
+// RebootTimeout returns how long a machine may take to drain and reboot.
+func RebootTimeout(pool *provisionrv1.Pool, m *provisionrv1.Machine) time.Duration {
+	timeout := poolview.LeaveLimit(m) + RebootDeadline
+	if policy := pool.GetSpec().GetRollout(); len(policy.GetBeforeLeaving()) > 0 {
+		timeout += leaveWithin(policy)
+	}
+	return timeout
+}
 
 // rebooting reports whether a machine was asked to reboot and the reboot has not timed out.
 func (p *planner) rebooting(m *provisionrv1.Machine) bool {
@@ -30,18 +39,20 @@ func silentBeforeReboot(m *provisionrv1.Machine, seen Presence) bool {
 	return seen.SilentSince.Before(asked) || m.GetStatus().GetPhase() == unreachable && m.GetStatus().GetSince().AsTime().Before(asked)
 }
 
-// requestReboot repeats the request for a committed reboot until the boot id changes.
+// requestReboot asks the agent for a committed reboot once the machine has drained, and again until the boot id changes.
 func (p *planner) requestReboot(ps *poolState, m *provisionrv1.Machine) {
 	id, r := m.GetMetadata().GetName(), m.GetStatus().GetReboot()
 	if !p.rebooting(m) || !p.Presence[id].Connected || m.GetStatus().GetAgent().GetBootId() != r.GetBootId() {
 		return
 	}
-	// Drain first. advanceDrain plans the drain's next step, and reports whether it is complete.
-	if !p.advanceDrain(ps, m, r.GetSince().AsTime()) {
-		return
+	d := departure{since: r.GetSince().AsTime(), purpose: forReboot}
+	// The clients have usually left at the start of the turn. A held machine is rebooted without one.
+	handedOver := state.MayInterrupt(m) && m.GetStatus().GetTurn().GetHandsOver()
+	if !handedOver && (m.GetStatus().GetPhase() == ready || m.GetStatus().GetStillServes()) {
+		d.cached = p.clientsMoveWithin(ps, m)
 	}
-	if p.due(later(r.GetSince().AsTime().Add(firstRebootRequestGrace), p.memoryOf(id).RebootAsked.Add(rebootRetryInterval))) {
-		p.add(Action{Op: Reboot, Machine: id, BootID: r.GetBootId(), Reason: r.GetReason()})
+	if (r.GetAtOnce() || p.advanceDrain(ps, m, d)) && p.due(p.memoryOf(id).RebootAsked.Add(rebootRetryInterval)) {
+		p.add(Action{Op: Reboot, Machine: id, BootID: r.GetBootId(), Reason: r.GetReason(), EndsLeave: r.GetAtOnce()})
 	}
 }
 

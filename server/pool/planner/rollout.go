@@ -74,7 +74,7 @@ func (ps *poolState) publishWait(p *planner, wait *provisionrv1.RolloutWait) {
 	}})
 }
 
-// interrupt starts a machine's turn: a replacement, a reboot or a change in place.
+// interrupt starts a machine's replacement or its turn. A machine that needs a reboot gets it in its turn, once its clients have left.
 func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	m := p.Snapshot.Machine(s.Machine)
 	// Leave alone a machine that has a newer configuration than the restored state (Ahead). A replacement waits for the machine's last
@@ -86,20 +86,18 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 		p.beginMove(slot, s)
 		return
 	}
-	switch s.Kind {
-	case rollout.Replace:
+	switch {
+	case s.Kind == rollout.Replace:
 		if !p.awaitsInstallCheck(ps, m) {
 			p.removeMachine(ps, m, "replaced: "+s.Reason, true)
 		}
-	case rollout.Reboot:
-		// The agent is asked to reboot only after the machine has drained, so the deadline must cover the drain too.
-		drain := max(maxDrain, poolview.LeaveLimit(m)) + leaveWithin(ps.pool.GetSpec().GetRollout())
+	case m.GetStatus().GetTurn() == nil:
+		p.add(Action{Op: BeginTurn, Pool: ps.name, Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline, HandsOver: p.handsOver(ps, m)})
+	case s.Kind == rollout.Reboot && state.MayInterrupt(m):
 		p.add(Action{
 			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,
-			Deadline: p.now.Add(drain + RebootDeadline),
+			Deadline: p.now.Add(RebootTimeout(ps.pool, m)),
 		})
-	default:
-		p.add(Action{Op: BeginTurn, Pool: ps.name, Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline})
 	}
 }
 
@@ -126,7 +124,7 @@ func (ps *poolState) rolloutInput(p *planner) rollout.Pool {
 	ps.rollout.Slots = c.Slots
 	for _, m := range ps.leavers {
 		// Report a scaled-away machine that has not finished draining.
-		if done, _ := p.drained(ps, m, m.GetStatus().GetSince().AsTime()); !done || m.GetStatus().GetPhase() != draining {
+		if done, _ := p.drained(ps, m, p.removal(m)); !done || m.GetStatus().GetPhase() != draining {
 			c.Leaver = m.GetSpec().GetSlot()
 		}
 	}
@@ -310,6 +308,10 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	}
 	if s.Cause != replace.None {
 		return s.replacementTurn()
+	}
+	// The agent must not be in the middle of a change.
+	if asked := status.GetRequestedReboot(); asked != nil && p.finishedAttempt(m) {
+		return rollout.Want{Kind: rollout.Reboot, Reason: asked.GetReason(), PassesHalt: !rollout.HaltBlocksWorkflow(p.Snapshot, m, nil)}
 	}
 	if why := ps.rebootReason(p, m); why != "" {
 		return rollout.Want{Kind: rollout.Reboot, Reason: why}

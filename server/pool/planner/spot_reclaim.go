@@ -88,7 +88,7 @@ func (ps *poolState) hasLastingServer(p *planner) bool {
 // before the provider's notice, for another reason.
 func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	s, since := ps.slots[m.GetSpec().GetIndex()], status.GetSince().AsTime()
+	s := ps.slots[m.GetSpec().GetIndex()]
 	forNotice := status.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_NOTICE
 	notReplaced := forNotice && m == s.holder && !ps.safety.repair
 	switch taken := p.stopped(m) && !p.Presence[id].Connected; {
@@ -102,13 +102,13 @@ func (p *planner) drainReclaimed(ps *poolState, m *provisionrv1.Machine) {
 		}
 	case taken:
 		// Nothing is left to wait for, not even with rollout.mustDrain.
-		if _, unfinished := p.drained(ps, m, since); unfinished {
+		if _, unfinished := p.drained(ps, m, p.removal(m)); unfinished {
 			p.record(event.LeaveFailed.New(m, "the provider took "+m.GetSpec().GetSlot()+" away before beforeLeaving was seen to end"))
 		}
 		p.add(Action{Op: Move, Machine: id, Phase: SetPhase(m, terminating, "the provider has reclaimed it", time.Time{}), EndsLeave: true})
 	// Continue the drain, but do not delete the machine when the drain is complete.
 	case notReplaced, forNotice && p.stillReachedBySlotName(ps, s, m):
-		p.advanceDrain(ps, m, since)
+		p.advanceDrain(ps, m, p.removal(m))
 	default:
 		p.drain(ps, m)
 	}
@@ -121,7 +121,7 @@ func (p *planner) stillReachedBySlotName(ps *poolState, s *slot, m *provisionrv1
 		return false
 	}
 	next := s.holder.GetStatus()
-	return next.GetPhase() != ready || !p.due(p.cachesExpire(m, next.GetSince().AsTime()))
+	return next.GetPhase() != ready || !p.due(next.GetSince().AsTime().Add(p.cacheTime(m)))
 }
 
 // describeReclaim says what happens to a machine that drains because it is reclaimed.

@@ -85,7 +85,7 @@ func (p *planner) isIdle(ps *poolState, s *slot) bool {
 	case !r.UpToDate, r.OutOfService(), r.Failure != nil, r.Want.Kind != rollout.Nothing, s.outdated != "", s.returnsToSpot:
 	// The machine differs from its desired state, or its last maintenance ended less than the rollout's deadline ago.
 	case !known.BehindSince.IsZero(), !p.due(known.MaintenanceEnded.Add(poolview.Deadline(ps.rollout.Policy))):
-	case status.GetAgent() == nil:
+	case status.GetAgent() == nil, status.GetRequestedReboot() != nil:
 	case status.GetFacts().GetRebootRequired() != "" && ps.pool.GetSpec().GetOsPolicy().GetReboot() == "coordinated":
 	default:
 		return true

@@ -73,7 +73,7 @@ func (c executor) reboot(ctx context.Context, a planner.Action) result {
 	return result{}
 }
 
-// leave runs the pool's beforeLeaving command on a draining machine and records the outcome as an event. The drain continues even if
+// leave runs the pool's beforeLeaving command on a departing machine and records the outcome as an event. The drain continues even if
 // the command fails.
 func (c executor) leave(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
@@ -98,7 +98,10 @@ func (c executor) runBeforeLeaving(ctx context.Context, a planner.Action, comman
 	defer cancel()
 	for {
 		remaining := durationpb.New(time.Until(a.Deadline))
-		task := &agentv1.Task{Id: state.LeavingKey(a.Machine, a.Since.AsTime()), Command: command, Timeout: remaining, Wait: remaining}
+		task := &agentv1.Task{
+			Id: state.LeavingKey(a.Machine, a.Since.AsTime()) + "-" + a.Reason, Command: command, Timeout: remaining, Wait: remaining,
+			Environment: map[string]string{"PROVISIONR_LEAVING_FOR": a.Reason},
+		}
 		answer, err := c.Agents.Ask(ctx, a.Machine, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: task}})
 		switch r := answer.GetTask(); {
 		// There is no result yet. Ask again with the same task ID, which does not run the command twice.

@@ -132,7 +132,7 @@ func (c executor) command(a planner.Action) (*raftlogv1.Command, error) {
 		}}}, nil
 	case planner.BeginTurn:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: &raftlogv1.BeginTurn{
-			Id: a.Machine, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline),
+			Id: a.Machine, Reason: a.Reason, Deadline: timestamppb.New(a.Deadline), HandsOver: a.HandsOver,
 		}}}, nil
 	case planner.StageTurn:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_StageTurn{StageTurn: &raftlogv1.StageTurn{Id: a.Machine, Since: a.Since, Stage: a.Stage}}}, nil

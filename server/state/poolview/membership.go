@@ -65,7 +65,7 @@ func Seats(s *state.Snapshot, pool string, now time.Time) (seats []Seat) {
 	for m := range s.MachinesOf(pool) {
 		own := seatsOf(s, m)
 		best := bestAt[m.GetSpec().GetProvider()]
-		wanted := !Withdrawn(m) && (StandingOf(m).Listed(best) || best == Unlisted && state.Served(m))
+		wanted := !Withdrawn(m) && (StandingOf(m).Listed(best) || best < LastResort && state.Served(m))
 		hasNamedGroups := slices.ContainsFunc(own, func(seat Seat) bool { return seat.Named })
 		for _, seat := range own {
 			switch {

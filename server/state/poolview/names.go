@@ -15,10 +15,14 @@ import (
 type Standing int
 
 const (
-	// Unlisted machines get no clients. They are dead, leaving, rebooting, quarantined or without their data, or were never ready.
+	// Unlisted machines get no clients. They are dead, leaving, quarantined or without their data, or were never ready.
 	Unlisted Standing = iota
+	// Rebooting machines keep a name from vanishing, which resolvers would remember for longer than the reboot takes.
+	Rebooting
 	// LastResort machines get clients only while no machine is in service.
 	LastResort
+	// HandedOver machines serve, but have left their clients to the others for a turn.
+	HandedOver
 	// InService machines always get clients.
 	InService
 )
@@ -26,9 +30,13 @@ const (
 // StandingOf returns the standing of a machine, which may be nil. It alone decides who is in a name. The state machine must advance the
 // zones' serial whenever the result changes.
 func StandingOf(m *provisionrv1.Machine) Standing {
-	switch status := m.GetStatus(); {
+	switch status, turn := m.GetStatus(), m.GetStatus().GetTurn(); {
+	case Serves(m) && turn.GetHandsOver() && turn.GetStage() != provisionrv1.Turn_STAGE_RETURNING:
+		return HandedOver
 	case Serves(m):
 		return InService
+	case servesUnlessRebooting(m):
+		return Rebooting
 	case status.GetLastResort() && !WithdrawnApartFromTurn(m):
 		return LastResort
 	}

@@ -176,8 +176,12 @@ func Works(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() == re
 // Serves reports whether a machine is in service: it is ready, or nothing shows that it has stopped serving. A machine that is about to
 // reboot is not. m may be nil. [StandingOf] says whether it is in its pool's names.
 func Serves(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetReboot() == nil && servesUnlessRebooting(m)
+}
+
+func servesUnlessRebooting(m *provisionrv1.Machine) bool {
 	status := m.GetStatus()
-	if status.GetQuarantined() != "" || status.GetReboot() != nil {
+	if status.GetQuarantined() != "" {
 		return false
 	}
 	phase := status.GetPhase()

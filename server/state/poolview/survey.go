@@ -27,7 +27,8 @@ type slotRecord struct {
 func (c *census) addRecord(p *provisionrv1.Pool, slot Slot, machines []*provisionrv1.Machine) {
 	stays, agent := slot.Member && state.Stays(p, slot.Index), slot.Holder.GetStatus().GetAgent()
 	alone := !slices.ContainsFunc(machines, func(m *provisionrv1.Machine) bool { return m != slot.Holder && m.GetStatus().GetPhase() != gone })
-	busy := slot.disturbed() || len(agent.GetInterrupts()) > 0 || removalRequested(slot.Holder) || hasRefusal(slot.Holder)
+	awaitsTurn := len(agent.GetInterrupts()) > 0 || slot.Holder.GetStatus().GetRequestedReboot() != nil
+	busy := slot.disturbed() || awaitsTurn || removalRequested(slot.Holder) || hasRefusal(slot.Holder)
 	idle := stays && slot.Ready && alone && !busy && !slot.Fails()
 	switch {
 	case idle && slot.UpToDate:
@@ -184,6 +185,8 @@ func (s *survey) addMachine(r *slotRecord) bool {
 		setFirstObstacle(&s.restart, machinesRestarting, r.Name, "is rebooting")
 	case r.Turn != nil:
 		setFirstObstacle(&s.restart, machinesRestarting, r.Name, "is being interrupted: "+r.Turn.GetReason())
+	case r.Holder.GetStatus().GetRequestedReboot() != nil:
+		setFirstObstacle(&s.leftover, machinesRestarting, r.Name, "waits until it may reboot")
 	case r.Ready && len(r.Holder.GetStatus().GetAgent().GetInterrupts()) > 0:
 		setFirstObstacle(&s.leftover, machinesRestarting, r.Name, "waits until it may restart a service")
 	default:

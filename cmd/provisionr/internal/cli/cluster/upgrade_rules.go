@@ -88,6 +88,10 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		add("package-lock", "its next apply after the upgrade is finished locks its packages, at the versions that its machines run",
 			"update them with `provisionr lock update` from then on, or add packageLock: none to that apply")
 	}
+	if len(p.GetRollout().GetBeforeLeaving()) > 0 && p.GetJobs() == nil {
+		add("before-leaving", "its rollout.beforeLeaving command also runs before restarts and workflow steps",
+			`if the machine could not serve again after it, let it exit when PROVISIONR_LEAVING_FOR is "change"`)
+	}
 	for _, o := range s.objects {
 		if !p.GetRollout().GetMustDrain() && drains(o.GetWorkflow(), pool) {
 			add("must-drain", "a draining machine stays until workflow "+spec.Name(o)+" has succeeded, however long that takes",

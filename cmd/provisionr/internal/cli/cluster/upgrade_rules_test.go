@@ -35,6 +35,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		"safe pool":        {local + pool("a", safe), ""},
 		"old defaults":     {local + pool("a", ""), "stopped-started package-lock"},
 		"adopted machines": {declare("Provider", "p", "static: {}") + pool("a", ""), ""},
+		"a hand-over":      {pool("a", safe+"rollout: {beforeLeaving: [x]}"), "before-leaving"},
 		"draining":         {draining + pool("a", safe), "must-drain"},
 		"drains already":   {draining + pool("a", safe+"rollout: {mustDrain: true}"), ""},
 		"step at once":     {declare("Workflow", "w", "steps: [{name: s, machines: {pool: a, steps: [{run: [id]}]}}]"), "step-turns"},

@@ -27,34 +27,45 @@ func New(o *session.Options) *cobra.Command {
 }
 
 func newReboot(o *session.Options) *cobra.Command {
+	var atOnce, cancel, yes bool
 	var reason string
 	cmd := &cobra.Command{
 		Use:   "reboot TARGET...",
-		Short: "Reboot a machine",
-		Long: `Reboot a machine, if its pool's safety.maxUnavailable allows it.
+		Short: "Reboot machines in turns",
+		Long: `Reboot each machine in its turn, after its clients have left it.
 
-The command returns once the agent accepts the request. A machine that has not rebooted after ten
-minutes is marked degraded.
+The command returns once the request is recorded. "provisionr wait POOL" waits for the reboots, and
+"provisionr why NAME" says what delays one, such as a pause or a maintenance window. A machine that is
+held or does not serve needs no turn. One that is not back after ten minutes is marked degraded.
 
-The command asks unless you name a single machine, and stops at the first that the limit refuses. To
-reboot a pool in turns, use a workflow.`,
-		Example:           `  provisionr machine reboot web-2 --reason "a new kernel"`,
+The command asks unless you name a single machine.`,
+		Example: `  provisionr machine reboot web-2 --reason "a new kernel"
+  provisionr machine reboot pool/web
+  provisionr machine reboot web-2 --at-once`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			_, err := c.Machines.RebootMachine(ctx, &provisionrv1.RebootMachineRequest{Name: args[0], Reason: reason, RequestId: session.RequestID()})
-			if err != nil {
+			request := &provisionrv1.RebootMachineRequest{Name: args[0], Reason: reason, AtOnce: atOnce, Cancel: cancel, RequestId: session.RequestID()}
+			if _, err := c.Machines.RebootMachine(ctx, request); err != nil {
 				return err
 			}
-			fmt.Fprintf(o.Streams.Out, "%s boots again\n", args[0])
+			switch {
+			case cancel:
+				fmt.Fprintf(o.Streams.Out, "%s is not rebooted\n", args[0])
+			case atOnce:
+				fmt.Fprintf(o.Streams.Out, "%s boots again\n", args[0])
+			default:
+				fmt.Fprintf(o.Streams.Out, "%s boots again in its turn; `provisionr why %[1]s` says what it waits for\n", args[0])
+			}
 			return nil
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
-	var yes bool
+	cmd.Flags().BoolVar(&atOnce, "at-once", false, "do not wait for a turn, for clients or for rollout.beforeLeaving")
+	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel a reboot that waits for its turn")
 	session.RegisterYes(cmd, &yes)
 	ask := func(ctx context.Context, _ *session.Client, names []string) error {
 		namesOneMachine := slices.Equal(names, cmd.Flags().Args()) && len(names) == 1
-		return session.Confirm(ctx, o.Streams, yes || namesOneMachine, "reboot "+target.Describe(target.Machine, names)+"?")
+		return session.Confirm(ctx, o.Streams, yes || cancel || namesOneMachine, "reboot "+target.Describe(target.Machine, names)+"?")
 	}
 	return target.Verb{Kind: target.Machine, Takes: target.Each, Disrupts: true, Ask: ask}.Bind(o, cmd)
 }

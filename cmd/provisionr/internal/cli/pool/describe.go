@@ -300,6 +300,7 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	} else if pending := s.GetAgent().GetInterrupts(); len(pending) > 0 {
 		d.Field("to be interrupted", strings.Join(pending, ", "))
 	}
+	d.Field("to be rebooted", s.GetRequestedReboot().GetReason())
 	d.Field("to be replaced", s.GetReplace())
 	if f := s.GetFacts(); f != nil {
 		d.Field("system", strings.TrimSpace(f.GetOsRelease()+" "+f.GetKernel()+" "+f.GetArchitecture()))

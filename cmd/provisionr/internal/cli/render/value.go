@@ -95,6 +95,8 @@ func turnMessage(s *provisionrv1.MachineStatus) string {
 		return "being interrupted: " + s.GetTurn().GetReason()
 	case s.GetReboot() != nil:
 		return "boots again: " + s.GetReboot().GetReason()
+	case s.GetRequestedReboot() != nil:
+		return "to be rebooted: " + s.GetRequestedReboot().GetReason()
 	case s.GetReplace() != "":
 		return "to be replaced: " + s.GetReplace()
 	case len(s.GetAgent().GetInterrupts()) > 0:

@@ -1,0 +1,97 @@
+package planner
+
+import (
+	"github.com/provisionr/provisionr/internal/manifest/spec"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
+	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
+)
+
+// The stages of a turn.
+const (
+	// leaving is the machine's [departure].
+	leaving = provisionrv1.Turn_STAGE_LEAVING
+	// acting lets the agent restart services, a workflow run its step, or the leader reboot the machine.
+	acting = provisionrv1.Turn_STAGE_UNSPECIFIED
+	// returning puts the machine back into its pool's shared names and load balancers.
+	returning = provisionrv1.Turn_STAGE_RETURNING
+)
+
+// planTurnStages moves turns through their stages. A turn skips the stages in which it would have nothing to wait for.
+func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
+	for _, s := range slots {
+		if s.Turn == nil || p.busy[s.Machine] {
+			continue
+		}
+		switch s.Turn.GetStage() {
+		case leaving:
+			getsRequests := spec.Balanced(ps.pool.GetSpec()) && s.Works() && healthyInBalancer(s.Holder)
+			if !getsRequests && p.advanceDrain(ps, s.Holder, p.turnDeparture(ps, s)) {
+				p.addTurnAction(StageTurn, s.Holder, acting)
+			}
+		case acting:
+			if s.Turn.GetHandsOver() && p.servesAfterRejection(ps, s) {
+				p.addTurnAction(StageTurn, s.Holder, returning)
+			}
+		case returning:
+			// It needs another interruption, for example to correct a change that the balancer rejects.
+			if s.Want.Kind == rollout.InPlace || s.Want.Kind == rollout.Reboot {
+				p.addTurnAction(StageTurn, s.Holder, leaving)
+			}
+		}
+	}
+}
+
+// handsOver reports whether a machine has clients or work that others can take before it is interrupted.
+func (p *planner) handsOver(ps *poolState, m *provisionrv1.Machine) bool {
+	if p.Snapshot.FeatureLevel() < state.LevelHandOver || !poolview.Serves(m) {
+		return false
+	}
+	return p.clientsMoveWithin(ps, m) > 0 || runsCommandBeforeChange(ps.pool.GetSpec())
+}
+
+// runsCommandBeforeChange reports whether a pool's beforeLeaving command precedes changes in place. In a pool with jobs, the command
+// stops a machine from taking them, and only a reboot would undo that.
+func runsCommandBeforeChange(spec *provisionrv1.PoolSpec) bool {
+	return len(spec.GetRollout().GetBeforeLeaving()) > 0 && spec.GetJobs() == nil
+}
+
+// turnDeparture returns the departure with which a slot's turn begins. A machine that has failed meanwhile only leaves its load balancers.
+func (p *planner) turnDeparture(ps *poolState, s rollout.Slot) departure {
+	d := departure{since: s.Turn.GetSince().AsTime()}
+	if !s.Turn.GetHandsOver() || !s.Serving {
+		return d
+	}
+	d.cached = p.clientsMoveWithin(ps, s.Holder)
+	// A reboot runs the command itself, because it may come at any point of a turn.
+	if runsCommandBeforeChange(ps.pool.GetSpec()) && s.Want.Kind != rollout.Reboot {
+		d.purpose = forChange
+	}
+	return d
+}
+
+// servesAfterRejection reports whether a service has rejected a machine's change, and runs with its previous files again. The turn lasts
+// until the halted change is undone or corrected, and the machine need not stay away from clients for so long.
+func (p *planner) servesAfterRejection(ps *poolState, s rollout.Slot) bool {
+	status := s.Holder.GetStatus()
+	rejected := status.GetAgent().GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT && p.finishedAttempt(s.Holder)
+	idle := s.Want.Kind == rollout.Nothing && s.Hold == nil && len(status.GetAgent().GetInterrupts()) == 0
+	return ps.rollout.Halted != "" && rejected && s.Serving && idle
+}
+
+// endTurn plans to end the turn of a machine that has finished its change. If the machine is not back in its load balancers yet, the
+// turn moves to its last stage instead.
+func (p *planner) endTurn(ps *poolState, m *provisionrv1.Machine) {
+	switch {
+	// No load balancer is still missing the machine.
+	case ps.view.Slot(m.GetSpec().GetIndex()).Unbalanced == nil:
+		p.addTurnAction(EndTurn, m, acting)
+	case m.GetStatus().GetTurn().GetStage() != returning:
+		p.addTurnAction(StageTurn, m, returning)
+	}
+}
+
+func (p *planner) addTurnAction(op Op, m *provisionrv1.Machine, stage provisionrv1.Turn_Stage) {
+	p.add(Action{Op: op, Machine: m.GetMetadata().GetName(), Pool: m.GetSpec().GetPool(), Since: m.GetStatus().GetTurn().GetSince(), Stage: stage})
+}
