@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -24,14 +25,38 @@ const (
 // awaitsBackupBeforeTurn reports whether the next machine to be replaced must be backed up before it is taken out of service, and plans
 // the backup. A backup younger than backups.maxAge suffices. A stricter limit would not work, because a long backup can use up the
 // maintenance window and push the replacement into a later window.
-func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine) bool {
+func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine, s rollout.Step) bool {
 	if p.downForBackup(m) {
 		return true
 	}
 	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, p.backupsOf(m).GetMaxAge().AsDuration()) {
 		return false
 	}
-	p.beginLastBackup(ps, m)
+	ps.slots[m.GetSpec().GetIndex()].staysStale = true // Examine this slot again in the next plan.
+	if p.leftForBackup(ps, m, s) {
+		p.beginLastBackup(ps, m)
+	}
+	return true
+}
+
+// leftForBackup reports whether a serving machine's clients have left it, if its last backup would interrupt them. It plans the turn in
+// which they leave, and ends that turn if the backup fails.
+func (p *planner) leftForBackup(ps *poolState, m *provisionrv1.Machine, s rollout.Step) bool {
+	switch turn := m.GetStatus().GetTurn(); {
+	case len(p.backupsOf(m).GetStop()) == 0, state.LastBackupRuns(m), ps.slots[m.GetSpec().GetIndex()].awaitsReplacement(m):
+		return true
+	case m.GetStatus().GetLastBackup().GetError() != "" && !p.due(p.nextBackupAttempt(m)):
+		if turn.GetStage() == leaving {
+			p.addTurnAction(EndTurn, m, acting)
+		}
+		return false
+	case turn == nil && p.handsOver(ps, m) && p.clientsMoveWithin(ps, m) > 0:
+		p.beginTurn(ps, m, s)
+		return false
+	case turn.GetStage() == leaving:
+		done, _ := p.drained(ps, m, departure{since: turn.GetSince().AsTime(), cached: p.clientsMoveWithin(ps, m)})
+		return done
+	}
 	return true
 }
 

@@ -79,7 +79,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	m := p.Snapshot.Machine(s.Machine)
 	// Leave alone a machine that has a newer configuration than the restored state (Ahead). A replacement waits for the machine's last
 	// backup, which awaitsBackupBeforeTurn also plans.
-	if p.Snapshot.Ahead(m) || s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m) {
+	if p.Snapshot.Ahead(m) || s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m, s) {
 		return
 	}
 	if slot := ps.slots[m.GetSpec().GetIndex()]; slot.awaitsReplacement(m) && (s.Kind == rollout.Replace || s.Kind == rollout.HandOver) {
@@ -92,7 +92,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 			p.removeMachine(ps, m, "replaced: "+s.Reason, true)
 		}
 	case m.GetStatus().GetTurn() == nil:
-		p.add(Action{Op: BeginTurn, Pool: ps.name, Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline, HandsOver: p.handsOver(ps, m)})
+		p.beginTurn(ps, m, s)
 	case s.Kind == rollout.Reboot && state.MayInterrupt(m):
 		p.add(Action{
 			Op: Reboot, Pool: ps.name, Machine: s.Machine, BootID: m.GetStatus().GetAgent().GetBootId(), Reason: s.Reason,

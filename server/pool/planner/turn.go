@@ -18,6 +18,10 @@ const (
 	returning = provisionrv1.Turn_STAGE_RETURNING
 )
 
+func (p *planner) beginTurn(ps *poolState, m *provisionrv1.Machine, s rollout.Step) {
+	p.add(Action{Op: BeginTurn, Pool: ps.name, Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline, HandsOver: p.handsOver(ps, m)})
+}
+
 // planTurnStages moves turns through their stages. A turn skips the stages in which it would have nothing to wait for.
 func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 	for _, s := range slots {
@@ -27,7 +31,9 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 		switch s.Turn.GetStage() {
 		case leaving:
 			getsRequests := spec.Balanced(ps.pool.GetSpec()) && s.Works() && healthyInBalancer(s.Holder)
-			if !getsRequests && p.advanceDrain(ps, s.Holder, p.turnDeparture(ps, s)) {
+			// A machine that is about to be replaced is to change nothing, so it makes its last backup in this stage.
+			isReplaced := s.Want.Kind == rollout.Replace || state.LastBackupRuns(s.Holder) || p.downForBackup(s.Holder)
+			if !getsRequests && !isReplaced && p.advanceDrain(ps, s.Holder, p.turnDeparture(ps, s)) {
 				p.addTurnAction(StageTurn, s.Holder, acting)
 			}
 		case acting:

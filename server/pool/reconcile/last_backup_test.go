@@ -246,6 +246,26 @@ func TestLastBackupStopsNoServiceInAPause(t *testing.T) {
 	})
 }
 
+func TestLastBackupThatStopsAServiceWaitsForClients(t *testing.T) {
+	withBackups(t, func(s *provisionrv1.PoolSpec) { s.Backups.Stop = []string{"db"} }, func(b *backupWorld) {
+		named := func(s *state.Snapshot) bool { return poolview.InNames(s, s.Machine(b.id)) }
+		b.change(2, plain)
+		b.Until("the pool has grown", b.PoolReady("db", 2))
+		b.Check = func(w *reconciletest.World) {
+			if s := w.Read(); named(s) && state.LastBackupRuns(s.Machine(b.id)) {
+				t.Fatal("the service is stopped while clients are sent to it")
+			}
+		}
+		b.failing.Store(true)
+		b.replace()
+		b.untilStatusSays("the repository is full")
+		b.Until("it is back in the name", named)
+		b.failing.Store(false)
+		time.Sleep(59 * time.Minute)
+		b.wantGoneAfterTasks("last ready 2 held", "last ready 2 held", "last draining 2 held")
+	})
+}
+
 func TestFailedLastBackupKeepsAFailingMachine(t *testing.T) {
 	for name, c := range map[string]struct {
 		outcome func(*backupWorld)
