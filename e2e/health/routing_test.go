@@ -31,7 +31,7 @@ func TestChecksAndNames(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	d.ApplyAndWait(routedPoolManifest)
-	machines := d.MachinesBySlot("db")
+	machines, settings := d.MachinesBySlot("db"), d.Settings()
 	expectInName := func(slots ...string) {
 		t.Helper()
 		var want []string
@@ -40,7 +40,7 @@ func TestChecksAndNames(t *testing.T) {
 		}
 		slices.Sort(want)
 		d.Eventually(fmt.Sprint("the name has ", slots), time.Minute, func() error {
-			onServer, _ := digServer(d, 1, "+short", "db.provisionr.internal")
+			onServer := harness.RunOnHost(t, "dig", "+short", "-p", settings["DNS_PORT"], "@"+settings["DNS_ADDRESS"], "db.provisionr.internal")
 			onMachine, _ := d.TryCLI("exec", "db-1", "--", "sh", "-c", "getent hosts db.provisionr.internal | cut -d' ' -f1")
 			for _, got := range []string{onServer, onMachine} {
 				if !slices.Equal(slices.Sorted(strings.FieldsSeq(got)), want) {
@@ -59,7 +59,7 @@ func TestChecksAndNames(t *testing.T) {
 	expectInName("db-2")
 
 	d.CLI("exec", "db-2", "--", "touch", "/run/broken")
-	d.WaitForOutput("the shared names keep the live ones (2)", "get", "pool", "db", "-o", "json")
+	t.Log(d.WaitForOutput("it stays in the shared names, because no machine is in service", "status"))
 	expectInName("db-1", "db-2")
 
 	d.CLI("exec", "db-1", "--", "rm", "/run/broken")
