@@ -63,7 +63,7 @@ func TestWhatIsWarnedAbout(t *testing.T) {
 			{Member: server("b"), CertificateExpires: inDays(15), BackupError: "denied"},
 		}, now))
 	want := []string{"token due", "authority old", "server a has not renewed", "backups of server b"}
-	if !slices.EqualFunc(got, want, func(w warning, part string) bool { return strings.Contains(w.message, part) }) {
+	if !slices.EqualFunc(got, want, func(e *provisionrv1.Event, part string) bool { return strings.Contains(e.Message, part) }) {
 		t.Errorf("warnings %q, want %q", got, want)
 	}
 }
