@@ -76,21 +76,28 @@ func (p *planner) supersededReason(ps *poolState, m *provisionrv1.Machine) strin
 	}
 	next := ps.successorGeneration(p, m)
 	if m.GetSpec().GetPoolGeneration() != next && replace.Superseded(p.Snapshot, ps.poolAt(p, next), m) && !ps.discardedInVain(m) {
-		return changedBeforeLaunch
+		return "the pool was changed before it was launched"
 	}
 	return ""
 }
 
-const changedBeforeLaunch = "the pool was changed before it was launched"
-
-// discardedInVain reports whether a machine of m's slot and generation has already been discarded since the rollout began or resumed. The
-// slot then got that generation again, and would do so without end: the choice for an empty slot can differ from what is predicted
-// while the slot has a machine, for example because that machine's provider is preferred.
+// discardedInVain reports whether a machine of m's slot, generation and provider has already been discarded since the rollout began or
+// resumed. The slot then got that generation again, and would do so without end: the choice for an empty slot can differ from what is
+// predicted while the slot has a machine, for example because that machine's provider is preferred.
 func (ps *poolState) discardedInVain(m *provisionrv1.Machine) bool {
 	return slices.ContainsFunc(ps.slots[m.GetSpec().GetIndex()].machines, func(other *provisionrv1.Machine) bool {
-		return other.GetStatus().GetReason() == changedBeforeLaunch && other.GetSpec().GetPoolGeneration() == m.GetSpec().GetPoolGeneration() &&
-			!other.GetMetadata().GetCreated().AsTime().Before(ps.rollout.Since)
+		alike := other.GetSpec().GetPoolGeneration() == m.GetSpec().GetPoolGeneration() &&
+			other.GetSpec().GetProvider() == m.GetSpec().GetProvider()
+		return alike && discarded(other) && !other.GetMetadata().GetCreated().AsTime().Before(ps.rollout.Since)
 	})
+}
+
+// discarded reports whether the servers gave a machine up although it had neither got an instance nor failed.
+func discarded(m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
+	givenUp := (status.GetPhase() == terminating || status.GetPhase() == gone) && m.GetMetadata().GetDeleted() == nil
+	hadInstance := status.GetProviderId() != "" || HasContacted(m)
+	return givenUp && !hadInstance && status.GetEvidence() == nil
 }
 
 // launchRefused reports whether the provider refused the current launch attempt and there is no sign of an instance. A refusal alone is not

@@ -109,6 +109,8 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 // deletionReason returns why the machine must be terminated without draining, or "".
 func deletionReason(ps *poolState, m *provisionrv1.Machine) string {
 	switch {
+	case ps.pool.GetMetadata().GetDeleted() != nil && ps.pool.GetFleet().GetExpired():
+		return "the ttl of pool " + ps.name + " had passed, so the whole pool was deleted"
 	case ps.pool == nil || ps.pool.GetMetadata().GetDeleted() != nil:
 		return "the pool was deleted"
 	case m.GetMetadata().GetDeleted() != nil:

@@ -39,17 +39,9 @@ func deletionItems(all []*provisionrv1.AutomaticDeletion) []item {
 		}
 		items = append(items, item{
 			State: strings.ToLower(strings.TrimPrefix(d.GetPermission().String(), "PERMISSION_")),
-			Title: which + verb + deletedBy[d.GetPermission()], Detail: deletionReason(d),
+			Title: which + verb + deletedBy[d.GetPermission()], Detail: strings.TrimPrefix(d.GetReason(), "replaced: "),
 			Since: timeOf(d.GetLast()), Pool: d.GetPool(), Machines: names,
 		})
 	}
 	return items
-}
-
-// deletionReason returns the recorded reason for a deletion. For an expired pool it mentions the ttl, which the recorded reason omits.
-func deletionReason(d *provisionrv1.AutomaticDeletion) string {
-	if d.GetPermission() == provisionrv1.Permission_PERMISSION_LIFETIME && d.GetReason() == "the pool was deleted" {
-		return "the ttl of pool " + d.GetPool() + " had passed, so the whole pool was deleted"
-	}
-	return strings.TrimPrefix(d.GetReason(), "replaced: ")
 }

@@ -102,7 +102,7 @@ func TestStatusShowsAutomaticDeletions(t *testing.T) {
 	s := survey{info: &provisionrv1.GetClusterResponse{Cluster: &provisionrv1.Cluster{AutomaticDeletions: []*provisionrv1.AutomaticDeletion{
 		{Permission: provisionrv1.Permission_PERMISSION_REPAIR, Machines: []string{"db-2"}, Count: 1, Last: at, Reason: "replaced: it is gone"},
 		{Permission: provisionrv1.Permission_PERMISSION_JOB, Machines: []string{"ci-2", "ci-1", "ci-2"}, Count: 40, First: at, Last: at},
-		{Permission: provisionrv1.Permission_PERMISSION_LIFETIME, Pool: "t", Machines: []string{"t-1"}, Last: at, Reason: "the pool was deleted"},
+		{Permission: provisionrv1.Permission_PERMISSION_LIFETIME, Pool: "t", Machines: []string{"t-1"}, Last: at, Reason: "the ttl of pool t had passed"},
 	}}}}
 	contains(t, s.text(false), "Deleted automatically", "db-2 was deleted by repair (3h ago): it is gone", "40 machines since ",
 		"t-1 was deleted on schedule (3h ago): the ttl of pool t had passed")
