@@ -104,7 +104,7 @@ func (t *leaderTerm) fire(ctx context.Context, s *state.Snapshot, w *provisionrv
 		}
 		start, err := Prepare(s, name, f.parameters, starter)
 		if err != nil {
-			cursor.Missed = append(cursor.Missed, fmt.Sprintf("%s: %v", f.cause, err))
+			cursor.Missed = append(cursor.Missed, triggerstate.Cause(f.cause, err.Error()))
 			continue
 		}
 		if t.Store.Read().RunLimitReached() { // Checking first keeps refused commands out of the log.
@@ -141,7 +141,7 @@ func eventFirings(s *state.Snapshot, w *provisionrv1.Workflow, after uint64) (fi
 		if event.MachineDraining.Is(e) {
 			key = state.LeavingKey(e.GetMachine(), e.GetTime().AsTime())
 		}
-		cause := joinReasons("event "+triggers[i].GetEvent(), e.GetMessage())
+		cause := triggerstate.Cause("event "+triggers[i].GetEvent(), e.GetMessage())
 		firings = append(firings, firing{trigger: i, parameters: eventParameters(s, triggers[i], e), key: key, cause: cause})
 	}
 	return firings, index
@@ -179,7 +179,7 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 		cause := "schedule " + trigger.GetSchedule()
 		at := triggerstate.Next(w, times, w.GetStatus().GetSeenTime().AsTime())
 		if !at.IsZero() && at.Before(oldest) {
-			missed = append(missed, fmt.Sprintf("%s: no server could start it from %s until now", cause, at.UTC().Format(time.RFC3339)))
+			missed = append(missed, triggerstate.Cause(cause, "no server could start it from "+at.UTC().Format(time.RFC3339)+" until now"))
 			at = times.Next(oldest)
 		}
 		if at.IsZero() || at.After(now) {
@@ -188,7 +188,8 @@ func scheduleFirings(s *state.Snapshot, w *provisionrv1.Workflow, now time.Time)
 		key := triggerstate.ScheduleKey(i, at.Unix())
 		// Runs of one schedule do not overlap. An active run with the same key is the run for this very time, not an earlier run.
 		if previous := activeRunOf(s, w, i); previous != nil && previous.GetKey() != key {
-			missed = append(missed, fmt.Sprintf("%s: its previous run %s is still %s", cause, previous.GetMetadata().GetName(), previous.GetState()))
+			why := fmt.Sprintf("its previous run %s is still %s", previous.GetMetadata().GetName(), previous.GetState())
+			missed = append(missed, triggerstate.Cause(cause, why))
 			continue
 		}
 		firings = append(firings, firing{trigger: i, parameters: trigger.GetParameters(), key: key, cause: cause})

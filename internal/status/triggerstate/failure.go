@@ -38,9 +38,9 @@ func AfterFailure(f *provisionrv1.TriggerFailure, r *provisionrv1.WorkflowRun) *
 	return f
 }
 
-// AfterMiss is like [AfterFailure] for a trigger that fired but started no run. missed has the form "TRIGGER: WHY".
+// AfterMiss is like [AfterFailure] for a trigger that fired but started no run. missed is a [Cause].
 func AfterMiss(f *provisionrv1.TriggerFailure, missed string, at *timestamppb.Timestamp) *provisionrv1.TriggerFailure {
-	trigger, why, _ := strings.Cut(missed, ": ")
+	trigger, why, _ := strings.Cut(missed, causeSeparator)
 	f = incrementFailures(f, at)
 	f.Cause, f.Reason = trigger, "no run was started: "+why
 	return f
@@ -121,9 +121,18 @@ func scheduleOf(r *provisionrv1.WorkflowRun) string {
 	return index
 }
 
-// trigger returns a run's cause without the message of its event.
+// causeSeparator ends the trigger in a [Cause]. It is part of the stored format, and occurs in no trigger.
+const causeSeparator = ": "
+
+// Cause returns the stored cause of a run, or of a start that was missed: the trigger, by which a later success clears a failure, and a
+// detail for people, which may be empty.
+func Cause(trigger, detail string) string {
+	return strings.TrimSuffix(trigger+causeSeparator+detail, causeSeparator)
+}
+
+// trigger returns the trigger in a [Cause].
 func trigger(cause string) string {
-	name, _, _ := strings.Cut(cause, ": ")
+	name, _, _ := strings.Cut(cause, causeSeparator)
 	return name
 }
 
