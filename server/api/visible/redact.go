@@ -2,7 +2,6 @@ package visible
 
 import (
 	"slices"
-	"strings"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -26,11 +25,7 @@ func (r callerView) redact(m proto.Message) proto.Message {
 			return &provisionrv1.Caller{Name: m.GetName(), Kind: m.GetKind(), TraceParent: m.GetTraceParent()}
 		}
 	case *provisionrv1.Event:
-		if event.SnapshotRestored.Is(m) {
-			m = state.ShallowCopy(m)
-			m.Message, _, _ = strings.Cut(m.Message, ";") // The rest lists tokens and users.
-			return m
-		}
+		return event.Redacted(m)
 	case *provisionrv1.StepPlan:
 		step := state.ShallowCopy(m)
 		step.Changes = nil

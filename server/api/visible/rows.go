@@ -2,7 +2,6 @@ package visible
 
 import (
 	"context"
-	"regexp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -41,7 +40,7 @@ func (r callerView) seesRow(row any) bool {
 		}
 		return row.GetBookmark() != nil || row.GetRelist() || r.seesRow(row.GetRemoved())
 	case *provisionrv1.Event:
-		if aboutAccess(row) {
+		if event.ForAdmins(row) {
 			return false
 		}
 		if r.sees(row.GetPool()) {
@@ -66,18 +65,6 @@ func (r callerView) seesRow(row any) bool {
 // Event reports whether the caller may see an event.
 func Event(ctx context.Context, snapshot *state.Snapshot, e *provisionrv1.Event) bool {
 	return Users(ctx) || newCallerView(ctx, snapshot).seesRow(e)
-}
-
-var accessReason = regexp.MustCompile(`^(User|Token|JoinToken|Session|SshCertificate|CertificateIssued|CertificateRevoked)`)
-
-// aboutAccess reports whether an event is about a user or a credential.
-func aboutAccess(e *provisionrv1.Event) bool {
-	if event.Deleted.Is(e) {
-		// The event has a subject only once the upgrade from 0.5.0 is finished, but its message always begins with the object's kind.
-		kind, _, _ := strings.Cut(e.GetMessage(), " ")
-		return kind == "user" || kind == "token"
-	}
-	return accessReason.MatchString(e.GetReason())
 }
 
 // poolOfRecord returns the pool that owns a DNS record's name, or the name that a PTR record points to. It returns "" if no pool does.

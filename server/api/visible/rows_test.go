@@ -16,7 +16,7 @@ func TestGrantShowsOnlyTheRowsOfItsPool(t *testing.T) {
 		for _, row := range []any{
 			pool,
 			&provisionrv1.Machine{Spec: &provisionrv1.MachineSpec{Pool: name}},
-			&provisionrv1.Event{Pool: name},
+			&provisionrv1.Event{Reason: "PoolCreated", Pool: name},
 			&provisionrv1.Reach{To: name},
 			&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Put{Put: object}},
 			&provisionrv1.WatchResponse{Delta: &provisionrv1.WatchResponse_Removed{Removed: &provisionrv1.Removed{Pool: name}}},

@@ -33,7 +33,7 @@ var (
 var (
 	// urlSecrets matches a URL. Its user, path and query can each contain a credential.
 	urlSecrets = regexp.MustCompile(`([a-z][a-z0-9]*://)(?:\S*@)?([^\s/?"']+)[^\s"']*`)
-	// quotingEvents have a file's diff or a command line after the first colon of their message.
+	// quotingEvents have a file's diff or a command line in their message.
 	quotingEvents = []string{event.DriftRepaired.Reason(), event.AuditDifference.Reason(), event.WorkflowCommand.Reason()}
 )
 
@@ -48,10 +48,12 @@ func redact(messages []proto.Message) {
 	for _, m := range messages {
 		rewriteText(m.ProtoReflect(), func(parent proto.Message, field, text string) string {
 			_, inFailure := parent.(*provisionrv1.Failure)
-			_, inEvent := parent.(*provisionrv1.Event)
+			e, inEvent := parent.(*provisionrv1.Event)
 			switch {
+			case inEvent && field == "message" && slices.Contains(quotingEvents, e.GetReason()):
+				return redacted
 			case inEvent && slices.Contains([]string{"subject", "notice_target", "notice_key"}, field):
-				return text // The event's message, which is kept, has the same information.
+				return text // These name a resource, a target and a notification.
 			case slices.Contains(harmlessFields, field), slices.Contains(diagnosticFields, field), inFailure && field == "subject":
 				return text
 			case inFailure:
@@ -74,14 +76,10 @@ func redact(messages []proto.Message) {
 	}
 	quotes := strings.NewReplacer(pairs...)
 	for _, m := range messages {
-		rewriteText(m.ProtoReflect(), func(parent proto.Message, field, text string) string {
+		rewriteText(m.ProtoReflect(), func(_ proto.Message, field, text string) string {
 			text = withoutURLSecrets(text)
 			if !slices.Contains(diagnosticFields, field) {
 				return text
-			}
-			// Cut off the diff or command line that such an event quotes.
-			if e, ok := parent.(interface{ GetReason() string }); ok && slices.Contains(quotingEvents, e.GetReason()) {
-				text, _, _ = strings.Cut(text, ": ")
 			}
 			return quotes.Replace(text)
 		})

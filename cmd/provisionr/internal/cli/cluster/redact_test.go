@@ -30,7 +30,7 @@ spec:
 	}
 	all := []proto.Message{
 		&provisionrv1.Proof{Expected: "mysql -phunter4 succeeds", Found: "bad line: password = hunter3"},
-		&provisionrv1.Event{Reason: "DriftRepaired", Message: "file//etc/x had drifted: -hunter5"},
+		&provisionrv1.Event{Reason: "DriftRepaired", Subject: "file//etc/x", Message: "-hunter5 had drifted"},
 		&provisionrv1.Event{Reason: "ResourceFailed", Message: `cannot get "https://ann:hunter6@repo.test/hunter7?key=hunter8": timeout`},
 		&provisionrv1.Failure{Subject: "service/db.service", Cause: "unknown directive", Evidence: []string{"unknown directive", "hunter11"}},
 		&provisionrv1.BootEvidence{Console: "hunter9"},
@@ -43,7 +43,7 @@ spec:
 		t.Errorf("a password is left in %s", got)
 	}
 	mustRemain := []string{
-		"/etc/db.conf", "debian", "mysql REDACTED succeeds", "had drifted", "repo.test", "timeout", "service/db.service", "unknown directive",
+		"/etc/db.conf", "debian", "mysql REDACTED succeeds", "file//etc/x", "repo.test", "timeout", "service/db.service", "unknown directive",
 	}
 	for _, want := range mustRemain {
 		if !strings.Contains(got, want) {
