@@ -65,7 +65,7 @@ func (w *planner) goesLast(s Slot) bool {
 
 // goesFirst reports whether those that go last wait for a slot's machine. They do not wait for one that can get no turn.
 func (w *planner) goesFirst(s Slot) bool {
-	return s.Machine != "" && !w.Health.Last[s.Machine] && s.Hold == nil && s.CannotDrain == nil && !findings.Audits(s.Failure)
+	return s.Machine != "" && !w.Health.Last[s.Machine] && !s.HeldByHand() && s.CannotDrain == nil && !findings.Audits(s.Failure)
 }
 
 // awaitsOthers reports whether a machine that wants a turn must let others finish theirs first, even if the budget has room for all.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
@@ -42,6 +43,12 @@ func TestOrder(t *testing.T) {
 		{"the leader does not share the budget with others", "begin m-2, begin m-3", func(p *rollout.Pool) {
 			lastWave(p, 0, 1, 2)
 			p.MaxUnavailable = 3
+		}},
+		{"nor with a machine that a workflow holds during its turn", "", func(p *rollout.Pool) {
+			lastWave(p, 0)
+			s := &p.Slots[1]
+			p.MaxUnavailable, s.AtRest, s.Hold = 3, false, &provisionrv1.Hold{By: "run flow-1"}
+			s.Turn = &provisionrv1.Turn{Deadline: timestamppb.New(now.Add(time.Minute))}
 		}},
 		{"the leader waits for a machine that is slow to report", "", func(p *rollout.Pool) {
 			lastWave(p, 0)
