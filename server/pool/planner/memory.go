@@ -44,6 +44,8 @@ type MachineMemory struct {
 	DownSince time.Time
 	// BehindSince is since when the machine has differed from its desired state.
 	BehindSince time.Time
+	// Requested is since when a person's request to reboot or replace the machine has been pending.
+	Requested time.Time
 	// InMaintenance is set while the machine is down on purpose, or may be.
 	InMaintenance bool
 	// MaintenanceEnded is when the machine's last maintenance ended.

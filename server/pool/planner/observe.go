@@ -94,6 +94,11 @@ func (mem *Memory) trackProgress(v View, pool *provisionrv1.Pool, m *provisionrv
 	} else if known.BehindSince.IsZero() {
 		known.BehindSince = now
 	}
+	if status.GetReplace() == "" && status.GetRequestedReboot() == nil {
+		known.Requested = time.Time{}
+	} else if known.Requested.IsZero() {
+		known.Requested = now
+	}
 	known.trackMaintenance(s.InMaintenance(m), now)
 	mem.trackServices(pool, m, desiredHash, now)
 	// At its first observation, a new leader must assume that any agent may still have that permission.

@@ -200,7 +200,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	out.Machine, out.Reported = id, status.GetAgent().GetReported().AsTime()
 	out.MaintenanceEnded, out.ReplacementBlocked = known.MaintenanceEnded, cmp.Or(s.unapproved, s.uninstallable)
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watchedUntil[id]
-	out.Undecided = ps.undecided(p, s)
+	out.Undecided, out.Requested = ps.undecided(p, s), known.Requested
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -54,4 +55,26 @@ func TestTheLeaderOfTheMomentGoesLast(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The requests arrive one by one, that for the leader first.
+func TestRebootOfAPoolTakesTheLeaderLast(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		w.Start(ctx, nil)
+		w.Pool("web", 2, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{Last: []string{"leads"}} })
+		w.Until("the pool is ready", w.PoolReady("web", 2))
+		leader, follower := w.Read().Slot("web-1").GetHolder(), w.Read().Slot("web-2").GetHolder()
+		w.Lead(leader)
+		for _, id := range []string{leader, follower} {
+			request := &raftlogv1.RequestReboot{Id: id, BootId: w.Read().Machine(id).GetStatus().GetAgent().GetBootId(), Reason: "a kernel"}
+			if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_RequestReboot{RequestReboot: request}}); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Second) // Virtual time.
+		}
+		w.Until("the leader has its turn", func(s *state.Snapshot) bool { return s.Machine(leader).GetStatus().GetTurn() != nil })
+		if w.Read().Machine(follower).GetStatus().GetLastReboot() == nil {
+			t.Errorf("the leader went first:\n%s", w.Describe())
+		}
+	})
 }

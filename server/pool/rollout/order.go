@@ -13,6 +13,10 @@ import (
 // time, so they serve only the decision for which they were asked.
 const lastTTL = 2 * time.Second
 
+// requestsWithin is how long a machine that goes last waits after a person has asked to reboot or replace it. The command line makes one
+// request for each machine, so those for the others may be about to follow.
+const requestsWithin = 3 * time.Second
+
 // Last holds the answers to the command rollout.last, by machine ID. It is true for the machines to interrupt after all others, and has
 // no entry for a machine that did not answer.
 type Last map[string]bool
@@ -73,7 +77,10 @@ func (w *planner) awaitsOthers(s Slot) bool {
 	if !w.goesLast(s) {
 		return false
 	}
-	return w.stepsAside(s) || slices.ContainsFunc(w.Slots, func(other Slot) bool {
+	if !w.due(s.Requested.Add(requestsWithin)) || w.stepsAside(s) {
+		return true
+	}
+	return slices.ContainsFunc(w.Slots, func(other Slot) bool {
 		switch {
 		case !w.goesFirst(other):
 			return false

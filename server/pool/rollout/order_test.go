@@ -58,6 +58,10 @@ func TestOrder(t *testing.T) {
 			lastWave(p, 0)
 			p.Slots[0].Reported, p.Slots[1].Undecided = now.Add(-poolview.Deadline(p.Policy)), true
 		}},
+		{"the leader waits for the rest of a person's requests", "", func(p *rollout.Pool) {
+			lastWave(p, 0)
+			p.Slots[0].Requested = now.Add(-time.Second)
+		}},
 		{"a machine that comes to lead gives up its place in the first wave", "release m-2", func(p *rollout.Pool) { wantsTurn(p, 0) }},
 		{"and does not cut the time between waves short", "", func(p *rollout.Pool) {
 			wantsTurn(p, 0)

@@ -124,6 +124,8 @@ type Slot struct {
 	Finished bool
 	// Undecided is set if a working machine has yet to report whether its present desired state needs a turn.
 	Undecided bool
+	// Requested is when a person's pending request to reboot or replace the machine was first seen, or zero.
+	Requested time.Time
 	// Reported is the time of the agent's latest report.
 	Reported time.Time
 	// BehindSince is when the machine fell behind its target generation, or zero.
