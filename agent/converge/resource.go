@@ -45,6 +45,8 @@ type Traits struct {
 	// Baseline records what the machine is like before a desired state changes it. A Runner calls it before the first run of a plan, and
 	// a preview does not.
 	Baseline func() error
+	// Review receives the outcomes of the predecessors in each run, before the resource is checked.
+	Review func(predecessors []Outcome)
 	// Foresee predicts the change that a matching resource needs after all resources for which differs returns true are applied. Only
 	// previews call it. It leaves the resource in the same state as a Check that found that change.
 	Foresee func(differs func(resource string) bool) Change

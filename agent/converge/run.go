@@ -154,6 +154,26 @@ func (w *worker) run(ctx context.Context, p *plan, picked []bool) (*Run, []bool)
 	return run, s.checked
 }
 
+// runToEnd is like run. If a service takes a change back, it converges all resources once more, so that they follow in the same turn.
+func (w *worker) runToEnd(ctx context.Context, p *plan, picked []bool) (*Run, []bool) {
+	first, checked := w.run(ctx, p, picked)
+	hasJustRejected := func(o Outcome) bool {
+		i := p.graph.index[o.Resource]
+		return p.traits[i].Service != nil && o.TakenBack() && !p.last[i].TakenBack()
+	}
+	if !slices.ContainsFunc(first.Outcomes, hasJustRejected) {
+		return first, checked
+	}
+	second, checked := w.run(ctx, p, nil)
+	second.Started = first.Started
+	for i, o := range second.Outcomes {
+		if o.Err == nil && !o.Changed && first.Outcomes[i].Changed {
+			second.Outcomes[i] = first.Outcomes[i]
+		}
+	}
+	return second, checked
+}
+
 // visit computes the outcome of resource i, after those of its predecessors. It does nothing if the resource was already visited.
 func (w *worker) visit(ctx context.Context, s *pass, i int) {
 	if s.stages[i] != unvisited {
@@ -188,6 +208,9 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 			o.Diff, o.Err = clipDiff(change.Diff), why
 		}
 	}
+	if review := s.traits[i].Review; review != nil {
+		review(s.predecessorsOf(i))
+	}
 	// The resource is only checked during a hold, if a predecessor has failed, or if a predecessor makes it wait for the machine's
 	// turn. Otherwise it is repaired, and any error is then classified.
 	if w.held && !w.exempt(o.Resource) {
@@ -205,6 +228,13 @@ func (w *worker) convergeUnlessBlocked(ctx context.Context, s *pass, i int) Outc
 	pendingDiffChanged := o.Waits() && o.Diff != last.Diff
 	s.changed[i] = o.Changed || recovered || pendingDiffChanged
 	return o
+}
+
+func (s *pass) predecessorsOf(i int) (outcomes []Outcome) {
+	for _, j := range s.graph.before[i] {
+		outcomes = append(outcomes, s.run.Outcomes[j])
+	}
+	return outcomes
 }
 
 // classify returns the error of an attempt to converge resource i, in the form that tells its successors and the servers what it means.

@@ -328,7 +328,7 @@ func (r *Runner) Run(ctx context.Context) error {
 				p.inheritDuringHold(previous)
 			}
 			previous = p
-			run, checked := w.run(ctx, p, next.picked)
+			run, checked := w.runToEnd(ctx, p, next.picked)
 			r.endRound()
 			if ctx.Err() != nil {
 				return nil // the errors of a cancelled run are meaningless

@@ -33,6 +33,8 @@ type Kind struct {
 	Losses func(context.Context, *desired.State, *host.Host) ([]string, error)
 	// Lockouts, if set, returns the subset of Losses that would leave somebody unable to log in at all.
 	Lockouts func(context.Context, *desired.State, *host.Host) ([]string, error)
+	// TakenBack, if set, names what the kind takes back if a service rejects the desired state, or returns "". It changes nothing.
+	TakenBack func(*desired.State, *host.Host) string
 	// Leave undoes the kind's changes when the machine leaves its cluster. If it is nil, the changes stay.
 	Leave Leave
 }

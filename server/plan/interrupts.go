@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/machine/interruption"
+	"github.com/provisionr/provisionr/internal/manifest/firewall"
 	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -24,7 +25,8 @@ type Sample struct {
 
 	plan *Plan
 	pool *provisionrv1.Pool
-	// closesPort means that the change also closes a port.
+	// movedPorts are the ports that the change closes while it opens others. closesPort means that it closes any.
+	movedPorts []string
 	closesPort bool
 	// reported holds the interruptions that the agent of each machine in Ask has sent.
 	reported []interruption.List
@@ -55,7 +57,7 @@ func (r *Plan) Sample(c *provisionrv1.Change, role provisionrv1.Role, connected 
 		return nil
 	}
 	e := &Sample{plan: r, pool: r.After.Pool(c.Name)}
-	e.closesPort = r.closesPort(c.Name)
+	e.movedPorts, e.closesPort = firewall.Moved(r.Before.Pool(c.Name).GetSpec(), e.pool.GetSpec()), r.closesPort(c.Name)
 	old := slotsWithOldAgents(r.After, e.pool)
 	for _, p := range Machines(r.After, e.pool) {
 		switch status := r.After.Machine(p.Id).GetStatus(); {
@@ -143,11 +145,8 @@ func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 		lines.add("%s, %s", p.sentence, e.formatScope(len(p.machines), p.byTurns(), turns))
 	}
 	e.addSentences(sentences, turns)
-	if len(e.predictions) > 0 && e.closesPort {
-		const clients = "clients of the closed ports, at once, even while a restart waits or after it is rejected: " +
-			"to move a service to another port, keep the old one open until the rollout is done"
-		lines.add(clients)
-		sentences.add("this cuts off " + clients)
+	if len(e.predictions) > 0 {
+		e.describeClosedPorts(lines, sentences)
 	}
 	if len(e.predictions) == 0 && e.answered > 0 {
 		lines.add("nothing on %s", text.Count(e.answered, "machine"))
@@ -161,6 +160,21 @@ func (e *Sample) Describe(c *provisionrv1.Change, turns []time.Duration) {
 	}
 	e.plan.sayIfUninterrupted(c)
 	e.describeUnread(lines, sentences)
+}
+
+// describeClosedPorts says when the firewall stops admitting clients, in a change that also interrupts services.
+func (e *Sample) describeClosedPorts(lines, sentences *lineList) {
+	switch {
+	case len(e.movedPorts) > 0:
+		const format = "each machine keeps %s open until the service on it has accepted the change; " +
+			"if the service rejects it, the ports are taken back with the files"
+		lines.add(format, text.Few(e.movedPorts))
+		sentences.add(format, text.Few(e.movedPorts))
+	case e.closesPort:
+		const clients = "clients that the firewall no longer admits, at once, even while a restart waits or after it is rejected"
+		lines.add(clients)
+		sentences.add("this cuts off " + clients)
+	}
 }
 
 // describeUnread names the changed configuration files that would cause no restart, because the agents know of no service that reads them.

@@ -120,15 +120,13 @@ func (l *lineList) addPoolNameLosses(snapshot, after *state.Snapshot, was, is *p
 	l.addRecordValueLosses(snapshot.Zone(snapshot.ZoneName(was)), was.GetSpec().GetRecords(), is.GetSpec().GetRecords())
 }
 
-// addEndpointChanges lists the SRV records whose port changes. DNS follows the newest spec immediately, even before the machines have applied
-// it.
+// addEndpointChanges lists the SRV records whose port changes. A machine's record changes once it has proven the change.
 func (l *lineList) addEndpointChanges(snapshot *state.Snapshot, was, is *provisionrv1.Pool) {
 	name := func(e *provisionrv1.PoolEndpoint) string { return state.EndpointName(was.GetMetadata().GetName(), e) }
 	listed := byKey(is.GetSpec().GetEndpoints(), name)
 	for _, old := range was.GetSpec().GetEndpoints() {
 		if now := listed[name(old)]; now != nil && now.GetPort() != old.GetPort() {
-			l.add("the SRV records of %s change from port %d to %d for all machines at once, without waiting for the rollout; "+
-				"to keep clients working, first let the service listen on the new port too",
+			l.add("the SRV records of %s change from port %d to %d, for each machine once it has proven the change",
 				fullName(snapshot, state.NameOwner{Zone: snapshot.ZoneName(was), Name: name(old)}), old.GetPort(), now.GetPort())
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/e2e/support/hosttest"
 	"github.com/provisionr/provisionr/internal/errs"
@@ -152,7 +153,7 @@ func TestLinksAreNeverFollowed(t *testing.T) {
 		d, _ := served(t, &h, archive, &agentv1.Download{Extract: true})
 		mustConverge(t, d)
 	}
-	for _, r := range unlistedDownloads(&h, &agentv1.PoolComponent{}, nil) {
+	for _, r := range New(&desired.State{Pool: &agentv1.PoolComponent{}}, &h) {
 		if err := r.Apply(t.Context()); err != nil {
 			t.Fatal(err)
 		}

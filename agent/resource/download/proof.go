@@ -16,10 +16,10 @@ import (
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_DOWNLOADS, Covers: []string{"download"}, Waits: true, Expiries: expiries, Patient: true,
+	Name: agentv1.Proof_DOWNLOADS, Covers: []string{"download", "old-download"}, Waits: true, Expiries: expiries, Patient: true,
 	Wanted: func(s *desired.State) bool { return len(s.Pool.GetDownloads()) > 0 },
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
-		return effect.Downloads(ctx, p, prove.Both(p.Resources("downloads", "download"), observe(p)))
+		return effect.Downloads(ctx, p, prove.Both(p.Resources("downloads", "download", "old-download"), observe(p)))
 	},
 }}
 

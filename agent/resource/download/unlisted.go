@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"path"
+	"time"
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/host"
@@ -35,10 +37,20 @@ func unlistedDownloads(h *host.Host, pool *agentv1.PoolComponent, services *star
 		}
 		var n installRecord
 		if conffile.LoadJSON(h, name, maxRecordSize, &n) == nil && n.Known && !places[n.Path] {
-			list = append(list, &unlisted{host: h, record: n, pool: services})
+			// A single file must not stay beside its successor, because a service may load the whole directory.
+			late := (n.Tree || !places[path.Dir(n.Path)]) && services.IsOldContent(n.Path) && isUnused(n.Path, services)
+			list = append(list, &unlisted{host: h, record: n, pool: services, late: late})
 		}
 	}
 	return list
+}
+
+// isUnused reports whether no service runs code from a download.
+func isUnused(download string, services *starts.Pool) bool {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	units, err := services.Using(ctx, download)
+	return err == nil && len(units) == 0
 }
 
 // unlisted is the resource for a download that was removed from the manifest. It deletes the download and restores any file that it had
@@ -47,13 +59,23 @@ type unlisted struct {
 	host   *host.Host
 	record installRecord
 	pool   *starts.Pool
+	// late means that it is removed only after the services have accepted the change, because a removal cannot be taken back.
+	late bool
 }
 
-// Name implements converge.Resource.
-func (g *unlisted) Name() string { return "download/" + g.record.Path }
+// Name implements converge.Resource. Services come after the kind "download", so a late removal has another.
+func (g *unlisted) Name() string {
+	if g.late {
+		return "old-download/" + g.record.Path
+	}
+	return "download/" + g.record.Path
+}
 
 // Traits implements converge.Resource. Unlisted services stop before their programs are removed.
-func (*unlisted) Traits() converge.Traits {
+func (g *unlisted) Traits() converge.Traits {
+	if g.late {
+		return converge.Traits{After: []string{"download", "file", "service"}, WaitsForAll: true, Retires: true}
+	}
 	return converge.Traits{After: []string{"service/left"}, Retires: true}
 }
 

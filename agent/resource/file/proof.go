@@ -15,9 +15,9 @@ import (
 )
 
 var proofs = []prove.Proof{{
-	Name: agentv1.Proof_FILES, Covers: []string{"file"}, Waits: true, Expiries: expiries, Patient: true,
+	Name: agentv1.Proof_FILES, Covers: []string{"file", "old-file"}, Waits: true, Expiries: expiries, Patient: true,
 	Judge: func(ctx context.Context, p *prove.Round) prove.Verdict {
-		return effect.Files(ctx, p, prove.Both(p.Resources("files", "file"), observe(p)))
+		return effect.Files(ctx, p, prove.Both(p.Resources("files", "file", "old-file"), observe(p)))
 	},
 }}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
 	"github.com/provisionr/provisionr/internal/machine/interruption"
+	"github.com/provisionr/provisionr/internal/machine/pkgconf"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -91,14 +92,20 @@ func unlistedFiles(h *host.Host, n *managedPaths, pool *agentv1.PoolComponent, s
 	}
 	places := resource.Places(pool)
 	paths = slices.DeleteFunc(paths, func(path string) bool { return places[path] })
+	// A file must not stay beside its successor, because a service may load the whole directory.
+	content := slices.DeleteFunc(slices.Clone(paths), func(name string) bool {
+		return places[path.Dir(name)] || pkgconf.Path(name, pool) || !services.IsOldContent(name)
+	})
 	for _, path := range paths {
-		one := &unlisted{host: h, path: path, managed: n, pool: services, after: []string{"service/left"}}
-		for _, other := range paths {
-			if below(other, path) {
-				one.after = append(one.after, "file/"+other)
+		late := slices.ContainsFunc(content, func(name string) bool { return name == path || below(name, path) })
+		list = append(list, &unlisted{host: h, path: path, managed: n, pool: services, after: []string{"service/left"}, late: late})
+	}
+	for _, one := range list {
+		for _, other := range list {
+			if below(other.path, one.path) {
+				one.after = append(one.after, other.Name())
 			}
 		}
-		list = append(list, one)
 	}
 	return list
 }
@@ -112,13 +119,23 @@ type unlisted struct {
 	pool    *starts.Pool
 	gate    *gate
 	after   []string
+	// late means that it is content which a service may still serve, so it is removed only after the services have accepted the change.
+	late bool
 }
 
-// Name implements converge.Resource.
-func (g *unlisted) Name() string { return "file/" + g.path }
+// Name implements converge.Resource. Services come after the kind "file", so a late removal has another.
+func (g *unlisted) Name() string {
+	if g.late {
+		return "old-file/" + g.path
+	}
+	return "file/" + g.path
+}
 
 // Traits implements converge.Resource.
 func (g *unlisted) Traits() converge.Traits {
+	if g.late {
+		return converge.Traits{After: slices.Concat(g.after, []string{"download", "file", "service"}), WaitsForAll: true, Retires: true}
+	}
 	return converge.Traits{
 		// Removed services stop first, and a directory comes after its entries.
 		After:  slices.Concat(g.after, g.gate.after()),

@@ -11,6 +11,9 @@
 // ignores handles and counters, and compares its fingerprint with the one taken after the last change, which detects any
 // outside modification.
 //
+// A change that moves a port opens the new one before the services run, and closes the old one after they have accepted the change. If
+// they reject it, the ports are put back. See [transition].
+//
 // A machine that runs a drill (a test restore of a backup) is cut off from other hosts, including on established connections.
 // Only restic, the backup program, may use its egress rules, until [Isolate] removes them.
 //

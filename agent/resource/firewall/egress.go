@@ -62,15 +62,16 @@ type localInputs struct {
 	// sshPorts are the ports that sshd uses in addition to the desired port.
 	sshPorts []uint16
 	// isolated is true once [Isolate] has been called.
-	isolated bool
+	isolated   bool
+	transition transition
 }
 
 func (e localInputs) equal(o localInputs) bool {
 	return slices.Equal(e.upstreams, o.upstreams) && slices.Equal(e.servers, o.servers) &&
-		slices.Equal(e.sshPorts, o.sshPorts) && e.isolated == o.isolated
+		slices.Equal(e.sshPorts, o.sshPorts) && e.isolated == o.isolated && e.transition.sameRules(o.transition)
 }
 
-// readLocalInputs reads all inputs except sshPorts from the agent's files.
+// readLocalInputs reads all inputs except sshPorts and transition from the agent's files.
 func readLocalInputs(h *host.Host) (localInputs, error) {
 	e := localInputs{isolated: conffile.Exists(h, isolatedPath)}
 	upstreams, err := conffile.ReadOptional(h, conffile.UpstreamsPath, maxRecord)
@@ -111,7 +112,7 @@ func (w *writer) output(e localInputs) error {
 	if w.cutOff(e) && !e.isolated {
 		w.chains.WriteString(onlyRestic)
 	}
-	for i, r := range w.state.Pool.Firewall.Egress {
+	for i, r := range slices.Concat(w.state.Pool.Firewall.Egress, e.transition.kept(true)) {
 		if e.isolated {
 			break
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/command"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/sshport"
+	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/textdiff"
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/machine/distro"
@@ -51,30 +52,31 @@ WantedBy=sysinit.target
 // read only a few file types (see each policy's iptables.te). The label is set at every boot because rewriting the file loses it.
 const labelRules = "ExecStartPre=-/bin/sh -c '[ ! -e /sys/fs/selinux/enforce ] || chcon -t %s " + rulesPath + "'\n"
 
-// New returns the resource for the firewall.
+// New returns the resources for the firewall.
 func New(s *desired.State, h *host.Host) []converge.Resource {
 	f := firewallOf(s, h)
 	if sshport.Moving(s, h) {
-		return []converge.Resource{opening{f}, f}
+		return []converge.Resource{opening{f}, f, &closing{firewall: f}}
 	}
-	return []converge.Resource{f}
+	return []converge.Resource{f, &closing{firewall: f}}
 }
 
 func firewallOf(s *desired.State, h *host.Host) *firewall {
-	return &firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), kernel: readKernelTable}
+	return &firewall{host: h, state: s, enabled: s.Pool.GetFirewall().GetEnabled(), services: starts.Of(s, h), kernel: readKernelTable}
 }
 
 // firewall is the resource that keeps the agent's nftables table, and the files that load it at boot, in the desired state.
 type firewall struct {
-	host    *host.Host
-	state   *desired.State
-	enabled bool
+	host     *host.Host
+	state    *desired.State
+	enabled  bool
+	services *starts.Pool
 	// rules is the result of the last call to render, and inputs is the local data that it was built from.
 	rules  *ruleset
 	inputs localInputs
-	// policyHash is the hash of the rules without the members' addresses.
-	policyHash string
-	files      []conffile.File
+	// policyHash is the hash of the rules in force without the members' addresses, and wantedHash that of the desired rules.
+	policyHash, wantedHash string
+	files                  []conffile.File
 	// kernel returns our table, nil if there is none.
 	kernel func() (*loaded, error)
 }
@@ -117,6 +119,12 @@ func (f *firewall) regardless() []string {
 	return f.predecessors()
 }
 
+// transition returns the transition to the desired rules.
+func (f *firewall) transition() (transition, error) {
+	t, err := loadTransition(f.host)
+	return t.to(f.services.Attempt(), f.state.Pool.GetFirewall()), err
+}
+
 // render regenerates the rules if their inputs have changed.
 func (f *firewall) render() error {
 	var e localInputs
@@ -127,11 +135,20 @@ func (f *firewall) render() error {
 		}
 	}
 	e.sshPorts = sshport.Extra(f.state, f.host)
+	if e.transition, err = f.transition(); err != nil {
+		return err
+	}
 	if f.rules != nil && e.equal(f.inputs) {
 		return nil
 	}
 	rules, text := &ruleset{}, ""
 	if f.enabled {
+		wanted := e
+		wanted.transition = transition{}
+		if rules, err = render(f.state, wanted); err != nil {
+			return err
+		}
+		f.wantedHash = sum(rules.text(false))
 		if rules, err = render(f.state, e); err != nil {
 			return err
 		}
@@ -301,7 +318,8 @@ func (f *firewall) disable(ctx context.Context) error {
 			return err
 		}
 	}
-	return conffile.ApplyAll(f.host, append(f.files, conffile.File{Path: recordPath, Absent: true})...)
+	records := []conffile.File{{Path: recordPath, Absent: true}, {Path: transitionPath, Absent: true}}
+	return conffile.ApplyAll(f.host, append(f.files, records...)...)
 }
 
 func (f *firewall) nft(ctx context.Context, rules string) error {

@@ -19,13 +19,14 @@ import (
 )
 
 // guard names what must stay reachable. A change of the firewall can lock the machine out, so it is rolled back unless the machine is
-// confirmed to be reachable. The fingerprint identifies the policy, and does not depend on pool membership.
+// confirmed to be reachable. The fingerprint identifies the policy, and depends neither on pool membership nor on the [transition],
+// which must be able to put a port back without a server.
 func (f *firewall) guard() converge.Guard {
 	g := converge.Guard{Fingerprint: "off", Inbound: []uint16{sshport.Current(f.host)}, Admits: f.admits, Undo: f.undo}
 	if f.enabled {
 		g.Fingerprint = "broken"
 		if f.render() == nil {
-			g.Fingerprint = f.policyHash
+			g.Fingerprint = f.wantedHash
 		}
 	}
 	return g

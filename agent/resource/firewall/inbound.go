@@ -7,10 +7,12 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// InboundRules returns the pool's inbound rules as they apply to this machine, whose sshd may have ports of its own.
+// InboundRules returns the pool's inbound rules as they apply to this machine, whose sshd may have ports of its own, and whose
+// services may not have accepted the latest change.
 func InboundRules(s *desired.State, h *host.Host) (rules []*agentv1.FirewallRule) {
 	sshPorts := sshport.Extra(s, h)
-	for _, r := range s.Pool.GetFirewall().GetRules() {
+	t, _ := firewallOf(s, h).transition() // The firewall's check reports the error.
+	for _, r := range t.inbound(s.Pool.GetFirewall().GetRules()) {
 		rules = append(rules, withSSHPorts(r, sshPorts))
 	}
 	return rules

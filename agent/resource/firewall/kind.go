@@ -11,7 +11,7 @@ import (
 // would close, and Leave removes it when the agent is uninstalled.
 var Kind = resource.Kind{
 	Name: "firewall", Field: "firewall", BeforeServices: true,
-	New: New, Losses: losses, Lockouts: lockouts, Leave: resource.Unlist(New), Validate: validate, Proofs: proofs,
+	New: New, Losses: losses, Lockouts: lockouts, TakenBack: takenBack, Leave: resource.Unlist(New), Validate: validate, Proofs: proofs,
 }
 
 func validate(s *desired.State, v *desired.Validator) {

@@ -142,7 +142,7 @@ func missing(a, b []netip.Addr) []netip.Addr {
 // render builds the table for a desired state and what was found on the machine.
 func render(s *desired.State, e localInputs) (*ruleset, error) {
 	w := &writer{state: s, result: &ruleset{}}
-	if err := w.input(e.sshPorts); err != nil {
+	if err := w.input(e); err != nil {
 		return nil, err
 	}
 	w.forward()
@@ -156,12 +156,12 @@ func render(s *desired.State, e localInputs) (*ruleset, error) {
 }
 
 // input writes the inbound policy. Rules that drop come before everything that allows new connections. The rule for sshd also
-// admits sshPorts.
-func (w *writer) input(sshPorts []uint16) error {
+// admits e.sshPorts.
+func (w *writer) input(e localInputs) error {
 	m := w.state.Machine
 	w.counter("in-refused")
 	w.chains.WriteString(inputHead)
-	rules := w.state.Pool.GetFirewall().GetRules()
+	rules := e.transition.inbound(w.state.Pool.GetFirewall().GetRules())
 	if slices.ContainsFunc(rules, func(r *agentv1.FirewallRule) bool { return r.Drop && !hasPorts(r) }) {
 		w.chains.WriteString(inputLink)
 	}
@@ -184,7 +184,7 @@ func (w *writer) input(sshPorts []uint16) error {
 			if r.Drop != drop {
 				continue
 			}
-			if err := w.rule(inbound, fmt.Sprintf("rule%d", i), withSSHPorts(r, sshPorts)); err != nil {
+			if err := w.rule(inbound, fmt.Sprintf("rule%d", i), withSSHPorts(r, e.sshPorts)); err != nil {
 				return errs.New(errs.Invalid, "cannot make firewall rule %q: %w", r.Name, err)
 			}
 		}

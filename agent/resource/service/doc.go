@@ -14,8 +14,8 @@
 // Unit files are written only if systemd ignores none of their lines. Units start, restart and reload in the order of their After= and
 // Before=; [decide] says which of these is due.
 //
-// If a working unit fails after a change to its files, the previous files are restored. The change is reported as rejected, and is not
-// tried again until the pool changes or an operator requests a retry.
+// If a working unit fails after a change to its files, the previous files are restored, with those of the other units that the same
+// desired state has changed. The change is reported as rejected, and is not tried again until the pool changes or an operator asks.
 //
 // A oneshot unit runs once, and again when its files change. A unit listed as stopped is not interrupted when a timer, path
 // or socket has activated it. For a template only the files are managed; its instances are separate services, which restart

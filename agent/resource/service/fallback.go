@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
+	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
@@ -107,29 +108,127 @@ func (s *service) recordFilesLoaded() error {
 	return s.saveTrial()
 }
 
-// fallBack rolls back the change on trial, and runs the unit with its previous files.
+// fallBack rolls back the change on trial, and runs the unit with its previous files. The other services that the same desired state has
+// changed get their files back too, because they may work only together. Their own resources restart them, in the machine's turn.
 func (s *service) fallBack(ctx context.Context, failure *converge.Failure) error {
-	status, err := s.vitals.Look(ctx, s.want.Name)
-	// Restore the hashes of the files that the unit ran with, so that reverting the manifest does not cause another restart.
-	err = errors.Join(err, s.starts.Put(s.want.Name, s.trial.Started), starts.PutLoaded(s.host, s.want.Name, s.trial.Loaded))
-	if err != nil {
+	others, othersErr := s.changedTogether(ctx)
+	content, err := s.pool.ChangedContent()
+	if err := errors.Join(othersErr, err); err != nil {
 		return err
 	}
 	why := *failure
 	why.Kind = agentv1.FailureKind_FAILURE_KIND_UNIT // The servers then leave the machine in service.
-	why.Next = "the service has its last accepted files back; correct the pool or undo the change, or try it again with " +
+	why.Next = s.describeRollback(others, content) + "; correct the pool or undo the change, or try it again with " +
 		"`provisionr rollout resume " + s.machine.GetPool() + "`"
-	s.pool.Reject(&s.trial, why)
-	// Run identifies one start of the unit. If it has started again since the change, it may be using the rejected files.
-	s.trial.RestartOwed = status.Run != s.trial.Run
-	if err := s.saveTrial(); err != nil {
+	// This unit comes last. If the agent ends before that, the unit fails again, and the rest is done then.
+	for _, other := range others {
+		if _, err := other.reject(ctx, s.want.Name, why); err != nil {
+			return err
+		}
+	}
+	if err := s.pool.RejectContent(s.want.Name, why); err != nil {
+		return err
+	}
+	status, err := s.reject(ctx, s.want.Name, why)
+	if err != nil {
 		return err
 	}
 	if s.trial.RestartOwed && !status.Serves {
 		s.stopAutoRestarts(ctx)
 	}
-	// Apply again, which restores the files because the trial is rejected. Only a unit that is not serving may be interrupted.
+	err = s.restore(ctx)
+	for _, other := range others {
+		err = errors.Join(err, other.restore(ctx))
+	}
+	if err != nil {
+		return err
+	}
+	// Apply again, now with the previous files. Only a unit that is not serving may be interrupted.
 	return s.apply(ctx, !status.Serves)
+}
+
+// changedTogether returns the other services whose files the desired state has changed, as far as that can be rolled back.
+func (s *service) changedTogether(ctx context.Context) (others []*service, err error) {
+	for _, peer := range s.peers.services {
+		if peer.want.Name == s.want.Name {
+			continue
+		}
+		other, err := peer.ifReversible(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if other != nil {
+			others = append(others, other)
+		}
+	}
+	return others, nil
+}
+
+// ifReversible returns the service with its trial if the desired state has changed its files and that can be rolled back, or else nil.
+func (s *service) ifReversible(ctx context.Context) (*service, error) {
+	s, err := s.withTrial()
+	if err != nil || !s.pool.SameChange(s.trial) {
+		return nil, err
+	}
+	u, err := s.host.Units.Unit(ctx, s.want.Name)
+	if err == nil {
+		err = s.beginTrial(ctx, u) // It may rule out the rollback.
+	}
+	if err != nil || !s.onTrial() {
+		return nil, err
+	}
+	return s, nil
+}
+
+// joinRollback rejects the unit's new files before it gets them, if another unit has already rejected the same desired state.
+func (s *service) joinRollback(ctx context.Context) error {
+	rejected, err := s.pool.Rejected()
+	if err != nil || len(rejected) == 0 {
+		return err
+	}
+	if s, err = s.ifReversible(ctx); s != nil {
+		_, err = s.reject(ctx, rejected[0].By, *rejected[0].Rejection)
+	}
+	return err
+}
+
+// describeRollback says what a rollback takes back.
+func (s *service) describeRollback(others []*service, content []string) string {
+	var with []string
+	for _, kind := range s.peers.kinds {
+		if kind.TakenBack == nil {
+			continue
+		}
+		if what := kind.TakenBack(s.peers.state, s.host); what != "" {
+			with = append(with, what)
+		}
+	}
+	for _, other := range others {
+		with = append(with, other.want.Name)
+	}
+	said := "the service has its last accepted files back"
+	if len(content) > 0 {
+		with = append(with, text.Count(len(content), "content file"))
+	}
+	if len(with) > 0 {
+		said += "; also taken back: " + text.Few(with)
+	}
+	return said
+}
+
+// reject records that the unit's change is rolled back because a unit, which may be another, has failed.
+func (s *service) reject(ctx context.Context, by string, why converge.Failure) (vitals.Status, error) {
+	status, err := s.vitals.Look(ctx, s.want.Name)
+	// Restore the hashes of the files that the unit ran with, so that reverting the manifest does not cause another restart.
+	err = errors.Join(err, s.starts.Put(s.want.Name, s.trial.Started), starts.PutLoaded(s.host, s.want.Name, s.trial.Loaded))
+	if err != nil {
+		return status, err
+	}
+	s.pool.Reject(&s.trial, by, why)
+	// Run identifies one start of the unit. If it has started again since the change, it may be using the rejected files.
+	s.trial.RestartOwed = status.Run != s.trial.Run
+	s.trial.ReloadOwed = len(s.trial.Loaded) > 0 // Another unit may restore a file that the two share.
+	return status, s.saveTrial()
 }
 
 // stopAutoRestarts keeps systemd from restarting the unit while its files are restored. Such a run could read either version, and would
@@ -150,8 +249,8 @@ func (s *service) restore(ctx context.Context) error {
 		return nil
 	}
 	s.vitals.Restored(s.want.Name)
-	// Reload in any case, because the program may have applied part of the rejected configuration.
-	s.trial.ReloadOwed = true
+	// The unit that failed is reloaded in any case, because it may have applied part of the rejected configuration.
+	s.trial.ReloadOwed = s.trial.By == s.want.Name || len(s.trial.Loaded) > 0
 	err := s.saveTrial()
 	for _, snapshot := range replaced {
 		err = errors.Join(err, systemdunit.Change(ctx, s.host, snapshot.File.Path, func() error { return snapshot.Restore(s.host) }))

@@ -20,7 +20,7 @@ import (
 
 const webOverride = "/etc/systemd/system/web.service.d/60-provisionr.conf"
 
-// validatingUnits is a fake systemd whose restarts and reloads fail if one of the service's files contains "typo", or if /etc/site is
+// validatingUnits is a fake systemd whose restarts and reloads of web fail if one of its files contains "typo", or if /etc/site is
 // missing.
 type validatingUnits struct {
 	*hosttest.Units
@@ -39,7 +39,10 @@ func (p validatingUnits) Reload(ctx context.Context, name string) error {
 }
 
 func (p validatingUnits) Restart(ctx context.Context, name string) error {
-	err := errors.Join(p.Units.Restart(ctx, name), p.validate())
+	err := p.Units.Restart(ctx, name)
+	if name == "web.service" {
+		err = errors.Join(err, p.validate())
+	}
 	if err != nil {
 		p.r.crash()
 	}

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
+	"github.com/provisionr/provisionr/agent/resource"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/agent/resource/internal/systemdunit"
@@ -42,6 +44,9 @@ func (s *service) restarts(ctx context.Context) (interruption.List, error) {
 type peers struct {
 	unlisted *unlisted
 	services []*service
+	// kinds are the other kinds of resources of the desired state.
+	kinds []resource.Kind
+	state *desired.State
 	// order caches the start order, once it is known for all services.
 	order *unitOrder
 }
@@ -106,11 +111,11 @@ func (s *service) ownInterruption(ctx context.Context) (interruption.List, error
 	if s, err = s.withTrial(); err != nil {
 		return nil, err
 	}
-	current, _, lookErr := s.assess(ctx, u)
+	current, status, lookErr := s.assess(ctx, u)
 	why, whyErr := s.outdatedAfter(ctx, u)
 	// A change that has begun is completed even if the machine has lost its turn, which is its permission to interrupt services.
 	current.turn, err = s.starts.Begun(s.want.Name, s.watched)
-	current.outdated = why != ""
+	current.outdated = why != "" && !s.alreadyRestarted(status)
 	if err := errors.Join(lookErr, whyErr, err); err != nil || !decide(current).has(awaitTurn) {
 		return nil, err
 	}

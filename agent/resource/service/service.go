@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -23,7 +24,9 @@ import (
 func Kind(others []resource.Kind) resource.Kind {
 	// A service that was started with a certificate is restarted after its removal.
 	prerequisites := append(resource.BeforeServices(others), "old-certificate")
-	build := func(s *desired.State, h *host.Host) []converge.Resource { return New(s, h, prerequisites...) }
+	build := func(s *desired.State, h *host.Host) []converge.Resource {
+		return newResources(s, h, others, prerequisites)
+	}
 	return resource.Kind{Name: "service", Field: "services", New: build, Adopt: starts.NoteUpgrade, Validate: validate, Proofs: proofs}
 }
 
@@ -42,10 +45,14 @@ func validate(s *desired.State, v *desired.Validator) {
 // New returns the resources for the pool's services. The first removes unlisted services, which may hold ports that new ones need.
 // Prerequisites are the kinds of resources that are in place before a service is initialized or started.
 func New(s *desired.State, h *host.Host, prerequisites ...string) []converge.Resource {
+	return newResources(s, h, nil, prerequisites)
+}
+
+func newResources(s *desired.State, h *host.Host, kinds []resource.Kind, prerequisites []string) []converge.Resource {
 	record, triggered := starts.New(h), make(map[string]bool)
 	cleanup := &unlisted{host: h, starts: record, listed: make(map[string]bool), unitFiles: unitFilesOf(s.Pool)}
 	monitor, pool := s.Monitor(h), starts.Of(s, h)
-	list, others := []converge.Resource{cleanup}, &peers{unlisted: cleanup}
+	list, others := []converge.Resource{cleanup}, &peers{unlisted: cleanup, state: s, kinds: kinds}
 	for _, want := range s.Pool.GetServices() {
 		if base, ending := splitName(want.Name); want.Running && (ending == "timer" || ending == "path" || ending == "socket") {
 			triggered[base+".service"] = true
@@ -400,6 +407,9 @@ func (s *service) apply(ctx context.Context, mayInterrupt bool) error {
 	if err := s.write(ctx); err != nil {
 		return err
 	}
+	if err := s.joinRollback(ctx); err != nil {
+		return err
+	}
 	s, err := s.withTrial()
 	switch {
 	case err != nil:
@@ -408,10 +418,10 @@ func (s *service) apply(ctx context.Context, mayInterrupt bool) error {
 		return s.setState(ctx, mayInterrupt)
 	}
 	// The change was rolled back. Run the unit with its previous files, and keep reporting the rejection as an error.
-	if err := s.restore(ctx); err != nil {
+	if err := errors.Join(s.pool.RestoreContent(), s.restore(ctx)); err != nil {
 		return err
 	}
-	return cmp.Or(s.setState(ctx, mayInterrupt), s.trial.Refusal(s.want.Name))
+	return cmp.Or(s.setState(ctx, mayInterrupt), s.trial.Refusal())
 }
 
 // setState masks, enables, starts or stops the unit as the manifest requires.

@@ -49,7 +49,7 @@ func (g *unlisted) Name() string { return "account/" + g.name }
 
 // Traits implements converge.Resource. The account's services and files are handled first.
 func (*unlisted) Traits() converge.Traits {
-	return converge.Traits{After: []string{"service", "file", "download", "user"}, WaitsForAll: true}
+	return converge.Traits{After: []string{"service", "file", "download", "old-file", "old-download", "user"}, WaitsForAll: true}
 }
 
 // find returns the account and its origin. It reports false if there is nothing left to do.

@@ -110,7 +110,7 @@ func (v *view) poolRecords(z *origin, pool *provisionrv1.Pool, rel string) []zon
 	}
 	for _, e := range pool.GetSpec().GetEndpoints() {
 		if state.EndpointName(name, e) == rel {
-			return v.srvRecords(absoluteName(rel, z.name), v.pools[name], e.GetPort())
+			return v.srvRecords(absoluteName(rel, z.name), pool, e)
 		}
 	}
 	return staticData(z.name, v.staticRecord(pool, rel))
@@ -138,14 +138,15 @@ func (v *view) addressRecords(name string, g *readyGroup) []zone.Record {
 }
 
 // srvRecords returns an SRV record (RFC 2782) of equal weight for each of a group's machines, as many as fit the smallest UDP response.
-func (v *view) srvRecords(name string, g *readyGroup, port uint32) []zone.Record {
+func (v *view) srvRecords(name string, pool *provisionrv1.Pool, e *provisionrv1.PoolEndpoint) []zone.Record {
 	// Sizes in bytes: the header plus the question's type and class, an OPT record plus a cookie, and each record without its data.
 	const fixed, cookie, owner = 12 + 4, 11 + 28, 12
 	room := zone.MinUDP - fixed - cookie - (len(name) + 2)
 	var records []zone.Record
-	for _, share := range g.shared() {
+	for _, share := range v.pools[pool.GetMetadata().GetName()].shared() {
+		port := v.portOn(v.s.Machine(v.s.Slot(share.slot).GetHolder()), pool, e)
 		if port > math.MaxUint16 {
-			break
+			continue
 		}
 		r, err := zone.Service(name, 0, 1, uint16(port), v.s.Slot(share.slot).GetFqdn())
 		if err != nil {
@@ -158,6 +159,17 @@ func (v *view) srvRecords(name string, g *readyGroup, port uint32) []zone.Record
 		records = append(records, r)
 	}
 	return records
+}
+
+// portOn returns the port of an endpoint on a machine. A machine that has not proven a change of the port still serves on the old one.
+func (v *view) portOn(m *provisionrv1.Machine, pool *provisionrv1.Pool, e *provisionrv1.PoolEndpoint) uint32 {
+	name := pool.GetMetadata().GetName()
+	for _, had := range v.s.Revision(name, m.GetStatus().GetProvenGeneration()).GetSpec().GetEndpoints() {
+		if state.EndpointName(name, had) == state.EndpointName(name, e) {
+			return had.GetPort()
+		}
+	}
+	return e.GetPort()
 }
 
 // staticRecord finds a static record of a pool.

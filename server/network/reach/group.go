@@ -37,9 +37,10 @@ type Group struct {
 func GroupOf(s *state.Snapshot, pool *provisionrv1.Pool, provider string, network *provisionrv1.Network) Group {
 	v := currentView(s, pool, provider, network)
 	generations := []*provisionrv1.Pool{pool, s.PoolAt(pool, state.Wanted(pool, nil))}
-	if len(v.places) > 1 {
-		// A machine that waits to be moved keeps its generation even in the last wave.
-		generations = append(generations, s.PoolAt(pool, s.LastProven(pool.GetMetadata().GetName(), 0).GetGeneration()))
+	// Even in the last wave, a machine keeps its generation while it waits to be moved, and its old port until its service has left it.
+	proven := s.PoolAt(pool, s.LastProven(pool.GetMetadata().GetName(), 0).GetGeneration())
+	if len(v.places) > 1 || len(firewall.Moved(proven.GetSpec(), pool.GetSpec())) > 0 {
+		generations = append(generations, proven)
 	}
 	var views []view
 	for _, v.pool = range slices.CompactFunc(slices.Clone(generations), sameFirewall) {

@@ -137,3 +137,36 @@ func TestAccessLostByMove(t *testing.T) {
 		t.Errorf("got %v, %v, want the port that only its network may reach", got, err)
 	}
 }
+
+func TestGroupKeepsAMovedPortUntilTheChangeIsProven(t *testing.T) {
+	for name, c := range map[string]struct {
+		ports        string
+		proven, want bool
+	}{
+		"a move":        {`["443", "9090"]`, false, true},
+		"a proven move": {`["443", "9090"]`, true, false},
+		"a removal":     {`["443"]`, false, false},
+	} {
+		store := state.New()
+		tx := store.Begin()
+		put := func(row proto.Message, format string, args ...any) {
+			if err := prototext.Unmarshal(fmt.Appendf(nil, format, args...), row); err != nil {
+				t.Fatal(err)
+			}
+			tx.Put(row)
+		}
+		const spec = `spec { provider: "ec2" network: "n1" firewall { rules { name: "app" ports: %s from: "any" } } }`
+		put(&provisionrv1.Provider{}, `metadata { name: "ec2" } spec { aws {} }`)
+		put(&provisionrv1.Network{}, `metadata { name: "n1" } spec { cidr: "10.1.0.0/16" provider: "ec2" }`)
+		put(&provisionrv1.Revision{}, `pool: "web" generation: 1 proven: true `+spec, `["443", "8080"]`)
+		put(&provisionrv1.Revision{}, `pool: "web" generation: 2 proven: %v `+spec, c.proven, c.ports)
+		put(&provisionrv1.Pool{}, `metadata { name: "web" generation: 2 } rollout { settled: 2 } `+spec, c.ports)
+		if err := tx.Commit(); err != nil {
+			t.Fatal(err)
+		}
+		store.Publish()
+		if open := len(sources(store.Read(), "web", 1, 8080)) > 0; open != c.want {
+			t.Errorf("%s in its last wave: port 8080 open = %v, want %v", name, open, c.want)
+		}
+	}
+}

@@ -110,10 +110,14 @@ func (p *planner) missedAgent(id string, objection *provisionrv1.Failure) bool {
 }
 
 // expectsOtherRules reports whether a peer probed m while the two had different firewall or VPN settings. Such failures are expected
-// during the first wave of any change to those settings.
+// during the first wave of any change to those settings, and while m has failed with such a change, which it may have taken back.
 func (p *planner) expectsOtherRules(proof *provisionrv1.Proof, m *provisionrv1.Machine) bool {
 	observer := p.Snapshot.Machine(proof.GetObserver())
-	return proof.GetAssumption() != "peer.dns" && observer != nil && p.otherRules(m, observer.GetStatus().GetAgent().GetPoolGeneration())
+	if proof.GetAssumption() == "peer.dns" || observer == nil {
+		return false
+	}
+	takenBack := m.GetStatus().GetAgent().GetFailed() && p.otherRules(m, m.GetStatus().GetProvenGeneration())
+	return takenBack || p.otherRules(m, observer.GetStatus().GetAgent().GetPoolGeneration())
 }
 
 // predatesRules reports whether a peer's objection may be to the rules that a machine has just replaced. The peer gets the time that it

@@ -29,6 +29,7 @@ type Pool struct {
 	// attempt identifies the state for [Trial.Attempt].
 	attempt func() string
 	inputs  *inputs.Finder
+	spec    *agentv1.PoolComponent
 
 	mu sync.Mutex
 	// unlisted caches the result of [Pool.Unlisted] for the package database of the time unlistedAt.
@@ -42,6 +43,7 @@ func Of(s *desired.State, h *host.Host) *Pool {
 	return &Pool{
 		host: h, services: s.Pool.GetServices(), vitals: s.Monitor(h), timerUnits: 2 * len(s.Pool.GetTimers()),
 		attempt: sync.OnceValue(func() string { return attemptOf(s) }), inputs: inputs.New(h, s.Pool), hashes: make(map[string]cachedHash),
+		spec: s.Pool,
 	}
 }
 

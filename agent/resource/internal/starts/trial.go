@@ -42,9 +42,11 @@ type Trial struct {
 	// Given is when the unit was first started or reloaded with the change.
 	Given time.Time `json:"given,omitzero"`
 
-	// Rejection is why the change was rolled back. It stays in force as long as the desired state has the fingerprint in Attempt.
-	Rejection *converge.Failure `json:"rejection,omitempty"`
+	// Attempt is the fingerprint of the desired state that made the change. Rejection is why the change was rolled back, and stays in
+	// force as long as that state does. By is the unit that failed, which may be another.
 	Attempt   string            `json:"attempt,omitempty"`
+	Rejection *converge.Failure `json:"rejection,omitempty"`
+	By        string            `json:"by,omitempty"`
 	// ReloadOwed and RestartOwed mean that the unit must still be reloaded or restarted with the restored files.
 	ReloadOwed  bool `json:"reloadOwed,omitempty"`
 	RestartOwed bool `json:"restartOwed,omitempty"`
@@ -59,6 +61,7 @@ type Trial struct {
 // TrialOf returns a unit's trial.
 func TrialOf(h *host.Host, unit string) (t Trial, err error) {
 	err = conffile.LoadJSON(h, trialDir+unit, maxTrial, &t)
+	t.By = cmp.Or(t.By, unit)
 	return t, err
 }
 
@@ -88,9 +91,13 @@ func (t *Trial) Replaced(h *host.Host) (list []conffile.Snapshot) {
 // PruneTrials removes finished trials, because their snapshots may contain old secrets. Call it only when the machine has converged.
 func PruneTrials(h *host.Host) error {
 	units, err := conffile.List(h, trialDir, "*")
-	for _, unit := range units {
+	finished := slices.DeleteFunc(slices.Clone(units), func(unit string) bool {
 		// A zero Given means that the machine converged without starting or reloading the unit with the change.
-		if t, _ := TrialOf(h, unit); !t.Open() || t.Given.IsZero() {
+		t, _ := TrialOf(h, unit)
+		return t.Open() && !t.Given.IsZero()
+	})
+	for _, unit := range finished {
+		if unit != contentTrial || len(finished) == len(units) {
 			err = errors.Join(err, conffile.Remove(h, trialDir+unit))
 		}
 	}
@@ -98,7 +105,7 @@ func PruneTrials(h *host.Host) error {
 }
 
 // Keep takes a rollback snapshot of a path that is about to change. It adds it to the trials of the units that watch the path, and of
-// the named units.
+// the named units, or else to the trial of the content.
 func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 	if strings.HasPrefix(path, "/run/") || strings.HasPrefix(path, "/dev/shm/") {
 		return nil // It may be a secret that is meant to stay off the disk.
@@ -107,6 +114,7 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 	if err != nil {
 		return err
 	}
+	isInput := false
 	for _, want := range p.all() {
 		loaded, err := Loaded(p.host, want.Name)
 		if err != nil {
@@ -114,6 +122,7 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 		}
 		recordedHash := cmp.Or(loaded[path], started[want.Name][path])
 		watches := recordedHash != "" || p.restartedFor(want, path) || reloadedFor(want, path) || slices.Contains(named, want.Name)
+		isInput = isInput || watches
 		// Only a unit that uses the file and is meant to run gets a trial. Timers and path units (!Serves) and templates run nothing
 		// themselves.
 		if !watches || !want.Running || !Serves(want.Name) || host.IsTemplate(want.Name) {
@@ -129,7 +138,10 @@ func (p *Pool) Keep(ctx context.Context, path string, named ...string) error {
 			return fmt.Errorf("cannot save %s for %s: %w", path, want.Name, err)
 		}
 	}
-	return nil
+	if isInput || len(started) == 0 {
+		return nil
+	}
+	return p.keepContent(path)
 }
 
 // Users returns the units that were last started or reloaded with one of the paths.
@@ -181,36 +193,58 @@ func (p *Pool) addToTrial(ctx context.Context, unit string, snapshot conffile.Sn
 	default: // There is no working version to go back to.
 		return nil
 	}
-	if _, kept := t.Accepted[snapshot.File.Path]; !kept {
-		t.Accepted[snapshot.File.Path] = snapshot
-	}
+	t.Attempt = p.attempt()
+	t.add(snapshot)
 	return t.Save(p.host, unit)
 }
 
-// Reject ends a trial with a failure.
-func (p *Pool) Reject(t *Trial, why converge.Failure) { t.Rejection, t.Attempt = &why, p.attempt() }
+// add keeps a snapshot, unless the trial has an older one of the path.
+func (t *Trial) add(snapshot conffile.Snapshot) {
+	if _, kept := t.Accepted[snapshot.File.Path]; !kept {
+		t.Accepted[snapshot.File.Path] = snapshot
+	}
+}
+
+// SameChange reports whether a trial is open, and belongs to the desired state.
+func (p *Pool) SameChange(t Trial) bool { return t.Open() && t.Attempt == p.attempt() }
+
+// Reject ends a trial with the failure of a unit.
+func (p *Pool) Reject(t *Trial, by string, why converge.Failure) {
+	t.Rejection, t.By, t.Attempt = &why, by, p.attempt()
+}
 
 // StillRejected reports whether a trial was rejected and the desired state has not changed since.
 func (p *Pool) StillRejected(t Trial) bool { return t.Rejection != nil && t.Attempt == p.attempt() }
 
 // Refusal returns the error that converging reports while the trial's rejection is in force.
-func (t *Trial) Refusal(unit string) error {
-	return &converge.Refusal{Subject: "service/" + unit, Why: *t.Rejection, Final: true}
+func (t *Trial) Refusal() error {
+	return &converge.Refusal{Subject: "service/" + t.By, Why: *t.Rejection, Final: true}
 }
 
 // Refusal returns an error if a change to the path was rolled back and must not be retried yet, and otherwise nil.
 func (p *Pool) Refusal(path string) error {
+	rejected, err := p.Rejected()
+	for _, t := range rejected {
+		if _, kept := t.Accepted[path]; kept {
+			return t.Refusal()
+		}
+	}
+	return err
+}
+
+// Rejected returns the trials whose rejection is in force.
+func (p *Pool) Rejected() (rejected []Trial, err error) {
 	units, err := conffile.List(p.host, trialDir, "*")
 	for _, unit := range units {
 		t, err := TrialOf(p.host, unit)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		if _, kept := t.Accepted[path]; kept && p.StillRejected(t) {
-			return t.Refusal(unit)
+		if p.StillRejected(t) {
+			rejected = append(rejected, t)
 		}
 	}
-	return err
+	return rejected, err
 }
 
 // attemptOf returns a fingerprint of everything that justifies retrying a rejected change. It covers all of the pool's settings,
