@@ -162,6 +162,7 @@ generate: ## Generate Go, gRPC, REST, OpenAPI, JSON Schema and the references in
 	cd tools && go run ./protogen ..
 	go run ./internal/tools/schemagen .
 	go test ./internal/event -run TestReference -update
+	go test ./server/state/brake -run TestManual -update
 	go test ./cmd/provisionr/internal/host -run TestCommandReference -update
 
 .PHONY: vulncheck

@@ -80,6 +80,7 @@ nav:
       - reference/workflows.md
       - reference/backups.md
       - reference/api.md
+      - reference/brakes.md
       - reference/events.md
       - reference/metrics.md
       - reference/names.md
