@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // awaitLock delays the rollout of a generation (version of the pool's spec) until one of the pool's machines has resolved its package
@@ -18,7 +19,7 @@ func (w *planner) awaitLock(released, others []Slot) {
 	canResolve := func(s Slot) bool {
 		return s.Holder != nil && state.SamePlatform(w.Unresolved, s.Holder.GetSpec()) && !w.OtherAptSettings[s.Wanted]
 	}
-	if len(released) > 0 || w.Paused != "" || slices.ContainsFunc(w.Slots, canResolve) || !w.askLast() {
+	if len(released) > 0 || w.Brakes("").Stop(brake.Release) || slices.ContainsFunc(w.Slots, canResolve) || !w.askLast() {
 		return
 	}
 	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Machine == "" || s.Hold != nil })

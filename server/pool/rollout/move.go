@@ -69,9 +69,9 @@ func (w *planner) grantMoves(slots []Slot) {
 		budget := w.budget.For(s.Slot)
 		room := budget.MayInterrupt() || s.Want.Kind == HandOver && budget.MayHandOver()
 		switch {
-		case w.Halted != "" && w.FailedSlot != s.Name:
+		case w.halted(s):
 		// Stop if this machine must go last (rollout.last) while others are still moving, or if no further turn may begin.
-		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(room):
+		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(s, room):
 			return
 		default:
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)

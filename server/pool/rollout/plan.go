@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -146,19 +147,17 @@ func (w *planner) grantTurns() {
 		case s.Want.Kind == Nothing || s.Turn != nil || s.away():
 		case s.CannotDrain != nil:
 			w.recordWait(forMachine, s.Name, "%s gets no turn while it cannot be drained: %s", s.Name, findings.Line(s.CannotDrain))
-		// A working machine is to be replaced at another provider or network, which grantMoves decides.
-		case s.Works() && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot:
+		case s.moves():
 			moving = append(moving, s)
 		// Only a replacement may begin while a job runs, because its drain waits for the job.
 		case s.Busy && s.Want.Kind != Replace && s.Want.Kind != HandOver:
 			w.recordWait(forMachine, s.Name, "%s must finish its job first", s.Name)
-		// During a halt, only a workflow run that is exempt from it (PassesHalt) may interrupt a ready machine.
-		case s.Ready && w.Halted != "" && !s.Want.PassesHalt:
+		case s.Ready && w.halted(s):
 		case s.Ready:
 			ready = append(ready, s)
 		// From here on, the machine is not ready. Its repair waits if it would apply a paused or halted change. A workflow run can be
 		// exempt from a halt, but not from a pause.
-		case w.Withholds(s.Slot) && (w.Paused != "" || !s.Want.PassesHalt):
+		case w.Withholds(s.Slot) && (!s.Want.PassesHalt || w.Brakes(s.Name).Stop(brake.StepInTurn)):
 		// The machine is degraded but still serving, so it needs room in the budget like a ready one.
 		case s.Mismatched:
 			ready = append(ready, s)
@@ -192,19 +191,21 @@ func (w *planner) beginTurn(s Slot, kind Kind, reason string) {
 }
 
 // mayInterrupt reports whether one more ready machine may be interrupted now.
-func (w *planner) mayInterrupt(s Slot) bool { return w.mayBegin(w.budget.For(s.Slot).MayInterrupt()) }
+func (w *planner) mayInterrupt(s Slot) bool {
+	return w.mayBegin(s, w.budget.For(s.Slot).MayInterrupt())
+}
 
 // mayBegin reports whether a ready machine may have a turn now, if no halt applies to it. room says whether the budget allows it.
-func (w *planner) mayBegin(room bool) bool {
-	switch open, next := Within(w.Policy.GetWindows(), w.now); {
-	case w.Paused != "":
+func (w *planner) mayBegin(s Slot, room bool) bool {
+	switch brakes, next := w.brakesOnTurn(s); {
+	case brakes.Has(brake.Pauses):
 	case w.Leaver != "":
 		// The leaving machine may lead a quorum, such as ZooKeeper's, and members that were reconfigured without it would stop
 		// following it.
 		w.recordWait(forMachine, w.Leaver, "%s must finish draining first", w.Leaver)
 	case !room:
 		w.explainBudget()
-	case !open:
+	case brakes.Has(brake.Window):
 		// Called only to schedule a plan for when the window opens.
 		w.due(next)
 		w.recordWait(forWindow, "", "the next maintenance window opens at %s", next.Format(time.RFC3339)).Until = timestamppb.New(next)
@@ -280,7 +281,7 @@ func (w *planner) resize() {
 		w.recordWait(forMachine, "", "the pool must finish its move before it is resized to %d machines", w.Size)
 	case w.Leaving > 0:
 		w.recordWait(forMachine, "", "%d machines must be removed before the pool is resized to %d", w.Leaving, w.Size)
-	case w.Paused != "", !w.healthy(reported):
+	case w.Brakes("").Stop(brake.Resize), !w.healthy(reported):
 	case w.Size > w.Members:
 		w.step(Step{Op: Resize, Members: min(w.Size, w.Members+step)})
 	default:

@@ -7,6 +7,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -102,15 +103,20 @@ func Of(s *state.Snapshot, p *provisionrv1.Pool) Pool {
 // NeedsApproval reports whether the newest generation may not go beyond its first wave yet.
 func (p Pool) NeedsApproval() bool { return p.Policy.GetPause() && !p.Approved }
 
+// Brakes returns the pause and the halt as they apply to the named slot, or to the whole pool for "". The caller of [Pool.Plan] applies
+// holds, by wanting no turn for a held machine.
+func (p Pool) Brakes(slot string) brake.Set {
+	return brake.Pauses.If(p.Paused != "") | brake.HaltOn(slot, p.FailedSlot).If(p.Halted != "")
+}
+
 // Withholds reports whether a pause or a halt forbids giving a slot's machine its pending change. A repair of a failing machine must
 // then wait if it would apply the change.
 func (p Pool) Withholds(s poolview.Slot) bool {
 	// A pause exempts every slot that already has a turn (permission to interrupt its services). A halt exempts a slot with a turn only if
 	// that slot caused the halt, because another slot's turn may have been granted for a workflow run, not for the change.
-	paused := p.Paused != "" && s.Turn == nil
-	halted := p.Halted != "" && (s.Turn == nil || s.Name != p.FailedSlot)
+	brakes := p.Brakes(s.Name) &^ (brake.Pauses | brake.OwnHalt).If(s.Turn != nil)
 	changePending := p.Unproven[s.Wanted] && s.Proven != s.Wanted
-	return (paused || halted) && changePending
+	return changePending && brakes.Stop(brake.ChangeFailing)
 }
 
 // Slot is a slot of the pool's view, with what only the leader knows of it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/manifest/waveplan"
 	"github.com/provisionr/provisionr/internal/status/findings"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // release gives the newest generation to the next wave of machines. For example, with ten machines and waves of "1" and "20%", one
@@ -36,11 +37,11 @@ func (w *planner) release() {
 	case !serving && !w.blocksReleaseToEmptyPool():
 		w.step(Step{Op: Release})
 	// Release nothing during a halt, or to an empty pool that is blocked.
-	case w.Halted != "", !serving:
+	case w.Brakes("").Stop(brake.Correct), !serving:
 	// The generation's package lock has not been resolved yet.
 	case w.Unresolved != nil:
 		w.awaitLock(released, others)
-	case w.Paused != "":
+	case w.Brakes("").Stop(brake.Release):
 		w.releaseCorrection(others)
 	// The condition itself has released the generation to failing machines. The next wave is left to a later plan.
 	case w.releaseToFailing(len(released), others):
@@ -52,7 +53,7 @@ func (w *planner) release() {
 // blocksReleaseToEmptyPool reports whether a pool without serving machines must keep its proven generation for new machines. Otherwise scaling to 0
 // and back would bypass a halt, a pause or a required approval.
 func (w *planner) blocksReleaseToEmptyPool() bool {
-	return w.EverProven && (w.Halted != "" || w.Paused != "" || w.NeedsApproval())
+	return w.EverProven && (w.Brakes("").Stop(brake.Release) || w.NeedsApproval())
 }
 
 // inEarlyWave reports whether a machine was in a first wave, so that it has left the settled generation already.

@@ -5,6 +5,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // HaltBlocksWorkflow reports whether a workflow (an operation such as a rolling restart) must wait on machine m because the pool's rollout is
@@ -15,9 +16,9 @@ import (
 // web-1 is not blocked, because it already has the change and the workflow may fix it.
 func HaltBlocksWorkflow(s *state.Snapshot, m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) bool {
 	pool, status := s.Pool(m.GetSpec().GetPool()), m.GetStatus()
-	r, wanted := pool.GetRollout(), state.Wanted(pool, m)
+	halts, wanted := brake.On(s, pool, m)&brake.Halts, state.Wanted(pool, m)
 	// Nothing is blocked without a halt, or if m caused the halt, may already be interrupted, or has already completed its change.
-	if r.GetHalted() == "" || r.GetFailed() == m.GetSpec().GetSlot() || status.GetTurn() != nil || status.GetProvenGeneration() == wanted {
+	if !halts.Stop(brake.StepWithChange) || status.GetTurn() != nil || status.GetProvenGeneration() == wanted {
 		return false
 	}
 	hasPostponedRestarts := len(status.GetAgent().GetInterrupts()) > 0

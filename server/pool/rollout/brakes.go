@@ -1,0 +1,34 @@
+package rollout
+
+import (
+	"time"
+
+	"github.com/provisionr/provisionr/server/state/brake"
+)
+
+// brakesOnTurn returns the brakes that keep a working machine from the turn that it wants, and when the next maintenance window opens.
+func (w *planner) brakesOnTurn(s Slot) (brakes brake.Set, opens time.Time) {
+	open, opens := Within(w.Policy.GetWindows(), w.now)
+	action := brake.Interrupt
+	switch {
+	case s.moves():
+		action = brake.FinishCopy
+	case s.Want.PassesHalt:
+		action = brake.StepInTurn
+	}
+	return (w.Brakes(s.Name) | brake.Window.If(!open)).Against(action), opens
+}
+
+// halted reports whether a halt keeps a working machine from the turn that it wants.
+func (w *planner) halted(s Slot) bool {
+	if w.Halted == "" {
+		return false // Spares each slot the search for a window.
+	}
+	brakes, _ := w.brakesOnTurn(s)
+	return brakes.Has(brake.Halts)
+}
+
+// moves reports whether a working machine wants a turn to be replaced at another provider or network.
+func (s Slot) moves() bool {
+	return s.Works() && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot
+}
