@@ -1,7 +1,6 @@
 package desired
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 
@@ -12,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // view is the Compiler's cache. It compiles desired states from one snapshot of the cluster's state at a time, and stores the results
@@ -222,7 +222,7 @@ func (v *view) needsTurn(m *provisionrv1.Machine) bool {
 	pool := v.s.Pool(m.GetSpec().GetPool())
 	// No turn is needed if an operator has forced the change onto all machines at once, if the machine has never been ready or has
 	// stopped its services (Standby), or if it already has its turn (MayInterrupt).
-	atOnce := state.AtOnce(pool, m) && !v.s.Paused(pool)
+	atOnce := state.AtOnce(pool, m) && !brake.On(v.s, pool, m).Stop(brake.ChangeAtOnce)
 	serves := state.Served(m) && m.GetStatus().GetStandby() == nil
 	return serves && !state.MayInterrupt(m) && !atOnce
 }
@@ -230,11 +230,10 @@ func (v *view) needsTurn(m *provisionrv1.Machine) bool {
 // hold returns the hold that a machine's agent must respect, or nil. If both a person and a workflow run have put the machine on hold,
 // the later end time applies.
 func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
-	run := v.s.RunHold(m)
-	h := cmp.Or(m.GetStatus().GetHold(), run, v.s.LastBackupHold(m))
-	if h == nil {
+	if !brake.On(v.s, nil, m).Stop(brake.Converge) {
 		return nil
 	}
+	h, run := v.s.HoldOf(m), v.s.RunHold(m)
 	out := &agentv1.Hold{Reason: findings.Held(h), Until: h.GetUntil(), Run: findings.HoldingRun(run)}
 	if run.GetUntil().AsTime().After(h.GetUntil().AsTime()) {
 		out.Until = run.GetUntil()

@@ -12,6 +12,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // upgradeEvery is the time between two automatic upgrades of a pool, and upgradeRetry the pause after one that failed.
@@ -35,10 +36,10 @@ func hasPackage(lock *provisionrv1.PackageLock, name string) bool {
 	return slices.ContainsFunc(lock.GetPackages(), func(p *provisionrv1.LockedPackage) bool { return p.GetName() == name })
 }
 
-// mayUpgrade reports whether a pool's current generation is proven, its rollout is neither halted nor paused, and its package lock is
+// mayUpgrade reports whether a pool's current generation is proven, no brake stops an upgrade, and its package lock is
 // at least a day old.
 func mayUpgrade(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	isStable := s.CurrentRevision(p).GetProven() && p.GetRollout().GetHalted() == "" && !s.Paused(p)
+	isStable := s.CurrentRevision(p).GetProven() && !brake.On(s, p, nil).Stop(brake.UpgradeLock)
 	lock := s.LockOf(p)
 	return isStable && lock != nil && time.Since(lock.GetCreated().AsTime()) >= upgradeEvery
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -43,7 +44,7 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 		return "the copy of its data fails, and is tried again: " + c.GetError()
 	case !c.GetDone():
 		return s.copyProgress()
-	case s.holder.GetStatus().GetPhase() != draining && ps.rollout.Halted != "" && ps.rollout.FailedSlot != name:
+	case s.holder.GetStatus().GetPhase() != draining && ps.rollout.Brakes(name).Against(brake.FinishCopy).Has(brake.Halts):
 		return "its data is copied, and the rollout is halted" // Even a holder that is down must not try the final pass again and again.
 	}
 	return ""

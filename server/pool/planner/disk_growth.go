@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -25,7 +26,7 @@ func (p *planner) planGrowth(ps *poolState, m *provisionrv1.Machine) {
 		return
 	}
 	growths := p.replaceDecision(ps, m).Growths
-	if len(growths) == 0 || p.Snapshot.HoldOf(m) != nil {
+	if len(growths) == 0 || p.brakesOn(ps, m).Stop(brake.GrowDisk) {
 		return
 	}
 	g := growths[0]

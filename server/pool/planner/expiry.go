@@ -6,20 +6,20 @@ import (
 	"github.com/provisionr/provisionr/internal/event"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // planExpiry handles a temporary pool, whose manifest sets a time to live (spec.ttl). It plans a warning event shortly before the pool
-// expires, and an [Expire] action, which leads to the pool's deletion, once the time has passed. A paused pool does not expire.
+// expires, and an [Expire] action, which leads to the pool's deletion, once the time has passed.
 func (p *planner) planExpiry(ps *poolState) {
 	name, spec, fleet := ps.name, ps.pool.GetSpec(), ps.pool.GetFleet()
-	if fleet.GetExpires() == nil || p.Snapshot.Paused(ps.pool) {
+	if fleet.GetExpires() == nil || p.brakesOn(ps, nil).Stop(brake.ExpirePool) {
 		return
 	}
 	switch end := fleet.GetExpires().AsTime(); {
 	case fleet.GetExpired() && spec.GetJobs() != nil && len(ps.holders)+ps.leaving > 0:
 		// Its machines are finishing their jobs.
-	case p.due(end) && ps.anySlot(poolview.Slot.HeldByHand): // An operator's hold on a machine postpones the expiry.
+	case p.due(end) && brake.OnAny(p.Snapshot, ps.pool).Stop(brake.ExpirePool):
 	case p.due(end):
 		p.add(Action{Op: Expire, Pool: name})
 	case p.due(end.Add(-findings.ExpiryWarning(ps.pool))):

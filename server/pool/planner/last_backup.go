@@ -81,7 +81,7 @@ func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
 	}
 	// A backup that interrupts the slot waits like a hand-over: for disruption budget, and for the end of a pause.
 	if len(p.backupsOf(m).GetStop()) > 0 && !ps.replacesAsRepair(m) {
-		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(p, s) {
+		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(s) {
 			return true
 		}
 		ps.editSlotView(s.index, func(s *poolview.Slot) { s.Interrupting = true })

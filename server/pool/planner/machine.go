@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -58,7 +59,7 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 	// a newer configuration than the restored state.
 	case p.planReclaim(ps, m), p.planAheadOfRestore(ps, m):
 		return
-	case status.GetHold() != nil:
+	case p.holdsOn(m).Stop(brake.Remove):
 		p.recordNotice(m) // A machine on hold is not removed, but its phase is still updated below.
 	// The slot was scaled away, the pool has not grown back to include it, and the deletion lacks no approval.
 	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && !ps.rejoins(m) && p.missingApproval(ps, m) == nil:

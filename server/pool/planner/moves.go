@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -154,8 +155,7 @@ func (ps *poolState) createMoveReplacements(p *planner, slots []*slot, surge int
 	for _, s := range slots {
 		wanted := state.Wanted(ps.pool, s.holder)
 		drains := s.holder.GetStatus().GetPhase() == draining
-		// A halt does not stop the slot that caused it, whose recovery resumes the rollout.
-		rolloutStopped := r.Paused != "" || r.Halted != "" && r.FailedSlot != s.holder.GetSpec().GetSlot()
+		rolloutStopped := r.Brakes(s.holder.GetSpec().GetSlot()).Stop(brake.BeginMove)
 		switch {
 		case wanted != r.Generation && wanted != r.Settled: // A later change has yet to reach it.
 			if !rolloutStopped && drains { // The next wave waits for this drain, so release the change here.

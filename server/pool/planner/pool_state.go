@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -169,7 +170,7 @@ func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
 	}
 	// A serving machine is normally replaced by the rollout. The exception is a replacement that an operator requested while the
 	// rollout is halted or paused, because it may be meant to fix the cause.
-	stopped := ps.rollout.Halted != "" || ps.rollout.Paused != ""
+	stopped := ps.rollout.Brakes(m.GetSpec().GetSlot()).Stop(brake.Interrupt)
 	if requested := m.GetStatus().GetReplace() != ""; poolview.Mismatched(m) && !(requested && stopped) {
 		return
 	}

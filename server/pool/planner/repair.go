@@ -1,14 +1,15 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/event"
-	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // repair is the next automatic step for a silent machine, one whose agent is disconnected. Both the planned actions and the stored
@@ -47,12 +48,11 @@ func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) 
 	if p.stopped(m) {
 		return p.repairOfStopped(ps, m)
 	}
-	r := repair{at: p.repairDueAt(ps, m)}
-	if hold := p.Snapshot.HoldOf(m); hold != nil {
-		r.restarts, r.blockedBy = true, findings.HoldLine(m.GetSpec().GetSlot(), hold)
-		return r
+	r, step := repair{at: p.repairDueAt(ps, m), restarts: p.needsRestart(m)}, brake.ReplaceLost
+	if r.restarts {
+		step = brake.Restart
 	}
-	r.restarts, r.blockedBy = p.needsRestart(m), p.repairWaitReason(ps, m, serves)
+	r.blockedBy = cmp.Or(p.whyBraked(ps, m, step), p.repairWaitReason(ps, m, serves))
 	switch {
 	// The machine is not recorded as unreachable yet, or the repair is blocked. The time needs no adjustment.
 	case m.GetStatus().GetPhase() != unreachable, r.blockedBy != "":
@@ -108,17 +108,11 @@ func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 	return true
 }
 
-// repairWaitReason returns why the repair of a silent machine must wait, or "".
+// repairWaitReason returns why the repair of a silent machine must wait although no brake stops it, or "".
 func (p *planner) repairWaitReason(ps *poolState, m *provisionrv1.Machine, serves bool) string {
 	others := ps.view.Budget
 	others.Remove(ps.view.Slot(m.GetSpec().GetIndex()))
 	switch outage := p.outageWaitReason(ps, m); {
-	case p.Snapshot.Recovering():
-		return "the cluster waits after a restore until `provisionr cluster resume`"
-	case p.Snapshot.Cluster().GetPaused() != "":
-		return "all rollouts are paused until `provisionr rollout resume --all`"
-	case p.Snapshot.Paused(ps.pool):
-		return fmt.Sprintf("the pool is paused until `provisionr rollout resume %s`", m.GetSpec().GetPool())
 	case p.providerOutage(m.GetSpec().GetProvider()) != "":
 		return "the provider cannot be reached"
 	case p.Presence[m.GetMetadata().GetName()].Unsure && !p.surelyDown(m):
@@ -149,7 +143,7 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	//     it;
 	//   - the machine is on hold; or
 	//   - the machine is never repaired (r.at is zero).
-	case !known, !listing.Complete, r.blockedBy != "" && p.Snapshot.HoldOf(m) != nil, r.at.IsZero():
+	case !known, !listing.Complete, r.blockedBy != "" && p.holdsOn(m) != 0, r.at.IsZero():
 	// Something else blocks the repair. Warn once the repair would have been due.
 	case r.blockedBy != "":
 		if p.due(p.repairDueAt(ps, m)) {

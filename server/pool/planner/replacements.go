@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
@@ -200,7 +201,7 @@ func (ps *poolState) planReplacements(p *planner) {
 		// The holder is missing or leaving anyway, or cannot be replaced yet.
 		case s.holder == nil || !s.keepsName(), s.mustStay():
 		// A hold blocks the replacement, unless the provider is taking the spot machine back regardless, or a run has asked for it.
-		case ps.view.Slot(s.index).Hold != nil && !s.reclaimed && !p.drainsForRun(s.holder):
+		case p.holdsOn(s.holder).Stop(brake.LaunchReplacement) && !s.reclaimed && !p.drainsForRun(s.holder):
 		// A holder that keeps a newer configuration than the restored state would never be told to send its data. Until its agent has
 		// connected, that cannot be ruled out.
 		case s.replacement == nil && s.Announced == "" && s.Copies && p.Snapshot.KeepsConfiguration(s.holder):
@@ -257,11 +258,10 @@ func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 	switch {
 	case s.Announced != "":
 		p.handOver(s, s.Announced)
-	case s.holder.GetStatus().GetPhase() == unreachable && p.Snapshot.Paused(ps.pool):
-		// A pause is how an operator keeps a silent machine.
+	case s.holder.GetStatus().GetPhase() == unreachable && p.brakesOn(ps, nil).Stop(brake.ReplaceLost):
 	case ps.replacesAsRepair(s.holder):
 		p.handOver(s, s.outdated)
-	case !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver(), !ps.mayHandOver(p, s):
+	case !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver(), !ps.mayHandOver(s):
 	case ps.knowsLast(p) && !ps.handsOverLater(p, s):
 		ps.editSlotView(s.holder.GetSpec().GetIndex(), func(s *poolview.Slot) { s.Interrupting = true })
 		p.handOver(s, cmp.Or(s.outdated, returnReason))
@@ -275,8 +275,7 @@ func (ps *poolState) replacesAsRepair(m *provisionrv1.Machine) bool {
 
 // mayHandOver reports whether the rollout lets a replacement take over from a ready machine. The slot that halted it may proceed, because its
 // recovery is what resumes the rollout.
-func (ps *poolState) mayHandOver(p *planner, s *slot) bool {
-	r := ps.pool.GetRollout()
-	return !p.Snapshot.Paused(ps.pool) && (r.GetHalted() == "" || r.GetFailed() == s.holder.GetSpec().GetSlot()) &&
+func (ps *poolState) mayHandOver(s *slot) bool {
+	return !ps.rollout.Brakes(s.holder.GetSpec().GetSlot()).Stop(brake.HandOver) &&
 		ps.view.Health() == "" && ps.view.Slot(s.index).CannotDrain == nil
 }

@@ -14,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -149,12 +150,12 @@ func (ps *poolState) generationOf(p *planner, index uint32) uint64 {
 	case replace.NeedsNewest(p.Snapshot, ps.poolAt(p, r.Generation), ps.poolAt(p, r.Settled), index):
 		return r.Generation
 	// The newest generation has failed, so it must not spread.
-	case r.Halted != "":
+	case r.Brakes("").Stop(brake.Correct):
 	// The slot already had the newest generation, or fails to launch with a settled generation that was never proven.
 	case ps.slots[index].tried(r.Generation), fails(index) && r.Unproven[r.Settled]:
 		return r.Generation
 	// No launch with the settled generation has failed in this slot, or a pause forbids trying the newest.
-	case !fails(index), r.Paused != "":
+	case !fails(index), r.Brakes("").Stop(brake.Release):
 	case !r.NeedsApproval():
 		return r.Generation
 	// The rollout needs an approval to go beyond its first wave, but no machine has been in that wave yet.
@@ -272,7 +273,8 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 	if s.uninstallable != nil && p.works[m.GetMetadata().GetName()].Action == "replace" {
 		return rollout.Want{}
 	}
-	if status.GetHold() != nil {
+	holds := p.holdsOn(m)
+	if holds.Stop(brake.StepInTurn) {
 		return rollout.Want{}
 	}
 	// Only a replacement needs nothing of the agent. Everything else waits for its upgrade.
@@ -291,10 +293,10 @@ func (ps *poolState) neededInterruption(p *planner, s *slot) rollout.Want {
 		return want
 	}
 	// A workflow run still has the machine's turn, or the machine serves and the new package versions are not resolved yet.
-	if p.Snapshot.RunHold(m) != nil || poolview.Works(m) && p.awaitsLock(ps, m) {
+	if holds.Stop(brake.Interrupt) || poolview.Works(m) && p.awaitsLock(ps, m) {
 		return rollout.Want{}
 	}
-	if r := ps.rollout; r.Halted != "" && r.FailedSlot != m.GetSpec().GetSlot() && s.Differs != "" && status.GetTurn() != nil {
+	if ps.rollout.Brakes(m.GetSpec().GetSlot()).Against(brake.StepWithChange).Has(brake.Halts) && s.Differs != "" && status.GetTurn() != nil {
 		return rollout.Want{} // A run's turn must not pass to the halted replacement.
 	}
 	// cleared means that a replacement in another place waits only for this machine's turn.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 //
 // The return requires that no other change is in progress. If a change begins, planReplacement abandons the spot replacement.
 func (p *planner) mayReturnToSpot(ps *poolState, s *slot) bool {
-	atRest := ps.rollout.Settled == ps.rollout.Generation && ps.rollout.Halted == "" && !p.Snapshot.Paused(ps.pool)
+	atRest := ps.rollout.Settled == ps.rollout.Generation && !p.brakesOn(ps, nil).Stop(brake.ReturnToSpot)
 	return s.BackToSpot && atRest && s.keepsName() && ps.undisturbed(s.holder)
 }
 
@@ -44,10 +45,10 @@ func (ps *poolState) planReturnToSpot(p *planner) {
 		}
 		lastAttempt = later(lastAttempt, s.lastReplacementEnded())
 	}
-	if first == nil || !p.due(lastAttempt.Add(spotReturnRetryAfter)) || !ps.view.Budget.MayHandOver() || !ps.mayHandOver(p, first) {
+	if first == nil || !p.due(lastAttempt.Add(spotReturnRetryAfter)) || !ps.view.Budget.MayHandOver() || !ps.mayHandOver(first) {
 		return
 	}
-	if open, next := rollout.Within(ps.rollout.Policy.GetWindows(), p.now); !open {
+	if open, next := rollout.Within(ps.rollout.Policy.GetWindows(), p.now); brake.Window.If(!open).Stop(brake.ReturnToSpot) {
 		p.due(next) // Plan again when the next maintenance window opens.
 		return
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/loss"
 )
 
@@ -62,11 +63,8 @@ func (p *planner) awaitsStart(ps *poolState, m *provisionrv1.Machine) bool {
 // replaced only if starting keeps failing. Other machines are replaced at the returned time.
 func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair {
 	r := repair{at: p.repairDueAt(ps, m)}
-	if hold := m.GetStatus().GetHold(); hold != nil {
-		r.blockedBy = findings.HoldLine(m.GetSpec().GetSlot(), hold)
-		return r
-	}
 	if p.endedAsPlanned(ps, m) {
+		r.blockedBy = p.whyBraked(ps, m, brake.ReplaceEnded)
 		return r
 	}
 	r.blockedBy = p.stoppedRepairWaitReason(ps, m)
@@ -75,7 +73,7 @@ func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair
 		return r
 	}
 	// An outage does not postpone starting, because starting is harmless, and after a power cut all machines need it.
-	r.starts = p.Listings[m.GetSpec().GetProvider()].Capabilities.Start && !p.Snapshot.Paused(ps.pool)
+	r.starts = p.Listings[m.GetSpec().GetProvider()].Capabilities.Start && !p.brakesOn(ps, m).Stop(brake.Start)
 	r.starts = r.starts && !p.takesConnections(m) // It may be running on another host, from the same disks.
 	r.at = later(r.at, p.startDeadline(ps, m))
 	return r
@@ -86,8 +84,8 @@ func (p *planner) stoppedRepairWaitReason(ps *poolState, m *provisionrv1.Machine
 	if run := p.Snapshot.RunWorkingOn(m); run != "" && p.instanceState(m) == findings.InstanceStopped {
 		return fmt.Sprintf("run %s has not finished with it; `provisionr workflow cancel %s` ends that run", run, run)
 	}
-	if hold := p.Snapshot.RunHold(m); hold != nil {
-		return findings.HoldLine(m.GetSpec().GetSlot(), hold)
+	if why := p.whyBraked(ps, m, brake.ReplaceLost); why != "" {
+		return why
 	}
 	if p.portsAnswer(ps, m) {
 		return fmt.Sprintf("its address still answers; `provisionr delete machine %s` replaces it anyway", m.GetMetadata().GetName())

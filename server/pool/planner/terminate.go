@@ -10,6 +10,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // terminate repeats the Terminate call until the machine is absent from a complete list of instances, and then marks it gone. The list
@@ -94,7 +95,7 @@ func (p *planner) planOrphans() {
 			continue
 		}
 		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
-		if p.Snapshot.Cluster().GetPaused() != "" {
+		if brake.On(p.Snapshot, nil, nil).Stop(brake.DeleteOrphan) {
 			p.record(event.OrphanFound.New(orphan,
 				"provider "+name+" has a machine "+description+": it is kept while the cluster is paused"))
 			continue

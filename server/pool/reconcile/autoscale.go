@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/pool/scaling"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -28,7 +29,10 @@ const (
 func (c executor) autoscale(ctx context.Context, a planner.Action) result {
 	s := c.Store.Read()
 	pool := s.Pool(a.Pool)
-	in := scaling.Input{Policy: pool.GetSpec().GetScaling(), Size: pool.GetSpec().GetSize(), Paused: s.Paused(pool), Protected: state.Protected(pool)}
+	in := scaling.Input{
+		Policy: pool.GetSpec().GetScaling(), Size: pool.GetSpec().GetSize(), Protected: state.Protected(pool),
+		Paused: brake.On(s, pool, nil).Stop(brake.ScaleIn),
+	}
 	in.Ceiling = s.Ceiling(a.Pool)
 	for slot := range s.SlotsOf(a.Pool) {
 		switch m := s.Machine(slot.GetHolder()); {

@@ -11,8 +11,8 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
@@ -23,22 +23,6 @@ const recoveryRetry = time.Second
 // snapshot was restored, or the cluster has resumed after a restore. began is the cluster's record at the start of the term.
 func termObsolete(began *provisionrv1.Cluster, s *state.Snapshot) bool {
 	return began.GetIncarnation() != s.Cluster().GetIncarnation() || (began.GetRecovery() != nil) != s.Recovering()
-}
-
-// onlyObserves reports whether an action may run during a recovery, because it only updates records and DNS and does not change a
-// machine.
-func onlyObserves(a planner.Action) bool {
-	switch a.Op {
-	case planner.ProbePorts, planner.Notice, planner.Identify:
-		return true
-	case planner.Move:
-		switch a.Phase.GetTo() {
-		case provisionrv1.Phase_PHASE_JOINING, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY,
-			provisionrv1.Phase_PHASE_DEGRADED, provisionrv1.Phase_PHASE_UNREACHABLE:
-			return true
-		}
-	}
-	return false
 }
 
 // updateRecovery drives a recovery, the period after a restore from a snapshot in which the cluster does not act. It records how the
@@ -88,7 +72,7 @@ func unfinishedRollouts(s *state.Snapshot) (all []*provisionrv1.RecoveryDifferen
 				behind = append(behind, slot.GetMetadata().GetName())
 			}
 		}
-		if len(behind) > 0 && !s.Paused(pool) && pool.GetRollout().GetHalted() == "" {
+		if len(behind) > 0 && !(brake.On(s, pool, nil) &^ brake.Recovery).Stop(brake.Release) {
 			all = append(all, &provisionrv1.RecoveryDifference{
 				Kind: "pool", Name: name, Pool: name, Message: "its latest change is not proven on " + text.Few(behind),
 				OnResume: "the rollout goes on, and restarts the services whose configuration changes",

@@ -119,8 +119,8 @@ func (t *term) run(ctx context.Context) error {
 		t.syncAccounts(ctx, snapshot)
 		t.market.prune(func(pool string) bool { return snapshot.Pool(pool) == nil })
 		actions, wake := t.plan(snapshot, start)
+		actions = slices.DeleteFunc(actions, func(a planner.Action) bool { return a.Braked(snapshot) })
 		if snapshot.Recovering() {
-			actions = slices.DeleteFunc(actions, func(a planner.Action) bool { return !onlyObserves(a) })
 			wake = times.Earliest(wake, t.updateRecovery(ctx, snapshot))
 		}
 		sessions := t.sessionsChanged

@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // Cause is why a machine is replaced.
@@ -40,7 +41,7 @@ func (d *decision) decideCause() {
 	switch asked := d.Old.GetStatus().GetReplace(); {
 	case asked != "":
 		d.Cause, d.Why = Asked, asked
-	case hasLifetime && !d.s.Paused(d.newest) && d.due(end):
+	case hasLifetime && !brake.On(d.s, d.newest, nil).Stop(brake.EndLifetime) && d.due(end):
 		d.Cause, d.Why = Aged, "it is older than machineTtl"
 	// The machine is misplaced, but must first become ready so that the slot's data can be copied from it.
 	case d.Recovers:
