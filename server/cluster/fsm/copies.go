@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 	"github.com/provisionr/provisionr/server/state/replay"
@@ -54,7 +55,7 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 // abandonData gives up a slot's data at an operator's request. m is a machine that was launched at the old provider only so that its
 // disks can be copied. abandonData deletes both m and the machine that was to receive the copy.
 func (a *applier) abandonData(m *provisionrv1.Machine, why string) *errs.Error {
-	if err := a.refuseIfHeld(m); err != nil {
+	if err := a.refuseIfHeld(m, brake.Remove); err != nil {
 		return err
 	}
 	slot, next := a.Slot(m.GetSpec().GetSlot()), "empty disks"

@@ -8,6 +8,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
@@ -35,7 +36,7 @@ func (a *applier) permit(l loss.Loss, permission provisionrv1.Permission) *errs.
 // later steps of its deletion need no further permission, because it is out of service by then.
 func (a *applier) permitLeaving(m *provisionrv1.Machine) *errs.Error {
 	// Leaves means that the machine is already being removed.
-	if err := a.refuseIfHeld(m); err != nil || findings.Leaves(m) || a.Replays(replay.DeletionsNeedNoPermission) {
+	if err := a.refuseIfHeld(m, brake.Remove); err != nil || findings.Leaves(m) || a.Replays(replay.DeletionsNeedNoPermission) {
 		return err
 	}
 	a.resetLastBackup(m)
@@ -61,7 +62,7 @@ func (a *applier) deleteInstance(c *raftlogv1.DeleteInstance) *errs.Error {
 	// The instance is the temporary machine of an image build.
 	case a.Bake(c.GetId()) != nil:
 		permission = provisionrv1.Permission_PERMISSION_UNUSED
-	case a.Cluster().GetPaused() != "":
+	case brake.On(&a.Snapshot, nil, nil).Stop(brake.DeleteOrphan):
 		return errs.New(errs.Conflict, "instance %s is not deleted while the cluster is paused", l.Name)
 	case a.KeepsInstance(c.GetId()):
 		return errs.New(errs.Conflict, "instance %s is not deleted: it may be newer than the restored snapshot", l.Name)

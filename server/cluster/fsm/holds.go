@@ -8,7 +8,6 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
-	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/feature"
 )
@@ -92,20 +91,4 @@ func (a *applier) endHold(m *provisionrv1.Machine) {
 		m.Status.Hold = nil
 		a.postponeExpiry(m.GetSpec().GetPool())
 	}
-}
-
-// refuseIfHeld returns an error if an operator holds the machine, unless the machine or its pool was deleted, or its provider is
-// reclaiming it. The state machine must check this because the leader may have planned its action before the hold began.
-func (a *applier) refuseIfHeld(m *provisionrv1.Machine) *errs.Error {
-	hold, pool := m.GetStatus().GetHold(), a.Pool(m.GetSpec().GetPool())
-	poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil
-	if hold == nil || m.GetMetadata().GetDeleted() != nil || poolDeleted {
-		return nil
-	}
-	if provider.Reclaims(m.GetStatus().GetNotice()) {
-		return nil
-	}
-	slot := m.GetSpec().GetSlot()
-	return errs.New(errs.Conflict, "%s is %s", slot, findings.Held(hold)).
-		WithHint("`%s` ends the hold", findings.HoldRemedy(slot, hold).GetCommand())
 }

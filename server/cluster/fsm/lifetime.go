@@ -42,7 +42,7 @@ func (a *applier) fleetStatus(present *provisionrv1.Pool, wanted *provisionrv1.P
 // expirePool deletes a pool whose ttl has ended. A pool with jobs is scaled to zero first, which lets them finish.
 func (a *applier) expirePool(name string) *errs.Error {
 	pool := proto.CloneOf(a.Pool(name))
-	if at := pool.GetFleet().GetExpires(); at == nil || at.AsTime().After(a.now.AsTime()) || a.Paused(pool) {
+	if at := pool.GetFleet().GetExpires(); at == nil || at.AsTime().After(a.now.AsTime()) || !a.mayExpire(pool) {
 		return errs.New(errs.Conflict, "pool %s has not expired", clip(name, maxName))
 	}
 	if !pool.Fleet.Expired {

@@ -9,6 +9,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
@@ -127,11 +128,10 @@ func (a *applier) recordRestart(c *raftlogv1.RecordRestart) *errs.Error {
 	case isResponse:
 		s.Restart.Error = clip(c.GetError(), maxDetail)
 		a.record(event.RestartFailed.New(m, fmt.Sprintf("the provider did not restart %s: %s", slot, s.GetRestart().GetError())))
-	case a.Paused(a.Pool(m.GetSpec().GetPool())):
-		return errs.New(errs.Conflict, "machine %s is not restarted while its pool is paused", slot)
-	case s.GetHold() != nil:
-		return errs.New(errs.Conflict, "machine %s is not restarted while it is held", slot)
 	default:
+		if err := a.refuseRepair(m, brake.Restart, "restarted"); err != nil {
+			return err
+		}
 		s.Restart = &provisionrv1.Restart{Since: a.now}
 		a.record(event.RestartBegun.New(m, slot+" is restarted through its provider, because its agent is silent"))
 	}

@@ -115,31 +115,3 @@ func (a *applier) renewDeadlines(present *provisionrv1.Machine) {
 	m.Metadata.Version = a.version
 	a.Put(m)
 }
-
-// refuseDuringRecovery stops the commands that launch, interrupt or delete. The leader's loops send none during a recovery, but one may
-// have been on its way when the snapshot was restored.
-func (a *applier) refuseDuringRecovery(c *raftlogv1.Command) *errs.Error {
-	if a.Recovering() && forbiddenDuringRecovery(c) {
-		return errs.New(errs.Conflict, state.RecoveryWait).WithHint(state.RecoveryHint)
-	}
-	return nil
-}
-
-func forbiddenDuringRecovery(c *raftlogv1.Command) bool {
-	switch c.GetKind().(type) {
-	case *raftlogv1.Command_CreateMachine, *raftlogv1.Command_BeginLaunch, *raftlogv1.Command_HandOver,
-		*raftlogv1.Command_ReleaseGeneration, *raftlogv1.Command_BeginTurn, *raftlogv1.Command_StageTurn,
-		*raftlogv1.Command_BeginReboot, *raftlogv1.Command_RecordRestart, *raftlogv1.Command_RecordStart, *raftlogv1.Command_RecordLastBackup,
-		*raftlogv1.Command_DeleteInstance, *raftlogv1.Command_DeleteDisk, *raftlogv1.Command_ForgetLocks,
-		*raftlogv1.Command_ExpirePool, *raftlogv1.Command_Autoscale, *raftlogv1.Command_AdvanceRun, *raftlogv1.Command_SeeTriggers:
-		return true
-	case *raftlogv1.Command_StartRun:
-		start := c.GetStartRun()
-		isChild := start.GetRun().GetParent() != ""
-		isTriggered := start != nil && start.Trigger != nil
-		// A user may still start a run, which then waits for the recovery to end.
-		return isChild || isTriggered
-	}
-	to := c.GetSetPhase().GetTo()
-	return to == provisionrv1.Phase_PHASE_DRAINING || to == provisionrv1.Phase_PHASE_TERMINATING || to == provisionrv1.Phase_PHASE_FAILED
-}

@@ -14,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
@@ -98,7 +99,7 @@ func (a *applier) beginTurn(c *raftlogv1.BeginTurn) *errs.Error {
 	case !c.GetDeadline().IsValid() || !c.GetDeadline().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Invalid, "the turn of machine %s needs a deadline in the future", slot)
 	}
-	if err := a.refuseIfHeld(m); err != nil {
+	if err := a.refuseIfHeld(m, brake.Mend); err != nil {
 		return err
 	}
 	if err := a.checkBudget(m); err != nil {

@@ -14,6 +14,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replay"
@@ -46,7 +47,7 @@ func (a *applier) removeMachine(c *raftlogv1.RemoveMachine) *errs.Error {
 		return errs.New(errs.Conflict, "pool %s is on its way from %d machines to %d", name, state.Members(present), size).
 			WithHint("try again when the resize has finished, or scale it back first")
 	}
-	if err := a.refuseIfHeld(m); err != nil {
+	if err := a.refuseIfHeld(m, brake.Remove); err != nil {
 		return err
 	}
 	return a.resize(present, size-1, number)

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // forgetStartsAfter is the time without an attempt to start a machine after which the attempts are counted from 1 again.
@@ -33,11 +34,10 @@ func (a *applier) recordStart(c *raftlogv1.RecordStart) *errs.Error {
 	case isResponse:
 		s.Start.Error = clip(c.GetError(), maxDetail)
 		a.record(event.StartFailed.New(m, fmt.Sprintf("%s has stopped, and the provider did not start it: %s", slot, s.Start.Error)))
-	case a.Paused(a.Pool(m.GetSpec().GetPool())):
-		return errs.New(errs.Conflict, "machine %s is not started while its pool is paused", slot)
-	case s.GetHold() != nil:
-		return errs.New(errs.Conflict, "machine %s is not started while it is held", slot)
 	default:
+		if err := a.refuseRepair(m, brake.Start, "started"); err != nil {
+			return err
+		}
 		last := s.GetStart()
 		s.Start = &provisionrv1.StartAttempt{Since: a.now, Number: 1, TryingSince: cmp.Or(last.GetTryingSince(), a.now)}
 		if a.now.AsTime().Sub(last.GetSince().AsTime()) < forgetStartsAfter {

@@ -141,6 +141,9 @@ const (
 	OldPoolsReplaceStopped Rule = 9
 	// MissingConsentsPermitAll is the rule that a revision without consents permits every deletion.
 	MissingConsentsPermitAll Rule = 9
+	// HoldsBindOnlyTheLeader is the rule that a machine is restarted despite the hold of a run or of its last backup, and that a pool
+	// expires despite any hold, if the leader had decided so before the hold began.
+	HoldsBindOnlyTheLeader Rule = 9
 	// DeletionsHaveNoSubject is the rule that the event of a deletion names the object only in its message.
 	DeletionsHaveNoSubject Rule = 9
 	// ZonesHaveNoAge is the rule that a zone does not record whether it dates from the time of [AddedRecordsUnmarked].
