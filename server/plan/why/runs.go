@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -20,20 +21,17 @@ const maxCause = 130
 
 // TurnWait explains why a workflow run is waiting for a turn, which is the permission to interrupt a machine's services. Remedy, if
 // set, is a command that helps. The zero value means that there is no lasting obstacle.
-type TurnWait struct {
-	Cause  string
-	Remedy *provisionrv1.Remedy
-}
+type TurnWait brake.Reason
 
 func (w TurnWait) String() string {
 	if w.Remedy == nil {
 		return w.Cause
 	}
-	return fmt.Sprintf("%s; `%s` %s", text.Clip(w.Cause, maxCause), w.Remedy.GetCommand(), w.Remedy.GetEffect())
+	return brake.Reason{Cause: text.Clip(w.Cause, maxCause), Remedy: w.Remedy}.String()
 }
 
 func turnWait(cause, command, effect string) TurnWait {
-	return TurnWait{cause, &provisionrv1.Remedy{Command: "provisionr " + command, Effect: effect}}
+	return TurnWait{Cause: cause, Remedy: &provisionrv1.Remedy{Command: "provisionr " + command, Effect: effect}}
 }
 
 // TurnWaits computes [TurnWait] values for one snapshot and time. It caches the causes that apply to a whole pool.
@@ -48,26 +46,16 @@ type TurnWaits struct {
 func (t *TurnWaits) Of(m *provisionrv1.Machine, steps []*provisionrv1.MachineStep) TurnWait {
 	s, slot, name := t.Snapshot, findings.Name(m), m.GetSpec().GetPool()
 	pool, status := s.Pool(name), m.GetStatus()
-	switch {
+	action := brake.StepInTurn
+	if rollout.HaltBlocksWorkflow(s, m, steps) {
+		action = brake.StepWithChange
+	}
+	switch brakes := brake.On(s, pool, m).Against(action); {
 	// The machine is already being interrupted or removed, so only a load balancer can be delaying it.
 	case pool == nil, status.GetTurn() != nil, status.GetReboot() != nil, findings.Leaves(m):
 		return TurnWait{Cause: poolview.BalancerWait(s, m)}
-	case status.GetHold() != nil:
-		return TurnWait{slot + " is " + findings.Held(status.GetHold()), findings.HoldRemedy(slot, status.GetHold())}
-	case rollout.HaltBlocksWorkflow(s, m, steps):
-		cause := fmt.Sprintf("the rollout is halted, and interrupting %s would apply the halted change to it", slot)
-		if s.RollbackTarget(pool) == nil {
-			return turnWait(cause, "rollout resume "+name, "retries it")
-		}
-		return turnWait(cause, "rollout undo "+name, "withdraws it")
-	case pool.GetRollout().GetPaused() != "":
-		effect := "ends the pause"
-		if pool.GetRollout().GetHalted() != "" {
-			effect += ", but also retries the halted change unless you undo that first"
-		}
-		return turnWait("the pool's rollout is paused", "rollout resume "+name, effect)
-	case s.Cluster().GetPaused() != "":
-		return turnWait("all rollouts are paused", "rollout resume --all", "ends the pause")
+	case brakes != 0:
+		return TurnWait(brakes.Explain(s, pool, m))
 	case state.MayBeBusy(m):
 		return TurnWait{Cause: slot + " must finish its job first"}
 	case status.GetPhase() != provisionrv1.Phase_PHASE_READY:
@@ -93,7 +81,7 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 		// A slot is the cause only if the disruption budget is used up and the slot is out of service.
 		case view.Budget.MayInterrupt(), !slot.OutOfService():
 		case slot.HeldByHand():
-			return TurnWait{limit + ", and " + slot.Name + " is held", findings.HoldRemedy(slot.Name, slot.Hold)}
+			return TurnWait{Cause: limit + ", and " + slot.Name + " is held", Remedy: findings.HoldRemedy(slot.Name, slot.Hold)}
 		case slot.Unbalanced != nil && !poolview.Withdrawn(slot.Holder):
 			return turnWait(limit+", and "+slot.Name+" is not healthy in a load balancer", "why "+slot.Name, "shows which")
 		case !slot.Ready && !t.Snapshot.InMaintenance(slot.Holder):
@@ -103,7 +91,7 @@ func (t *TurnWaits) ofPool(pool *provisionrv1.Pool) TurnWait {
 	switch open, next := rollout.Within(pool.GetSpec().GetRollout().GetWindows(), t.Now); {
 	case view.Budget.Max == 0:
 		return turnWait(limit, edit, "can raise it")
-	case !open:
+	case brake.Window.If(!open).Stop(brake.StepInTurn):
 		return turnWait("the next maintenance window opens at "+state.Moment(next), edit, "can change rollout.windows")
 	case wait.GetKind() == provisionrv1.WaitKind_WAIT_KIND_CHECKS:
 		return turnWait(wait.GetMessage(), edit, "can change the checks, if they are wrong")

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -161,6 +162,15 @@ func failureSteps(m *provisionrv1.Machine) (steps []*step) {
 	return steps
 }
 
+// brakeRemedies returns a command for each brake that keeps an action from a machine.
+func brakeRemedies(s *state.Snapshot, m *provisionrv1.Machine, action brake.Action) (all []*provisionrv1.Remedy) {
+	pool := s.Pool(m.GetSpec().GetPool())
+	for b := range brake.On(s, pool, m).Against(action).Each() {
+		all = append(all, b.Explain(s, pool, m).Remedy)
+	}
+	return all
+}
+
 // remedies returns the commands that may help with a machine's current state. They name the machine by its ID, because its slot may
 // belong to another machine by the time the command runs.
 func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy {
@@ -205,12 +215,7 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		if status.GetDeadline() != nil {
 			all = append(all, remedy("rollout pause "+pool, "keeps it from being started, restarted or replaced"))
 		}
-		if s.Pool(pool).GetRollout().GetPaused() != "" {
-			all = append(all, remedy("rollout resume "+pool, "lets it be started, restarted or replaced"))
-		}
-		if s.Cluster().GetPaused() != "" {
-			all = append(all, remedy("rollout resume --all", "ends the cluster-wide pause, which holds its repair back"))
-		}
+		all = append(all, brakeRemedies(s, m, brake.ReplaceLost)...)
 		if !status.GetStillServes() {
 			effect := "replaces it now; its data is lost, except on kept disks"
 			if state.Protected(s.Pool(pool)) {
@@ -229,6 +234,8 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{logs, remedy("verify "+pool, "runs all proofs again")}
 	case phase == provisionrv1.Phase_PHASE_DEGRADED:
 		return []*provisionrv1.Remedy{logs, remedy("verify "+pool, "runs all proofs again"), replace}
+	case len(status.GetAgent().GetInterrupts()) > 0 && status.GetTurn() == nil:
+		return append(brakeRemedies(s, m, brake.Interrupt), logs, rollout)
 	case phase != provisionrv1.Phase_PHASE_READY, !status.GetAgent().GetConverged():
 		return []*provisionrv1.Remedy{logs, rollout}
 	}
