@@ -72,7 +72,7 @@ func (a *Agent) applyHold(hold *agentv1.Hold) {
 	case hold == nil:
 		a.config.Logger.Info("the hold has ended, and repairs resume")
 	case h.hold == nil:
-		a.config.Logger.Info("the machine is held, and nothing is repaired", "reason", hold.GetReason(), "until", hold.GetUntil().AsTime())
+		a.config.Logger.Info("the machine is held, and nothing is repaired", "reason", hold.GetReason())
 	}
 	h.hold = hold
 	a.vitals.Hold(hold != nil)

@@ -205,7 +205,8 @@ func (w *walk) reboot(name, flag string) error {
 
 func (w *walk) hold(name string, release bool) error {
 	w.holdChanged = time.Now()
-	return errorOf(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", Release: release}))
+	// The hold must end by itself, or the pool might never come to rest.
+	return errorOf(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", Release: release, AutoRelease: true}))
 }
 
 func (w *walk) deleteMachine(name string) error {

@@ -199,7 +199,9 @@ var (
 	MachineReleased = declare[AboutMachine](health, "MachineReleased", normal, viewers,
 		"A person has ended a hold.", "")
 	HoldExpired = declare[AboutMachine](health, "HoldExpired", warning, viewers,
-		"A hold has run out, and repairs resume.", "If the work goes on, hold the machine again.")
+		"A hold that ends by itself has run out, and repairs resume.", "If the work goes on, hold the machine again.")
+	HoldOverdue = declare[AboutMachine](health, "HoldOverdue", notified, viewers,
+		"The time of a [hold](../how-to/pools/hold.md#when-the-time-is-up) is up, and the hold stays.", "Release the machine, or extend the hold.")
 	DownForMaintenance = declare[AboutMachine](health, "DownForMaintenance", normal, viewers,
 		"A machine became degraded or unreachable while it was held, or in the turn of a run.", "")
 	RebootBegun = declare[AboutMachine](health, "RebootBegun", normal, viewers,

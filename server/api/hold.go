@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 const (
@@ -40,6 +41,8 @@ func (s *machineService) HoldMachine(ctx context.Context, req *provisionrv1.Hold
 		return nil, errs.New(errs.Invalid, "a hold needs a reason").WithHint("say what is being done: others will see it")
 	default:
 		hold.Until = timestamppb.New(time.Now().Add(duration))
+		// Servers of the previous release would end the hold anyway.
+		hold.Stays = !req.AutoRelease && s.State.Read().FeatureLevel() >= state.LevelSafeDefaults
 	}
 	if _, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: hold}}); err != nil {
 		return nil, err

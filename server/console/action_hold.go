@@ -25,6 +25,8 @@ func proposeHold(ctx context.Context, r *request) (*proposal, error) {
 	form.Fields = []field{
 		{Name: "reason", Label: "Reason", Help: "Others see it, with your name.", Required: true},
 		{Name: "for", Label: "Duration", Help: "From now, such as 30m or 2h; at most 168h.", Value: "1h", Required: true},
+		{Name: "auto-release", Label: "End by itself", Help: "End the hold when its time is up. Otherwise it stays, and is reported as overdue.",
+			Value: "no", Choices: []string{"no", "yes"}, Required: true},
 		{Name: "force", Label: "Force", Help: "Hold it even beyond the safety limits, or while a run works on it.",
 			Value: "no", Choices: []string{"no", "yes"}, Required: true},
 	}
@@ -42,7 +44,7 @@ func holdMachine(ctx context.Context, r *request) (*page, error) {
 	}
 	_, err = r.machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{
 		Name: r.FormValue("id"), Reason: r.FormValue("reason"), Duration: durationpb.New(duration), Force: r.FormValue("force") == "yes",
-		RequestId: r.requestID(),
+		AutoRelease: r.FormValue("auto-release") == "yes", RequestId: r.requestID(),
 	})
 	return r.redirectToMachine("The machine is held."), err
 }

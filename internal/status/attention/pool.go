@@ -169,6 +169,8 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		return "failed", "failed to start", s.GetReason()
 	case phase == provisionrv1.Phase_PHASE_DRAINING && s.GetFailure().GetSubject() == findings.DrainSubject:
 		return "waiting", "cannot finish draining", s.GetFailure().GetCause()
+	case findings.HoldOverdue(s.GetHold(), now) && !findings.Leaves(m):
+		return "waiting", "is held for longer than planned", findings.HoldLine(findings.Name(m), s.GetHold())
 	case findings.Leaves(m),
 		s.GetReboot() != nil && !findings.Stopped(m),
 		s.GetHold() != nil && s.GetQuarantined() == "":

@@ -3,6 +3,9 @@ package findings
 import (
 	"fmt"
 	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -30,7 +33,24 @@ func Held(h *provisionrv1.Hold) string {
 	case HoldingRun(h) != "":
 		return fmt.Sprintf("held by %s: %s", h.GetBy(), h.GetReason())
 	}
-	return fmt.Sprintf("held by %s until %s: %s", h.GetBy(), h.GetUntil().AsTime().UTC().Format("2006-01-02 15:04:05 MST"), h.GetReason())
+	until := h.GetUntil().AsTime().UTC().Format("2006-01-02 15:04:05 MST")
+	if h.GetStays() {
+		return fmt.Sprintf("held by %s, who expects to release it by %s: %s", h.GetBy(), until, h.GetReason())
+	}
+	return fmt.Sprintf("held by %s until %s: %s", h.GetBy(), until, h.GetReason())
+}
+
+// HoldEnd returns when a hold ends by itself, or nil if it does not.
+func HoldEnd(h *provisionrv1.Hold) *timestamppb.Timestamp {
+	if h.GetStays() {
+		return nil
+	}
+	return h.GetUntil()
+}
+
+// HoldOverdue reports whether a hold stays although its time is up.
+func HoldOverdue(h *provisionrv1.Hold, now time.Time) bool {
+	return h.GetStays() && !h.GetUntil().AsTime().After(now)
 }
 
 // ServersAsHolder is the value of Hold.by while the servers hold a machine for its final backup.

@@ -27,7 +27,7 @@ func (a *applier) holdMachine(c *raftlogv1.HoldMachine) *errs.Error {
 		return err
 	}
 	m.Status.Hold = &provisionrv1.Hold{
-		Reason: clip(c.GetReason(), maxDetail), By: a.request.GetCaller().GetName(), Since: a.now, Until: c.GetUntil(),
+		Reason: clip(c.GetReason(), maxDetail), By: a.request.GetCaller().GetName(), Since: a.now, Until: c.GetUntil(), Stays: c.GetStays(),
 	}
 	if before != nil {
 		m.Status.Hold.Since = before.GetSince()
@@ -74,7 +74,7 @@ func (a *applier) releaseMachine(m *provisionrv1.Machine, expired bool) *errs.Er
 		return nil
 	case !expired:
 		a.record(event.MachineReleased.New(m, fmt.Sprintf("%s is released, and repairs resume: %s", slot, hold.GetReason())))
-	case hold.GetUntil().AsTime().After(a.now.AsTime()):
+	case hold.GetStays(), hold.GetUntil().AsTime().After(a.now.AsTime()):
 		return errs.New(errs.Conflict, "the hold of machine %s has not run out", slot)
 	default:
 		a.record(event.HoldExpired.New(m,

@@ -6,6 +6,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/event"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -109,7 +110,7 @@ func (a *applier) renewDeadlines(present *provisionrv1.Machine) {
 	if reboot := status.Reboot; reboot != nil {
 		reboot.Deadline = renewed(reboot.Since, reboot.Deadline)
 	}
-	if until := status.Hold.GetUntil(); until != nil && until.AsTime().Before(now) {
+	if until := findings.HoldEnd(status.Hold); until != nil && until.AsTime().Before(now) {
 		status.Hold.Until = timestamppb.New(now.Add(restoredLifetime)) // Somebody may have extended it after the snapshot.
 	}
 	m.Metadata.Version = a.version

@@ -1,8 +1,12 @@
 package desired
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/machine/roster"
@@ -227,6 +231,9 @@ func (v *view) needsTurn(m *provisionrv1.Machine) bool {
 	return serves && !state.MayInterrupt(m) && !atOnce
 }
 
+// never is the end of a hold that stays until it is released. The agent ends every hold at its time, even if it reaches no server.
+var never = timestamppb.New(time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC))
+
 // hold returns the hold that a machine's agent must respect, or nil. If both a person and a workflow run have put the machine on hold,
 // the later end time applies.
 func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
@@ -234,8 +241,8 @@ func (v *view) hold(m *provisionrv1.Machine) *agentv1.Hold {
 		return nil
 	}
 	h, run := v.s.HoldOf(m), v.s.RunHold(m)
-	out := &agentv1.Hold{Reason: findings.Held(h), Until: h.GetUntil(), Run: findings.HoldingRun(run)}
-	if run.GetUntil().AsTime().After(h.GetUntil().AsTime()) {
+	out := &agentv1.Hold{Reason: findings.Held(h), Until: cmp.Or(findings.HoldEnd(h), never), Run: findings.HoldingRun(run)}
+	if run.GetUntil().AsTime().After(out.Until.AsTime()) {
 		out.Until = run.GetUntil()
 	}
 	return out

@@ -157,7 +157,7 @@ func collectHolds(out samples, sheet findings.Sheet) {
 	pool, down := sheet.Pool.GetMetadata().GetName(), 0
 	for _, machine := range sheet.Machines {
 		if hold := machine.GetStatus().GetHold(); hold != nil {
-			out.add("hold_expiry_timestamp_seconds", "When the hold of a machine ends at the latest.", float64(hold.GetUntil().GetSeconds()),
+			out.add("hold_expiry_timestamp_seconds", "When the time of a machine's hold is up.", float64(hold.GetUntil().GetSeconds()),
 				"pool", pool, "machine", machine.GetSpec().GetSlot())
 			if machine.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY {
 				down++

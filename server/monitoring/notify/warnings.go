@@ -36,7 +36,8 @@ type Warner struct {
 	Members     func(context.Context) ([]*provisionrv1.MemberStatus, error)
 }
 
-// Run reports expiring credentials, unhealthy servers, overdue backups and failing targets until ctx ends. Only the leader may call it.
+// Run reports expiring credentials, unhealthy servers, overdue backups and holds, and failing targets until ctx ends. Only the leader may
+// call it.
 func (w *Warner) Run(ctx context.Context) error {
 	tick := time.NewTicker(warningInterval)
 	defer tick.Stop()
@@ -49,6 +50,7 @@ func (w *Warner) Run(ctx context.Context) error {
 			return ctx.Err()
 		case <-renewals.C:
 			announced = w.announceRenewals(ctx, announced)
+			w.announceOverdueHolds(ctx)
 			continue
 		case <-tick.C:
 		}

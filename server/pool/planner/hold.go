@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/event"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -37,11 +38,11 @@ func (p *planner) drainsForRun(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == draining && p.works[m.GetMetadata().GetName()].Action == "replace"
 }
 
-// planHold plans to end m's hold (a period in which an operator forbids repairs and changes) once it has expired. It also warns about a
+// planHold plans to end m's hold (a period in which an operator forbids repairs and changes) if it ends by itself. It also warns about a
 // machine that went down during maintenance and has stayed down.
 func (p *planner) planHold(m *provisionrv1.Machine) {
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
-	if p.passed(status.GetHold().GetUntil()) {
+	if p.passed(findings.HoldEnd(status.GetHold())) {
 		p.add(Action{Op: EndHold, Machine: id})
 	}
 	kind, released := event.MachineDegraded, p.memoryOf(id).MaintenanceEnded

@@ -224,7 +224,7 @@ func (w *planner) explainBudget() {
 		}
 		if s.Hold != nil {
 			line := findings.HoldLine(s.Name, s.Hold)
-			w.recordWait(forBudget, s.Name, "safety.maxUnavailable is %d, and %s", w.MaxUnavailable, line).Until = s.Hold.GetUntil()
+			w.recordWait(forBudget, s.Name, "safety.maxUnavailable is %d, and %s", w.MaxUnavailable, line).Until = findings.HoldEnd(s.Hold)
 			return
 		}
 		why := cmp.Or(findings.Line(s.Failure), findings.Line(s.Unbalanced), "it is coming up")
@@ -253,7 +253,7 @@ func (w *planner) explainUnapproved() {
 func (w *planner) explainHolds() {
 	for _, s := range w.Slots {
 		if s.HeldByHand() && s.Proven != w.Generation {
-			w.recordWait(forMachine, s.Name, "%s", findings.HoldLine(s.Name, s.Hold)).Until = s.Hold.GetUntil()
+			w.recordWait(forMachine, s.Name, "%s", findings.HoldLine(s.Name, s.Hold)).Until = findings.HoldEnd(s.Hold)
 		}
 	}
 }

@@ -16,12 +16,12 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// newHold returns the command `machine hold`. A hold is a time-limited maintenance mode, in which Provisionr keeps checking a machine
+// newHold returns the command `machine hold`. A hold is a maintenance mode, in which Provisionr keeps checking a machine
 // but does not repair, change or replace it. Bind calls RunE once for each selected machine, with its name in args[0].
 func newHold(o *session.Options) *cobra.Command {
 	var reason string
 	var duration time.Duration
-	var force bool
+	var force, autoRelease bool
 	var f render.Output
 	cmd := &cobra.Command{
 		Use:   "hold TARGET... --reason REASON",
@@ -30,8 +30,9 @@ func newHold(o *session.Options) *cobra.Command {
 replaces or removes it, even if it is powered off. Its proofs go on, so it leaves its pool's DNS
 names when a service stops. It counts against safety.maxUnavailable.
 
-The hold ends with "provisionr machine release", or when its time is up. The agent then undoes
-whatever differs from the manifest. To extend a hold, run this command again.
+The hold ends with "provisionr machine release". The agent then undoes whatever differs from the
+manifest. When its time is up, the hold stays and is reported as overdue, unless --auto-release
+makes it end by itself. To extend a hold, run this command again.
 
 A change that waits for the hold's end fails no proof. Afterwards, the deadlines for a silent machine
 start again, and one that is still down a minute later is reported.`,
@@ -39,7 +40,8 @@ start again, and one that is still down a minute later is reported.`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
 			m, err := c.Machines.HoldMachine(ctx, &provisionrv1.HoldMachineRequest{
-				Name: args[0], Reason: reason, Duration: durationpb.New(duration), Force: force, RequestId: session.RequestID(),
+				Name: args[0], Reason: reason, Duration: durationpb.New(duration), Force: force, AutoRelease: autoRelease,
+				RequestId: session.RequestID(),
 			})
 			if err != nil {
 				return err
@@ -48,7 +50,8 @@ start again, and one that is still down a minute later is reported.`,
 		}),
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "what is being done, for others to see (required)")
-	cmd.Flags().DurationVar(&duration, "for", time.Hour, "how long the hold lasts from now, at most 168h")
+	cmd.Flags().DurationVar(&duration, "for", time.Hour, "how long the work is expected to take from now, at most 168h")
+	cmd.Flags().BoolVar(&autoRelease, "auto-release", false, "end the hold when its time is up, which reverts changes made by hand")
 	cmd.Flags().BoolVar(&force, "force", false, "hold it even beyond safety.maxUnavailable, or while a run works on it")
 	f.Register(cmd, "text", "json", "yaml")
 	return target.Verb{Kind: target.Machine, Takes: target.Each}.Bind(o, cmd)
