@@ -157,6 +157,10 @@ func (c *certificate) files() ([]conffile.File, error) {
 // interruptions returns the restarts that the new certificate would cause, and the reloads of other services.
 func (c *certificate) interruptions(ctx context.Context) (interruption.List, error) {
 	restarts, restartsErr := c.restarts(ctx)
+	if installed, err := loadInstalled(c.host, c.spec.Path); err == nil {
+		// The last tenth of its life is left for the turns of the pool's other machines.
+		restarts = restarts.By(installed.NotAfter.Add(-installed.NotAfter.Sub(pki.Issued(installed)) / 10))
+	}
 	reloads, err := c.reloads(ctx)
 	return interruption.WithReloads(restarts, reloads), cmp.Or(restartsErr, err)
 }

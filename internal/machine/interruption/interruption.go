@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -80,11 +82,31 @@ func (l List) NeedingTurn() List {
 	return slices.DeleteFunc(slices.Clone(l), func(i *agentv1.Interruption) bool { return !NeedsTurn(i) })
 }
 
+// By marks the interruptions as needed by a time, even outside the maintenance windows, and returns them.
+func (l List) By(t time.Time) List {
+	for _, i := range l {
+		i.By = timestamppb.New(t)
+	}
+	return l
+}
+
+// Deadline returns the earliest time by which one of the interruptions is needed, or nil.
+func (l List) Deadline() (first *timestamppb.Timestamp) {
+	for _, i := range l {
+		if by := i.GetBy(); by.IsValid() && (first == nil || by.AsTime().Before(first.AsTime())) {
+			first = by
+		}
+	}
+	return first
+}
+
 // Bounded returns a copy of at most n interruptions that is safe to send and to show: their texts are short and valid UTF-8.
 func (l List) Bounded(n int) List {
 	var out List
 	for _, i := range l[:min(len(l), n)] {
-		short := &agentv1.Interruption{Action: i.GetAction(), Work: text.Clip(i.GetWork(), maxBytes), Cause: text.Clip(i.GetCause(), maxBytes)}
+		short := &agentv1.Interruption{
+			Action: i.GetAction(), Work: text.Clip(i.GetWork(), maxBytes), Cause: text.Clip(i.GetCause(), maxBytes), By: i.GetBy(),
+		}
 		for _, unit := range i.GetUnits()[:min(len(i.GetUnits()), maxUnits)] {
 			short.Units = append(short.Units, text.Clip(unit, maxBytes))
 		}

@@ -257,6 +257,9 @@ func (h *Hub) commitReport(ctx context.Context, r *report) error {
 	// Follows makes the commit conditional on the stored report, so no other report can slip in between the check and the commit, and
 	// this report cannot replace a newer one.
 	c.Follows, c.Facts = snapshot.Machine(s.machine).GetStatus().GetAgent().GetReported(), r.facts
+	if snapshot.FeatureLevel() < state.LevelSafeDefaults {
+		c.Agent.InterruptsBy = nil // A server of the previous release could not store it.
+	}
 	if c.Facts.GetSurveyDigest() != "" && snapshot.FeatureLevel() < state.LevelSafeDefaults {
 		c.Facts = proto.CloneOf(c.Facts)
 		c.Facts.SurveyDigest = "" // A server of the previous release could not store it.
@@ -327,7 +330,7 @@ func statusOf(s *session, in *agentv1.Report) *provisionrv1.AgentStatus {
 	}
 	waits := in.GetInterrupts() // Agents of 0.5.0 send only sentences.
 	if list := interruption.List(in.GetInterruptions()); len(list) > 0 {
-		waits = list.Bounded(maxInterrupts).Sentences()
+		waits, status.InterruptsBy = list.Bounded(maxInterrupts).Sentences(), list.Deadline()
 	}
 	for _, what := range waits[:min(len(waits), maxInterrupts)] {
 		status.Interrupts = append(status.Interrupts, text.Head(what, maxFact))

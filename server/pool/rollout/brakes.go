@@ -1,6 +1,7 @@
 package rollout
 
 import (
+	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/server/state/brake"
@@ -16,7 +17,29 @@ func (w *planner) brakesOnTurn(s Slot) (brakes brake.Set, opens time.Time) {
 	case s.Want.PassesHalt:
 		action = brake.StepInTurn
 	}
-	return (w.Brakes(s.Name) | brake.Window.If(!open)).Against(action), opens
+	brakes = (w.Brakes(s.Name) | brake.Window.If(!open)).Against(action)
+	if w.cannotWait(s) {
+		brakes = brakes.Against(brake.Renew)
+	}
+	return brakes, opens
+}
+
+// cannotWait reports whether a machine has a certificate that would expire before the next maintenance window.
+func (w *planner) cannotWait(s Slot) bool {
+	by := s.Holder.GetStatus().GetAgent().GetInterruptsBy()
+	if by == nil {
+		return false
+	}
+	open, opens := Within(w.Policy.GetWindows(), w.now)
+	return !open && by.AsTime().Before(opens)
+}
+
+// urgentOrAll returns the machines that cannot wait for the next window, or all if there are none. The others would stand in their way.
+func (w *planner) urgentOrAll(slots []Slot) []Slot {
+	if !slices.ContainsFunc(slots, w.cannotWait) {
+		return slots
+	}
+	return slices.DeleteFunc(slots, func(s Slot) bool { return !w.cannotWait(s) })
 }
 
 // halted reports whether a halt keeps a working machine from the turn that it wants.

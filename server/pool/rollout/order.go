@@ -82,7 +82,8 @@ func (w *planner) awaitsOthers(s Slot) bool {
 	}
 	return slices.ContainsFunc(w.Slots, func(other Slot) bool {
 		switch {
-		case !w.goesFirst(other):
+		// A machine whose certificate would expire does not wait for those that wait for a window.
+		case !w.goesFirst(other), other.Turn == nil && w.cannotWait(s) && !w.cannotWait(other):
 			return false
 		case other.Turn != nil, other.Works() && other.Want.Kind != Nothing:
 			return true

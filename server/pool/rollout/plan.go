@@ -165,7 +165,8 @@ func (w *planner) grantTurns() {
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)
 		}
 	}
-	w.grantMoves(moving)
+	w.grantMoves(w.urgentOrAll(moving))
+	ready = w.urgentOrAll(ready)
 	// Before sorting, test whether any turn may begin. Prefer a machine with a load balancer problem for that test, because such
 	// machines go first.
 	first := max(0, slices.IndexFunc(ready, func(s Slot) bool { return s.Unbalanced != nil }))
