@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // machineStopped is the reason recorded for a machine that was powered off during its steps.
@@ -32,7 +33,14 @@ func (p *machinePlanner) stoppedInTurn() bool {
 // ignores the hold if a user started the run and the step has neither turns nor actions such as reboot.
 func (p *machinePlanner) waitsForHold() bool {
 	hasActions := slices.ContainsFunc(p.steps, func(s *provisionrv1.MachineStep) bool { return s.GetAction() != "" })
-	return p.record.GetStatus().GetHold() != nil && (p.inTurns() || hasActions || p.run.GetStarter().GetKind() == "workflow")
+	action := brake.Run
+	switch {
+	case p.inTurns():
+		action = brake.StepInTurn
+	case hasActions, p.run.GetStarter().GetKind() == "workflow":
+		action = brake.StepAtOnce
+	}
+	return brake.On(p.snapshot, nil, p.record).Against(action).Has(brake.Holds)
 }
 
 // extendDeadlineForHolds extends a step's default timeout past the end of an operator's hold that blocks it. The hold may be on one of the step's

@@ -195,6 +195,12 @@ func TestARestartWaitsButModesDoNot(t *testing.T) {
 		if got, err := changetest.Interrupts(t.Context(), r); got != "restart app.service: the certificate in "+dir+" changes" {
 			t.Errorf("got %q, %v, want a restart", got, err)
 		}
+		installed, err := loadInstalled(&m.host, dir)
+		m.must(err)
+		list, err := change.Interruptions(t.Context())
+		if by := list.Deadline().AsTime(); !by.After(time.Now()) || !by.Before(installed.NotAfter) {
+			t.Errorf("the restart is needed by %s (%v), want shortly before the expiry at %s", by, err, installed.NotAfter)
+		}
 	}
 	if info, err := os.Stat(m.path("key.pem")); err != nil || info.Mode() != 0o600 || m.read("cert.pem") != cert {
 		t.Errorf("want the old certificate and a private key: %v", err)

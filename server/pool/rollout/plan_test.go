@@ -304,6 +304,42 @@ func TestWindows(t *testing.T) {
 	}
 }
 
+func TestCertificateThatWouldExpireGoesBeforeTheWindow(t *testing.T) {
+	opens := now.UTC().Add(12 * time.Hour)
+	for name, tt := range map[string]struct {
+		by     time.Time
+		paused string
+		turn   bool
+	}{
+		"it expires first":     {by: opens.Add(-time.Hour), turn: true},
+		"the window is sooner": {by: opens.Add(time.Hour)},
+		"the pool is paused":   {by: opens.Add(-time.Hour), paused: "a freeze"},
+	} {
+		p := healthyPool(2)
+		p.Generation, p.Done, p.Paused = 1, true, tt.paused
+		window := &provisionrv1.Window{From: opens.Format("15:04"), To: opens.Add(time.Hour).Format("15:04")}
+		p.Policy = &provisionrv1.RolloutPolicy{Windows: []*provisionrv1.Window{window}}
+		for i := range p.Slots {
+			p.Slots[i].AtRest, p.Slots[i].Want = false, rollout.Want{Kind: rollout.InPlace}
+		}
+		p.Slots[1].Holder = &provisionrv1.Machine{
+			Status: &provisionrv1.MachineStatus{Agent: &provisionrv1.AgentStatus{InterruptsBy: timestamppb.New(tt.by)}},
+		}
+		var got, want []string
+		for _, s := range p.Plan(now).Steps {
+			if s.Op == rollout.Begin {
+				got = append(got, s.Machine)
+			}
+		}
+		if tt.turn {
+			want = []string{p.Slots[1].Machine}
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s: got turns for %q, want %q", name, got, want)
+		}
+	}
+}
+
 func TestWindowUntilMidnight(t *testing.T) {
 	monday := []*provisionrv1.Window{{Days: []string{"mon"}, From: "00:00", To: "24:00"}}
 	start := time.Date(2026, 12, 21, 0, 0, 0, 0, time.UTC)
