@@ -91,12 +91,12 @@ var table = [actions]row{
 	ExpirePool:   {"Delete a pool whose `ttl` has ended", Hold | Pauses | Recovery},
 	DeleteOrphan: {"Delete an instance that has no record", ClusterPause | Recovery},
 
-	StepInTurn:     {"Give a working machine a turn for a workflow's step", Hold | Pauses | Window | Recovery},
+	StepInTurn:     {"Give a working machine a turn for a workflow's step or `machine reboot`", Hold | Pauses | Window | Recovery},
 	StepWithChange: {"The same, if the turn would also apply an unproven change", Hold | Pauses | OtherHalt | Window | Recovery},
 	StepAtOnce:     {"Run a step without turns, if it has an action or a trigger started the run", Hold | Recovery},
 	Run:            {"Run any other step", Recovery},
 
-	Reboot:       {"Reboot a machine after `machine reboot`", Recovery},
+	Reboot:       {"Reboot a held or failing machine after `machine reboot`, or any with `--at-once`", Recovery},
 	UpgradeAgent: {"Upgrade an agent that is too old", Recovery},
 	BackUp:       {"Make a machine's last backup", Recovery},
 	Maintain:     {"Keep up networks, firewall groups, load balancers, images and the records of rollouts", Recovery},
