@@ -170,6 +170,8 @@ func (p *machinePlanner) advanceIdle() {
 	// The machine needs no turn, or it has its turn and has left its load balancers.
 	case !p.inTurns() || state.MayInterrupt(p.record):
 		p.start(0)
+	case status.GetTurn().GetHandsOver():
+		p.setReason("for its clients to leave it, and for rollout.beforeLeaving")
 	default:
 		p.setReason(cmp.Or(p.turnWait(), forTurn))
 	}

@@ -30,6 +30,11 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 		}
 		switch s.Turn.GetStage() {
 		case leaving:
+			// A hold may last for days, after which the order and the hand-over are out of date. The machine serves until its next turn.
+			if s.Holder.GetStatus().GetHold() != nil && !state.LastBackupRuns(s.Holder) {
+				p.addTurnAction(EndTurn, s.Holder, acting)
+				continue
+			}
 			getsRequests := spec.Balanced(ps.pool.GetSpec()) && s.Works() && healthyInBalancer(s.Holder)
 			// A machine that is about to be replaced is to change nothing, so it makes its last backup in this stage.
 			isReplaced := s.Want.Kind == rollout.Replace || state.LastBackupRuns(s.Holder) || p.downForBackup(s.Holder)

@@ -116,3 +116,23 @@ func TestDeparture(t *testing.T) {
 		})
 	}
 }
+
+func TestHoldEndsATurnThatHasInterruptedNothing(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		w.Restart = 3 * time.Second
+		w.Keep(ctx, nil)
+		w.Pool("web", 2)
+		w.Until("the pool is ready", w.PoolReady("web", 2))
+		w.Pool("web", 2, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/a"}} })
+		id := w.Read().Slot("web-1").GetHolder()
+		w.Until("web-1 leaves", func(s *state.Snapshot) bool { return poolview.StandingOf(s.Machine(id)) == poolview.HandedOver })
+		hold := &raftlogv1.HoldMachine{Id: id, Until: timestamppb.New(time.Now().Add(time.Hour)), Stays: true}
+		if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: hold}}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if m := w.Read().Machine(id); m.GetStatus().GetTurn() != nil || !poolview.InNames(w.Read(), m) {
+			t.Errorf("the held machine is not back in the name:\n%s", w.Describe())
+		}
+	})
+}
