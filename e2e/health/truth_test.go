@@ -138,6 +138,11 @@ func (l *truthPool) boot(manifest string) {
 func (l truthPool) runCase(t *testing.T, r truthCase) {
 	l.Cluster = l.ForTest(t)
 	r.want = cmp.Or(r.want, mismatched)
+	serves := r.want.dns == healthy.dns
+	// A pool's only machine stays in its name as the last resort, if it lives and has its data.
+	if r.want == broken && l.onPeer == nil && !strings.Contains(r.proofs, "filesystems") && !strings.Contains(r.proofs, "startup") {
+		r.want.dns = healthy.dns
+	}
 	if l.runScript(r, r.detect) == nil {
 		t.Fatal("the difference is there before the change")
 	}
@@ -152,7 +157,7 @@ func (l truthPool) runCase(t *testing.T, r truthCase) {
 		l.expectStableStatus(r)
 	}
 	l.Eventually("the difference is still there", 10*time.Second, func() error { return l.runScript(r, r.detect) })
-	if r.want.dns == healthy.dns && !harness.AcceptsTCP(l.subject, "80") {
+	if serves && !harness.AcceptsTCP(l.subject, "80") {
 		t.Error("the machine is expected to stay in DNS, but does not accept connections on port 80")
 	}
 }
