@@ -30,8 +30,7 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 		}
 		switch s.Turn.GetStage() {
 		case leaving:
-			// A hold may last for days, after which the order and the hand-over are out of date. The machine serves until its next turn.
-			if s.Holder.GetStatus().GetHold() != nil && !state.LastBackupRuns(s.Holder) {
+			if ps.givesTurnBack(s, slots) {
 				p.addTurnAction(EndTurn, s.Holder, acting)
 				continue
 			}
@@ -52,6 +51,26 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 			}
 		}
 	}
+}
+
+// givesTurnBack reports whether a machine that has yet to be interrupted is to serve again until its next turn. That is so if others have
+// failed and used up the budget meanwhile. It is also so under a person's hold, after which the order and the hand-over are out of date.
+func (ps *poolState) givesTurnBack(s rollout.Slot, slots []rollout.Slot) bool {
+	others := poolview.Budget{Max: ps.rollout.MaxUnavailable}
+	for _, other := range slots {
+		if other.Index != s.Index {
+			others.Add(other.Slot)
+		}
+	}
+	lacksRoom := s.Turn.GetHandsOver() && s.Works() && !others.For(s.Slot).MayHandOver()
+	return (s.HeldByHand() || lacksRoom) && !state.LastBackupRuns(s.Holder)
+}
+
+// standsIn reports whether a machine that was scaled away must go on serving, because a member has left its clients to it for a turn. The
+// turn of a halted rollout or a held machine may never end, so it does not count.
+func (ps *poolState) standsIn(m *provisionrv1.Machine) bool {
+	isAway := func(s poolview.Slot) bool { return s.Member && s.Turn.GetHandsOver() && !s.HeldByHand() }
+	return poolview.StandingOf(m) == poolview.InService && ps.rollout.Halted == "" && ps.anySlot(isAway)
 }
 
 // handsOver reports whether a machine has clients or work that others can take before it is interrupted.

@@ -39,7 +39,7 @@ func (h *handOvers) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agen
 // Safeguard: A machine leaves the shared names, waits for cached answers and hands over before it is restarted or rebooted.
 func TestDeparture(t *testing.T) {
 	restart := func(w *world, size uint32) error {
-		w.Pool("web", size, withBeforeLeaving, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/a"}} })
+		w.Pool("web", size, withBeforeLeaving, withFiles(1))
 		return nil
 	}
 	reboot := func(w *world, _ uint32) (err error) {
@@ -117,15 +117,49 @@ func TestDeparture(t *testing.T) {
 	}
 }
 
+// leavingMachine changes a new pool, and returns the ID of its first machine once that has left the shared names.
+func leavingMachine(ctx context.Context, w *world, size uint32) string {
+	w.Restart = 20 * time.Second
+	w.Keep(ctx, nil)
+	w.Pool("web", size)
+	w.Until("the pool is ready", w.PoolReady("web", int(size)))
+	w.Pool("web", size, withFiles(1))
+	id := w.Read().Slot("web-1").GetHolder()
+	w.Until("web-1 leaves", func(s *state.Snapshot) bool { return poolview.StandingOf(s.Machine(id)) == poolview.HandedOver })
+	return id
+}
+
+// Safeguard: A pool that shrinks during a turn keeps the machine that has the clients, until the other is back.
+func TestShrinkingWaitsForATurn(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		id := leavingMachine(ctx, w, 2)
+		w.Pool("web", 1, withFiles(1))
+		w.Until("one machine is left", func(s *state.Snapshot) bool {
+			if w.Interrupted(id) && poolview.InNames(s, s.Machine(id)) {
+				t.Fatalf("the name has a machine that is restarting:\n%s", w.Describe())
+			}
+			return w.PoolReady("web", 1)(s) && s.Machine(id).GetStatus().GetTurn() == nil
+		})
+	})
+}
+
+func TestTurnIsGivenBackWhenANeighbourUsesUpTheBudget(t *testing.T) {
+	inWorld(t, func(ctx context.Context, w *world) {
+		id := leavingMachine(ctx, w, 3)
+		hold := &raftlogv1.HoldMachine{Id: w.Read().Slot("web-2").GetHolder(), Until: timestamppb.New(time.Now().Add(time.Hour)), Force: true}
+		if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: hold}}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(10 * time.Second)
+		if w.Interrupted(id) || !poolview.InNames(w.Read(), w.Read().Machine(id)) {
+			t.Errorf("two machines are out of service:\n%s", w.Describe())
+		}
+	})
+}
+
 func TestHoldEndsATurnThatHasInterruptedNothing(t *testing.T) {
 	inWorld(t, func(ctx context.Context, w *world) {
-		w.Restart = 3 * time.Second
-		w.Keep(ctx, nil)
-		w.Pool("web", 2)
-		w.Until("the pool is ready", w.PoolReady("web", 2))
-		w.Pool("web", 2, func(s *provisionrv1.PoolSpec) { s.Files = []*provisionrv1.File{{Path: "/etc/a"}} })
-		id := w.Read().Slot("web-1").GetHolder()
-		w.Until("web-1 leaves", func(s *state.Snapshot) bool { return poolview.StandingOf(s.Machine(id)) == poolview.HandedOver })
+		id := leavingMachine(ctx, w, 2)
 		hold := &raftlogv1.HoldMachine{Id: id, Until: timestamppb.New(time.Now().Add(time.Hour)), Stays: true}
 		if err := w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_HoldMachine{HoldMachine: hold}}); err != nil {
 			t.Fatal(err)
