@@ -54,5 +54,7 @@ func Isolate(ctx context.Context, s *desired.State, h *host.Host) error {
 	if err := conffile.Apply(h, &conffile.File{Path: isolatedPath}); err != nil {
 		return err
 	}
-	return (&firewall{host: h, state: s, enabled: true, kernel: readKernelTable}).Apply(ctx)
+	f := firewallOf(s, h)
+	f.enabled = true
+	return f.Apply(ctx)
 }
