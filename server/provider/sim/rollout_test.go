@@ -22,6 +22,8 @@ const (
 	changeGoal = 1.1
 	// restartTime is how long a change makes each machine's service unavailable.
 	restartTime = 30 * time.Second
+	// leaveTime is how long a machine is out of service before that, while clients still have its address.
+	leaveTime = 3 * time.Second
 )
 
 var poolSize = flag.Int("changed", 20, "machines that TestRolloutRate changes")
@@ -54,7 +56,7 @@ func TestRolloutRate(t *testing.T) {
 		w.Pool("web", uint32(*poolSize), specWithFiles(2))
 		took = w.Until("the change is proven everywhere", proven)
 	})
-	minimum := restartTime * time.Duration((*poolSize+int(budget)-1)/int(budget))
+	minimum := (leaveTime + restartTime) * time.Duration((*poolSize+int(budget)-1)/int(budget))
 	fmt.Printf("changing %d machines, %d at a time, took %s of virtual time; the budget allows it in %s\n", *poolSize, budget, took, minimum)
 	ratio := took.Seconds() / minimum.Seconds()
 	printResult(fmt.Sprintf("rollout_%d_ratio", *poolSize), ratio, "x", changeGoal)
