@@ -24,13 +24,17 @@ func (p *planner) beginTurn(ps *poolState, m *provisionrv1.Machine, s rollout.St
 
 // planTurnStages moves turns through their stages. A turn skips the stages in which it would have nothing to wait for.
 func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
+	budget := poolview.Budget{Max: ps.rollout.MaxUnavailable}
+	for _, s := range slots {
+		budget.Add(s.Slot)
+	}
 	for _, s := range slots {
 		if s.Turn == nil || p.busy[s.Machine] {
 			continue
 		}
 		switch s.Turn.GetStage() {
 		case leaving:
-			if ps.givesTurnBack(s, slots) {
+			if givesTurnBack(s, budget) {
 				p.addTurnAction(EndTurn, s.Holder, acting)
 				continue
 			}
@@ -55,14 +59,9 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 
 // givesTurnBack reports whether a machine that has yet to be interrupted is to serve again until its next turn. That is so if others have
 // failed and used up the budget meanwhile. It is also so under a person's hold, after which the order and the hand-over are out of date.
-func (ps *poolState) givesTurnBack(s rollout.Slot, slots []rollout.Slot) bool {
-	others := poolview.Budget{Max: ps.rollout.MaxUnavailable}
-	for _, other := range slots {
-		if other.Index != s.Index {
-			others.Add(other.Slot)
-		}
-	}
-	lacksRoom := s.Turn.GetHandsOver() && s.Works() && !others.For(s.Slot).MayHandOver()
+func givesTurnBack(s rollout.Slot, budget poolview.Budget) bool {
+	budget.Remove(s.Slot)
+	lacksRoom := s.Turn.GetHandsOver() && s.Works() && !budget.For(s.Slot).MayHandOver()
 	return (s.HeldByHand() || lacksRoom) && !state.LastBackupRuns(s.Holder)
 }
 
