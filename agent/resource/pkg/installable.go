@@ -2,6 +2,7 @@ package pkg
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -57,7 +58,8 @@ func (a *apt) installObstacle(ctx context.Context, in *installed, want []*agentv
 	}
 	_, err := packager.PinDependencies(ctx, a.simulator(c, nothingInstalled...), c.aptTargets())
 	// A dependency that the repositories lack is no obstacle if the image has it.
-	realConflict := errs.Is(err, errs.Conflict) && !slices.ContainsFunc(strings.Fields(err.Error()), inImage)
+	unmet, _ := errors.AsType[packager.Detail](err)
+	realConflict := errs.Is(err, errs.Conflict) && !slices.ContainsFunc(strings.Fields(string(unmet)), inImage)
 	if errs.Is(err, errs.NotFound) || realConflict {
 		_, reason, _ := strings.Cut(err.Error(), ": ")
 		return reason, nil

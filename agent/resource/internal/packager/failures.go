@@ -66,12 +66,17 @@ var failures = []struct {
 	{"unmet dependencies", errs.Conflict, "the packages' dependencies contradict each other", "for details, run: apt-get install -s PACKAGE"},
 }
 
+// Detail is the cause of a known failure, in the package manager's own words.
+type Detail string
+
+func (d Detail) Error() string { return string(d) }
+
 // Classify converts the output of a failed apt-get, dpkg or dnf to an error with a kind.
 func Classify(verb string, r host.Result) error {
 	output := string(r.Stderr) + string(r.Stdout)
 	for _, f := range failures {
 		if strings.Contains(output, f.substring) {
-			return errs.New(f.kind, "cannot %s: %s: %s", verb, f.explanation, failureDetail(r)).WithHint("%s", f.hint)
+			return errs.New(f.kind, "cannot %s: %s: %w", verb, f.explanation, Detail(failureDetail(r))).WithHint("%s", f.hint)
 		}
 	}
 	return errs.New(errs.Internal, "cannot %s: exit %d: %s", verb, r.Exit, command.Tail(r))
