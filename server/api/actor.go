@@ -77,7 +77,8 @@ func (a *Actor) Apply(ctx context.Context, who *provisionrv1.Caller, id, manifes
 			generations[c.GetName()] = c.GetGeneration()
 		}
 	}
-	return generations, err
+	// The error becomes the reason of the step, which the owners of the run's pools can read.
+	return generations, a.base.filter.Error(ctx, objects, err)
 }
 
 // Remove takes a machine out of its pool and shrinks the pool by one.

@@ -21,7 +21,6 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/api/rest"
-	"github.com/provisionr/provisionr/server/api/visible"
 	"github.com/provisionr/provisionr/server/api/watch"
 	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/cluster/filestore"
@@ -201,7 +200,7 @@ func New(c Config) (*API, error) {
 	}
 	c.setDefaults()
 	b := newBase(c)
-	chain := &call.Chain{Door: c.Door, Filter: visible.NewFilter(c.State.Read), Read: b.read, Observe: c.Observe, Logger: c.Logger}
+	chain := &call.Chain{Door: c.Door, Filter: b.filter, Read: b.read, Observe: c.Observe, Logger: c.Logger}
 	// gRPC clients call a server and the REST gateway calls the loopback. All share services and interceptors.
 	options := []grpc.ServerOption{grpc.MaxRecvMsgSize(MaxRequest), grpc.UnaryInterceptor(chain.Unary), grpc.StreamInterceptor(chain.Stream)}
 	a := &API{config: c, grpc: grpc.NewServer(options...)}

@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/api/call"
 	"github.com/provisionr/provisionr/server/api/differences"
+	"github.com/provisionr/provisionr/server/api/visible"
 	"github.com/provisionr/provisionr/server/plan/providercheck"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -31,6 +32,7 @@ type base struct {
 	machineChanges  *changeTracker
 	statuses        poolview.Statuses
 	differences     *differences.Finder
+	filter          *visible.Filter
 	// watches limits the concurrent watches per user, and commands limits the running remote commands per user and machine.
 	watches, commands share.Limit
 }
@@ -43,6 +45,7 @@ func newBase(c Config) *base {
 		poolChanges:    &changeTracker{state: c.State, tables: []state.Table{state.TablePools, state.TableMachines, state.TableSlots}},
 		machineChanges: &changeTracker{state: c.State, tables: []state.Table{state.TableMachines}},
 		differences:    differences.NewFinder(c.Agents),
+		filter:         visible.NewFilter(c.State.Read),
 		watches:        share.Limit{Of: "watches", Total: MaxWatches, Each: MaxWatches / 2, Hint: "try another server, or poll"},
 		commands:       share.Limit{Of: "commands", Each: maxCommandsPerUser, Hint: tooManyCommandsHint},
 	}

@@ -27,7 +27,7 @@ func (s *eventService) ListEvents(ctx context.Context, req *provisionrv1.ListEve
 	if err != nil {
 		return nil, err
 	}
-	events, err := newestEvents(ctx, snapshot, req)
+	events, err := s.newestEvents(ctx, snapshot, req)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,9 @@ func (s *eventService) ListEvents(ctx context.Context, req *provisionrv1.ListEve
 }
 
 // newestEvents returns the newest matching events, oldest first.
-func newestEvents(ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest) ([]*provisionrv1.Event, error) {
+func (s *eventService) newestEvents(
+	ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.ListEventsRequest,
+) ([]*provisionrv1.Event, error) {
 	limit := int(req.Limit)
 	switch {
 	case limit == 0 && call.Paged(req):
@@ -52,7 +54,7 @@ func newestEvents(ctx context.Context, snapshot *state.Snapshot, req *provisionr
 	var events []*provisionrv1.Event
 	for e := range snapshot.Events(req.After) {
 		// Hidden events must not count towards the limit.
-		if matchesPoolAndMachine(e, req) && selector.Matches(e) && visible.Event(ctx, snapshot, e) {
+		if matchesPoolAndMachine(e, req) && visible.Event(ctx, snapshot, e) && selector.Matches(s.filter.Redacted(ctx, e)) {
 			events = append(events, e)
 		}
 	}
@@ -85,7 +87,7 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 	defer release()
 	changed := s.State.Watch(state.TableEvents)
 	snapshot := s.State.Read()
-	first, err := newestEvents(ctx, snapshot, req)
+	first, err := s.newestEvents(ctx, snapshot, req)
 	if err != nil {
 		return err
 	}
@@ -112,7 +114,7 @@ func (s *eventService) WatchEvents(req *provisionrv1.ListEventsRequest, stream g
 				WithHint("list the events again")
 		}
 		for e := range snapshot.Events(lastIndex) {
-			if matchesPoolAndMachine(e, req) && selector.Matches(e) {
+			if matchesPoolAndMachine(e, req) && selector.Matches(s.filter.Redacted(ctx, e)) {
 				if err := stream.Send(e); err != nil {
 					return err
 				}

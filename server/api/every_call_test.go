@@ -128,11 +128,14 @@ func (c *cluster) deriveBackupWorkflows() {
 func (c *cluster) askForApproval(run string) {
 	changes := []*provisionrv1.Change{
 		{Kind: "User", Name: "ann", Losses: []string{`"group:sleeper-group" can no longer sign in as user ann`}},
-		{Kind: "Pool", Name: "web", Effects: []string{"pool payroll: firewall rule salaries follows these machines"}},
+		{
+			Kind: "Pool", Name: "web", Effects: []string{"pool payroll: firewall rule salaries follows these machines"},
+			Losses: []string{"web-1 loses its disk, which payroll reads"},
+		},
 	}
 	step := &provisionrv1.StepRun{Name: "ask", State: runstate.Waiting, Gate: &provisionrv1.Gate{
 		Approval: &provisionrv1.Approval{}, Shown: []string{"Continue?"}, Expires: timestamppb.New(time.Now().Add(time.Hour)),
-		Plan: []*provisionrv1.StepPlan{{Steps: []*provisionrv1.StepPlan{{Changes: changes}}}},
+		Plan: []*provisionrv1.StepPlan{{Steps: []*provisionrv1.StepPlan{{Changes: changes, Notes: []string{"it may collide with payroll"}}}}},
 	}}
 	advance := &raftlogv1.AdvanceRun{Run: run, Revision: 1, Begins: true, Step: step, State: runstate.Waiting}
 	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_AdvanceRun{AdvanceRun: advance}})

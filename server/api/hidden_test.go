@@ -1,6 +1,7 @@
 package api
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
@@ -10,6 +11,10 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/access/auth"
+	"github.com/provisionr/provisionr/server/api/visible"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // This test makes every API call as each restricted user, and searches the responses and errors for marker words that twoTeams planted
@@ -72,11 +77,116 @@ func TestViewerPlansAManifestExceptItsUsers(t *testing.T) {
 	}
 }
 
-func TestViewerCannotSelectByRole(t *testing.T) {
-	events := provisionrv1.NewEventServiceClient(newCluster(t).dialAs(viewer))
-	_, err := events.ListEvents(t.Context(), &provisionrv1.ListEventsRequest{FieldSelector: "caller.role!=admin"})
-	if !errs.Is(errs.FromRPC(err), errs.Denied) {
-		t.Errorf("got %v, want a refusal", err)
+// Safeguard: A selector reveals nothing that is hidden from its caller, in a list or in a watch.
+func TestSelectorsMatchOnlyWhatTheCallerSees(t *testing.T) {
+	c := newCluster(t)
+	const hiddenText = "sleeper is back"
+	// Each round ends with an event that shows the same text to all, so that a viewer's watch has something to send.
+	recordRound := func() {
+		for _, reason := range []string{"SnapshotRestored", "NoRoom"} {
+			e := &provisionrv1.Event{Reason: reason, Message: hiddenText}
+			c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_RecordEvent{RecordEvent: &raftlogv1.RecordEvent{Event: e}}})
+		}
+	}
+	const selector = "message=" + hiddenText
+	recordRound()
+	for _, test := range []struct {
+		role provisionrv1.Role
+		want string
+	}{{viewer, "NoRoom"}, {admin, "SnapshotRestored"}} {
+		conn := c.dialAs(test.role)
+		events := provisionrv1.NewEventServiceClient(conn)
+		list, err := events.ListEvents(t.Context(), &provisionrv1.ListEventsRequest{FieldSelector: selector})
+		c.must(err)
+		past, err := events.WatchEvents(t.Context(), &provisionrv1.ListEventsRequest{FieldSelector: selector})
+		c.must(err)
+		future, err := events.WatchEvents(t.Context(), &provisionrv1.ListEventsRequest{FieldSelector: selector, After: list.Version.Index})
+		c.must(err)
+		_, err = future.Header() // It is sent after the existing events have been read.
+		c.must(err)
+		recordRound()
+		objects, err := provisionrv1.NewWatchServiceClient(conn).Watch(t.Context(),
+			&provisionrv1.WatchRequest{Kinds: []string{"events"}, FieldSelector: selector})
+		c.must(err)
+		earlier, errPast := past.Recv()
+		later, errFuture := future.Recv()
+		delta, errObjects := objects.Recv()
+		c.must(errors.Join(errPast, errFuture, errObjects))
+		for call, first := range map[string]*provisionrv1.Event{
+			"ListEvents": list.Events[0], "WatchEvents, past": earlier, "WatchEvents, future": later, "Watch": delta.GetPut().GetEvent(),
+		} {
+			if first.GetReason() != test.want {
+				t.Errorf("%s as %s begins with %v, want %s", call, test.role, first, test.want)
+			}
+		}
+	}
+}
+
+// Safeguard: A viewer cannot find out the rights of another user by selecting them.
+func TestViewerCannotSelectByRights(t *testing.T) {
+	c := twoTeams(t)
+	const selector = "starter.scope.pools=web"
+	for user, want := range map[string]bool{"viewer": false, "ann": true} {
+		conn := c.dial(c.cert(pki.User, user), pki.DirectGRPC)
+		list, err := provisionrv1.NewWorkflowServiceClient(conn).ListWorkflowRuns(t.Context(),
+			&provisionrv1.ListWorkflowRunsRequest{FieldSelector: selector})
+		c.must(err)
+		stream, err := provisionrv1.NewWatchServiceClient(conn).Watch(t.Context(),
+			&provisionrv1.WatchRequest{Kinds: []string{"workflow-runs"}, FieldSelector: selector})
+		c.must(err)
+		first, err := stream.Recv()
+		c.must(err)
+		if listed, watched := len(list.Runs) > 0, first.GetPut() != nil; listed != want || watched != want {
+			t.Errorf("%s finds the admin's runs: %t in the list and %t in the watch, want %t", user, listed, watched, want)
+		}
+	}
+}
+
+// Safeguard: No wording of an error shows a team the name of another team's pool, machine, workflow or run.
+func TestErrorsHideNamesHoweverTheyAreWorded(t *testing.T) {
+	c := twoTeams(t)
+	c.commit(pool("tool", 0)) // This hidden pool is named like a word in the caller's own manifest.
+	c.commit(c.poolWith("shop", "packages: [{name: tool}]"))
+	grants := []*provisionrv1.Grant{{Pool: "web", Role: viewer}, {Pool: "shop", Role: viewer}}
+	session := auth.RunSession(&provisionrv1.Caller{Kind: "user", Name: "bob"}, state.NewRights(0, grants...))
+	ctx, filter := auth.NewContext(t.Context(), session), visible.NewFilter(c.store.Read)
+	for _, test := range []struct{ request, text, want string }{
+		{"", `pool payroll has it`, `pool (hidden) has it`},
+		{"", `it belongs to "payroll", not to web`, `it belongs to "(hidden)", not to web`},
+		{"", `Pool/payroll and payroll.example.com`, `Pool/(hidden) and (hidden).example.com`},
+		{"", `payroll-1 and web-1 wait for backups-payroll-save`, `(hidden) and web-1 wait for (hidden)`},
+		// What the caller wrote is returned alike whether or not a pool has that name.
+		{"payroll nothing", `no payroll, payroll-1 or nothing`, `no payroll, payroll-1 or nothing`},
+		{"", `cannot install tool`, `cannot install tool`},
+	} {
+		got := filter.Error(ctx, test.request, errs.New(errs.Conflict, "%s", test.text).WithHint("%s", test.text))
+		if got.Error() != test.want || errs.HintOf(got) != test.want || !errs.Is(got, errs.Conflict) {
+			t.Errorf("%q becomes %q with the hint %q, want %q", test.text, got, errs.HintOf(got), test.want)
+		}
+	}
+}
+
+// Safeguard: A stored plan hides the names of another team's pools, and still shows every loss of the reader's own pool.
+func TestStoredPlanHidesNamesAndKeepsLosses(t *testing.T) {
+	c := twoTeams(t)
+	runs := provisionrv1.NewWorkflowServiceClient(c.dial(c.cert(pki.User, "owner"), pki.DirectGRPC))
+	run, err := runs.GetWorkflowRun(t.Context(), &provisionrv1.GetWorkflowRunRequest{Name: "web-1"})
+	c.must(err)
+	step := run.GetSteps()[0].GetGate().GetPlan()[0].GetSteps()[0]
+	wantLines(t, "effects", step.Changes[1].Effects, "a pool that you cannot see is affected")
+	wantLines(t, "losses", step.Changes[1].Losses, "web-1 loses its disk, which (hidden) reads")
+	wantLines(t, "notes", step.Notes, "it may collide with (hidden)")
+}
+
+// Safeguard: The reason of a failed step does not name a pool that is hidden from the run's starter.
+func TestFailedApplyOfARunHidesOtherPools(t *testing.T) {
+	c := twoTeams(t)
+	owner := &provisionrv1.Caller{Kind: "user", Name: "owner", Scope: state.RightsOf(c.store.Read().User("owner")).Scope()}
+	manifest := `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: web},
+  spec: {size: 1, os: {distribution: debian, release: "12"}, aliases: [shared]}}`
+	_, err := (&Actor{newBase(c.config)}).Apply(t.Context(), owner, "step", manifest, nil)
+	if text := fmt.Sprint(err, errs.HintOf(err)); !strings.Contains(text, "(hidden)") || strings.Contains(text, "payroll") {
+		t.Errorf("got %s, want a conflict with a hidden pool", text)
 	}
 }
 

@@ -44,7 +44,7 @@ func (s *workflowService) ListWorkflowRuns(ctx context.Context, req *provisionrv
 		workflowMatches := req.Workflow == "" || r.GetWorkflow() == req.Workflow
 		activityMatches := !req.Active || r.GetEnded() == nil
 		if workflowMatches && activityMatches {
-			if summary := runSummary(r); selector.Matches(summary) {
+			if summary := runSummary(r); selector.Matches(s.filter.Redacted(ctx, summary)) {
 				resp.Runs = append(resp.Runs, summary)
 			}
 		}

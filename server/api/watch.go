@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
@@ -27,11 +28,14 @@ func (b *base) acquireWatch(ctx context.Context) (release func(), err error) {
 
 // Watch streams the changes to the objects that the request selects.
 func (s *watchService) Watch(req *provisionrv1.WatchRequest, stream grpc.ServerStreamingServer[provisionrv1.WatchResponse]) error {
-	w, err := watch.New(req, s.asListed, stream.Send)
+	ctx := stream.Context()
+	listed := func(snapshot *state.Snapshot, row proto.Message) proto.Message {
+		return s.filter.Redacted(ctx, s.asListed(snapshot, row))
+	}
+	w, err := watch.New(req, listed, stream.Send)
 	if err != nil {
 		return err
 	}
-	ctx := stream.Context()
 	if _, err := s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER); err != nil {
 		return err
 	}
@@ -70,7 +74,7 @@ func waitForChange(ctx context.Context, changed <-chan struct{}) error {
 }
 
 // asListed converts a stored row to the form that the List RPCs return, for example by adding a pool's computed status.
-func (s *watchService) asListed(snapshot *state.Snapshot, row watch.Row) watch.Row {
+func (s *watchService) asListed(snapshot *state.Snapshot, row proto.Message) proto.Message {
 	switch row := row.(type) {
 	case *provisionrv1.Pool:
 		return s.withStatus(snapshot, row)

@@ -296,7 +296,19 @@ func (n *indirectEffects) formatForPool(c *provisionrv1.Change, pool, text strin
 	case c.Kind == "Pool" && c.Name == pool:
 		return text
 	case !n.canSee(pool):
-		return "a pool that you cannot see is affected"
+		return HiddenPoolLine
 	}
-	return "pool " + pool + ": " + text
+	return poolLabelStart + pool + poolLabelEnd + text
+}
+
+// HiddenPoolLine stands for a line about a pool that the caller may not see.
+const HiddenPoolLine = "a pool that you cannot see is affected"
+
+// These enclose the name at the start of a line about another pool. They are part of the format of stored plans.
+const poolLabelStart, poolLabelEnd = "pool ", ": "
+
+// PoolOfLine returns the pool that a line of a change is about, if the line is labelled with one.
+func PoolOfLine(line string) (pool string, ok bool) {
+	label, _, _ := strings.Cut(line, poolLabelEnd)
+	return strings.CutPrefix(label, poolLabelStart)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"runtime/debug"
+	"sync/atomic"
 
 	"buf.build/go/protovalidate"
 	"google.golang.org/grpc"
@@ -63,10 +64,12 @@ func (c *Chain) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 		}
 		done(err)
 	}()
+	checked := &checkedStream{method: info.FullMethod, filter: c.Filter}
 	err = c.Door.Stream(srv, observedStream{ss, ctx}, info, func(srv any, ss grpc.ServerStream) error {
-		return handler(srv, &checkedStream{ServerStream: ss, method: info.FullMethod, filter: c.Filter})
+		checked.ServerStream = ss
+		return handler(srv, checked)
 	})
-	return c.classifyError(ss.Context(), info.FullMethod, err)
+	return c.Filter.Error(ctx, checked.request.Load(), c.classifyError(ss.Context(), info.FullMethod, err))
 }
 
 // observedStream is a stream with the context that Observe returned.
@@ -82,6 +85,8 @@ type checkedStream struct {
 	grpc.ServerStream
 	method string
 	filter *visible.Filter
+	// request is the first message received. A handler may still be receiving in another goroutine when it returns.
+	request atomic.Value
 }
 
 func (s *checkedStream) SendMsg(m any) error {
@@ -95,6 +100,9 @@ func (s *checkedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
+	if s.request.Load() == nil {
+		s.request.Store(m)
+	}
 	// Streaming methods support no conditional headers such as If-Match, so this call only serves to reject them.
 	if _, err := readConditions(s.Context(), s.method, m); err != nil {
 		return err
@@ -107,9 +115,6 @@ func validate(ctx context.Context, req any) error {
 	m, ok := req.(proto.Message)
 	if !ok {
 		return errs.New(errs.Internal, "cannot validate a %T", req)
-	}
-	if err := visible.CheckSelector(ctx, req); err != nil {
-		return err
 	}
 	// Manifests first get the same defaults and validation as in the CLI.
 	if manifest, ok := req.(interface{ GetObjects() []*provisionrv1.Object }); ok {

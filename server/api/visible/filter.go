@@ -2,11 +2,9 @@ package visible
 
 import (
 	"context"
-	"regexp"
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/state"
@@ -67,16 +65,11 @@ func (f *Filter) Message(ctx context.Context, method string, m proto.Message) pr
 	return f.paths.rewrite(m, r.redact)
 }
 
-var hiddenFieldPattern = regexp.MustCompile(`(?i)\b(caller|starter)\.(role|scope)\b`)
-
-// CheckSelector refuses a request that selects by a hidden field, since the rows that match would reveal its value.
-func CheckSelector(ctx context.Context, req any) error {
-	r, ok := req.(interface{ GetFieldSelector() string })
-	if !ok || Users(ctx) {
-		return nil
+// Redacted returns a row without the details that are hidden from the caller. A selector must be matched against this form, because the
+// rows that it selects would otherwise reveal those details.
+func (f *Filter) Redacted(ctx context.Context, row proto.Message) proto.Message {
+	if Users(ctx) {
+		return row
 	}
-	if field := hiddenFieldPattern.FindString(r.GetFieldSelector()); field != "" {
-		return errs.New(errs.Denied, "cannot select by %s: only admins may see the rights of users", field).WithHint("select by the name instead")
-	}
-	return nil
+	return f.paths.rewrite(row, newCallerView(ctx, f.read()).redact)
 }

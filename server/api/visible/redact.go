@@ -8,7 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/plan"
 )
 
 // redactable reports whether redact may change messages of a type.
@@ -27,12 +27,7 @@ func (r callerView) redact(m proto.Message) proto.Message {
 	case *provisionrv1.Event:
 		return event.Redacted(m)
 	case *provisionrv1.StepPlan:
-		step := state.ShallowCopy(m)
-		step.Changes = nil
-		for _, c := range m.GetChanges() {
-			step.Changes = append(step.Changes, r.redactStoredChange(c))
-		}
-		return step
+		return r.redactStoredPlan(m)
 	}
 	return m
 }
@@ -43,31 +38,44 @@ func HiddenUserChange(name string) *provisionrv1.Change {
 	return &provisionrv1.Change{Action: "update", Kind: "User", Name: name, Warnings: []string{"only admins can see whether this user changes"}}
 }
 
-// redactStoredChange redacts a change in the stored plan of a workflow run. The plan was made with the rights of the user who started
-// the run, which may exceed the caller's.
-func (r callerView) redactStoredChange(c *provisionrv1.Change) *provisionrv1.Change {
-	if c.GetKind() == "User" {
-		return HiddenUserChange(c.Name)
+// redactStoredPlan redacts a step in the stored plan of a workflow run. The plan was made with the rights of the user who started the
+// run, which may exceed the caller's.
+func (r callerView) redactStoredPlan(step *provisionrv1.StepPlan) *provisionrv1.StepPlan {
+	step = proto.CloneOf(step)
+	for i, c := range step.GetChanges() {
+		if c.GetKind() == "User" {
+			step.Changes[i] = HiddenUserChange(c.Name)
+		}
 	}
 	if r.sees("") { // The caller has a cluster-wide role.
-		return c
+		return step
 	}
-	c = proto.CloneOf(c)
-	r.replaceHiddenLines(c.ProtoReflect())
-	r.replaceHiddenLines(c.GetOverview().ProtoReflect())
-	return c
+	hideNames := r.nameHider(nil)
+	hide := func(line string) string {
+		// The whole of a line about another pool is hidden, as in a plan that the caller asks for.
+		if pool, ok := plan.PoolOfLine(line); ok && r.hidesPool(pool) {
+			return plan.HiddenPoolLine
+		}
+		return hideNames(line)
+	}
+	replaceLines(step, hide)
+	for _, c := range step.GetChanges() {
+		machines := slices.Clone(c.Machines) // Clients parse these lines, which are about the changed pool alone.
+		replaceLines(c, hide)
+		replaceLines(c.GetOverview(), hide)
+		c.Machines = machines
+	}
+	return step
 }
 
-// replaceHiddenLines replaces, in place, each string in m's lists that mentions a pool or workflow that the caller may not see.
-func (r callerView) replaceHiddenLines(m protoreflect.Message) {
-	for field, value := range m.Range {
+// replaceLines passes each string in m's lists through replace, in place.
+func replaceLines(m proto.Message, replace func(string) string) {
+	for field, value := range m.ProtoReflect().Range {
 		if !field.IsList() || field.Kind() != protoreflect.StringKind {
 			continue
 		}
 		for lines, i := value.List(), 0; i < lines.Len(); i++ {
-			if slices.ContainsFunc(mention.FindAllString(lines.Get(i).String(), -1), r.mustHide) {
-				lines.Set(i, protoreflect.ValueOfString("a pool or workflow that you cannot see is affected"))
-			}
+			lines.Set(i, protoreflect.ValueOfString(replace(lines.Get(i).String())))
 		}
 	}
 }

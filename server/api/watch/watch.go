@@ -32,7 +32,7 @@ type History interface {
 type Watcher struct {
 	req    *provisionrv1.WatchRequest
 	kinds  []watchedKind
-	listed func(*state.Snapshot, Row) Row
+	listed Listed
 	emit   func(*provisionrv1.WatchResponse) error
 	// seen contains the objects by kind and name. mark identifies the snapshot that they are from.
 	seen map[string]map[string]seenObject
@@ -47,8 +47,11 @@ type Watcher struct {
 	version *provisionrv1.Version
 }
 
-// New returns a Watcher for a request. listed converts a stored row to the form that clients see, and emit sends a message.
-func New(req *provisionrv1.WatchRequest, listed func(*state.Snapshot, Row) Row, emit func(*provisionrv1.WatchResponse) error) (*Watcher, error) {
+// Listed converts a stored row or event to the form that the client sees. Selectors are matched against that form.
+type Listed func(*state.Snapshot, proto.Message) proto.Message
+
+// New returns a Watcher for a request. emit sends a message.
+func New(req *provisionrv1.WatchRequest, listed Listed, emit func(*provisionrv1.WatchResponse) error) (*Watcher, error) {
 	kinds, err := watchedKinds(req)
 	if err != nil {
 		return nil, err
@@ -261,7 +264,7 @@ func (w *Watcher) sendChange(snapshot *state.Snapshot, k watchedKind, row Row) e
 func (w *Watcher) sendEvents(snapshot *state.Snapshot, k watchedKind) error {
 	for e := range snapshot.Events(w.events) {
 		inWatchedPool := w.req.Pool == "" || e.GetPool() == w.req.Pool
-		if !inWatchedPool || !k.selector.Matches(e) {
+		if !inWatchedPool || !k.selector.Matches(w.listed(snapshot, e)) {
 			continue
 		}
 		if err := w.put(e); err != nil {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -33,7 +35,7 @@ func machine(number int, pool, color string) *provisionrv1.Machine {
 func watchRedMachines(t *testing.T, store *state.Store, fullScan bool) func() []string {
 	var puts, removals []string
 	req := &provisionrv1.WatchRequest{Kinds: []string{"machines"}, Pool: "web", LabelSelector: "color=red"}
-	w, err := New(req, func(_ *state.Snapshot, row Row) Row { return row }, func(r *provisionrv1.WatchResponse) error {
+	w, err := New(req, func(_ *state.Snapshot, row proto.Message) proto.Message { return row }, func(r *provisionrv1.WatchResponse) error {
 		if m := r.GetPut().GetMachine(); m != nil {
 			puts = append(puts, "+"+m.GetMetadata().GetName())
 		} else if r.GetRemoved() != nil {
@@ -81,8 +83,8 @@ func TestChangeReadsNoOtherRows(t *testing.T) {
 		}
 	})
 	puts := 0
-	w, err := New(&provisionrv1.WatchRequest{Kinds: []string{"machines"}}, func(_ *state.Snapshot, row Row) Row { puts++; return row },
-		func(*provisionrv1.WatchResponse) error { return nil })
+	count := func(_ *state.Snapshot, row proto.Message) proto.Message { puts++; return row }
+	w, err := New(&provisionrv1.WatchRequest{Kinds: []string{"machines"}}, count, func(*provisionrv1.WatchResponse) error { return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
