@@ -28,9 +28,10 @@ func (s *service) selfTest(ctx context.Context) error {
 		return nil
 	}
 	lines := strings.FieldsFunc(strings.ToValidUTF8(string(r.Stdout)+"\n"+string(r.Stderr), "?"), func(r rune) bool { return r == '\n' })
+	complaint := cmp.Or(vitals.Complaint(lines), fmt.Sprint("its test exited with status ", r.Exit))
 	return &converge.Failure{
 		Kind:     agentv1.FailureKind_FAILURE_KIND_UNIT,
-		Cause:    s.want.Name + " rejects its files, and was not stopped: " + cmp.Or(vitals.Complaint(lines), fmt.Sprint("its test exited with status ", r.Exit)),
+		Cause:    s.want.Name + " rejects its files, and was not stopped: " + complaint,
 		Evidence: vitals.Excerpt(lines),
 		Next:     "correct the files, because the service would not start with them",
 	}

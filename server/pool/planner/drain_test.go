@@ -47,7 +47,10 @@ func TestMachinesLeaveTheirWork(t *testing.T) {
 	// withWorkflow returns a scene with a draining workflow whose run is in the given state. Its pool opts out of mustDrain.
 	withWorkflow := func(run string, since time.Duration) *scene {
 		s := newTurnScene(0, func(s *provisionrv1.PoolSpec) { s.Rollout = &provisionrv1.RolloutPolicy{MustDrain: new(false)} })
-		s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: "MachineDraining"}}}})
+		s.tx.Put(&provisionrv1.Workflow{
+			Metadata: &provisionrv1.Metadata{Name: "move"},
+			Spec:     &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: "MachineDraining"}}},
+		})
 		s.tx.Put(&provisionrv1.WorkflowRun{
 			Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: run, Key: state.LeavingKey("m-web-1", now.Add(-since)), Ended: timestamppb.New(now),
 		})
@@ -107,7 +110,10 @@ func TestMustDrain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newTurnScene(tt.size, func(*provisionrv1.PoolSpec) {})
-			s.tx.Put(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "move"}, Spec: &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: "MachineDraining"}}}})
+			s.tx.Put(&provisionrv1.Workflow{
+				Metadata: &provisionrv1.Metadata{Name: "move"},
+				Spec:     &provisionrv1.WorkflowSpec{Triggers: []*provisionrv1.WorkflowTrigger{{Event: "MachineDraining"}}},
+			})
 			s.tx.Put(&provisionrv1.WorkflowRun{Metadata: &provisionrv1.Metadata{Name: "move-1"}, Workflow: "move", State: tt.run, Key: state.LeavingKey("m-web-1", epoch), Ended: timestamppb.New(now)})
 			s.machine(1, tt.phase, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration, m.Status.Replace = tt.proven, "requested" })
 			if got := strings.Join(s.plan(t, now), "\n"); !strings.Contains(got, tt.want) || tt.run == "failed" && tt.proven > 0 && strings.Contains(got, "to terminating") {

@@ -236,7 +236,8 @@ func (ps *poolState) planReplacements(p *planner) {
 	}
 	if postponed > 0 {
 		p.record(event.RepairHeld.New(ps.name, fmt.Sprintf(
-			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait", ps.safety.maxUnavailable)))
+			"the provider is reclaiming more machines than can be replaced at once with safety.maxUnavailable (%d): the others wait",
+			ps.safety.maxUnavailable)))
 	}
 }
 

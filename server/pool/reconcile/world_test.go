@@ -101,7 +101,8 @@ func (w *world) events(reason string) (n int) {
 // deleteMachinesInOutage deletes the machines whose repair is postponed by a suspected outage, as their status advises an operator to do.
 func (w *world) deleteMachinesInOutage(s *state.Snapshot) {
 	for m := range s.Machines() {
-		if strings.HasPrefix(state.WithRepair(m).GetStatus().GetFailure().GetNext(), "it is not replaced for now: many") && m.GetMetadata().GetDeleted() == nil {
+		next := state.WithRepair(m).GetStatus().GetFailure().GetNext()
+		if strings.HasPrefix(next, "it is not replaced for now: many") && m.GetMetadata().GetDeleted() == nil {
 			w.Remove("machines", m.GetMetadata().GetName())
 		}
 	}
