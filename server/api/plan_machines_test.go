@@ -257,6 +257,29 @@ func TestUpgradeAgents(t *testing.T) {
 	}
 }
 
+// Safeguard: An agent is not restarted while it applies a change in its machine's turn.
+func TestUpgradeWaitsForATurn(t *testing.T) {
+	c := newCluster(t)
+	c.commit(poolWithVariables("web", 1, nil))
+	id := c.addRunningMachine("web", 1)
+	c.setPhase(id, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_READY)
+	c.agents.ask = func(context.Context, string, *agentv1.Ask) (*agentv1.Answer, error) {
+		c.report(id, &provisionrv1.AgentStatus{Version: "v0"})
+		return &agentv1.Answer{}, nil
+	}
+	begin := &raftlogv1.BeginTurn{Id: id, Deadline: timestamppb.New(time.Now().Add(time.Minute))}
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_BeginTurn{BeginTurn: begin}})
+	got, err := c.upgrade("web-1", time.Millisecond)
+	if len(got) != 1 || !strings.HasPrefix(got[0], "web-1 failed its turn has not ended") {
+		t.Errorf("during the turn: %q, error %v, want a failure", got, err)
+	}
+	end := &raftlogv1.EndTurn{Id: id, Since: c.store.Read().Machine(id).GetStatus().GetTurn().GetSince()}
+	c.mustDo(&raftlogv1.Command{Kind: &raftlogv1.Command_EndTurn{EndTurn: end}})
+	if got, err := c.upgrade("web-1", time.Minute); !slices.Equal(got, []string{"web-1 upgraded"}) {
+		t.Errorf("after the turn: %q, error %v, want an upgrade", got, err)
+	}
+}
+
 func TestUpgradeGoesOnPastMachinesThatComeAndGo(t *testing.T) {
 	c := newCluster(t)
 	c.commit(poolWithVariables("web", 4, nil))

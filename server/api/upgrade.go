@@ -15,6 +15,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/api/fanout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 const (
@@ -107,6 +108,9 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 		r.State, r.Version = upgradeCurrent, m.GetStatus().GetAgent().GetVersion()
 		return r
 	}
+	if err := s.awaitEndOfTurn(ctx, id, timeout); err != nil {
+		return fail(err)
+	}
 	preparing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	earlierRollback := lastRollback(s.State.Read(), id)
@@ -135,6 +139,28 @@ func (s *machineService) upgrade(ctx context.Context, id, slot string, timeout t
 				WithHint("`provisionr events` shows the reason once the old agent reconnects"))
 		}
 	}
+}
+
+// awaitEndOfTurn waits while a restart of a machine's agent would cut a change short, and so keep its services down for longer.
+func (s *machineService) awaitEndOfTurn(ctx context.Context, id string, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		changed := s.State.Watch(state.TableMachines, state.TablePools)
+		if snapshot := s.State.Read(); !changesInTurn(snapshot, snapshot.Machine(id)) {
+			return nil
+		}
+		if waitForChange(ctx, changed) != nil {
+			return errs.New(errs.Timeout, "its turn has not ended within %s, and the upgrade would interrupt it", timeout).
+				WithHint("try again later, or with a longer --timeout")
+		}
+	}
+}
+
+// changesInTurn reports whether a machine's agent may be applying a change in a turn. A workflow's step outlives the agent, and may be
+// what asks for the upgrade. A turn that has halted its rollout need never end, and a new agent may be its remedy.
+func changesInTurn(s *state.Snapshot, m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetTurn() != nil && !brake.On(s, s.Pool(m.GetSpec().GetPool()), m).Has(brake.RunHold|brake.OwnHalt)
 }
 
 // lastRollback returns the newest event in which a machine's agent reports that it rolled an upgrade back, or nil.
