@@ -355,12 +355,17 @@ func (p *planner) planServing(ps *poolState, m *provisionrv1.Machine) {
 		// Nothing new is known of it while its agent is away.
 		if p.Presence[m.GetMetadata().GetName()].Connected || m.GetStatus().GetFailure() == nil {
 			p.storeDiagnosis(m, p.diagnoseDegraded(ps, m, proofFailure))
+		} else if d := storedDiagnosis(m); d.stillServes {
+			d.lastResort = p.sharesNames(ps, m)
+			p.storeDiagnosis(m, d)
 		}
 		ps.queueIfOutdated(p, m)
 	case v == unmet && p.connectedAndConverged(m):
 		p.storeDiagnosis(m, p.diagnose(ps, m, proofFailure))
 	default:
-		p.storeDiagnosis(m, p.diagnose(ps, m, nil))
+		d := p.diagnose(ps, m, nil)
+		d.lastResort = p.sharesNames(ps, m)
+		p.storeDiagnosis(m, d)
 	}
 }
 

@@ -78,6 +78,8 @@ type round struct {
 	tried *bool
 	// served caches hasLiveMachine.
 	served *bool
+	// onlyFailing caches the result of [poolState.hearsOnlyFailingMachines].
+	onlyFailing *bool
 	// lasting caches hasLastingServer.
 	lasting *bool
 	// room caches hasRoom.

@@ -13,7 +13,7 @@ import (
 func (p *planner) diagnoseDegraded(ps *poolState, m *provisionrv1.Machine, proofFailure *provisionrv1.Failure) diagnosis {
 	d := p.diagnose(ps, m, proofFailure)
 	d.stillServes = p.stillServes(ps, m)
-	d.lastResort = !d.stillServes && p.mayBeLastResort(m)
+	d.lastResort = d.stillServes && p.sharesNames(ps, m) || !d.stillServes && p.mayBeLastResort(m)
 	d.failsGate = p.failsGate(ps.activePool(p, m), m)
 	return d
 }

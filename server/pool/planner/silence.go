@@ -19,6 +19,8 @@ const (
 	longestBackOff = time.Minute
 	// shutdownGrace is how long a machine may still answer after its provider has accepted a restart.
 	shutdownGrace = time.Minute
+	// reconnectGrace is how long an agent takes to restart, or to change servers.
+	reconnectGrace = 3 * time.Second
 )
 
 // serviceState is the leader's estimate of whether a silent machine, one whose agent is disconnected, still serves clients.
@@ -109,7 +111,10 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	d := diagnosis{failure: f, warnings: warnings}
 	d.stillServes = s == serviceUp || s == serviceDoubtful && !ps.hasLiveMachine(p)
 	// Silence alone does not show that a machine has died, so a pool that is only cut off from the servers keeps its names.
-	d.lastResort = status.GetLastResort() && !d.stillServes && !seemsDead
+	d.lastResort = status.GetLastResort() && !status.GetStillServes() && !seemsDead
+	if d.stillServes {
+		d.lastResort = p.sharesNames(ps, m)
+	}
 	return d, r
 }
 
@@ -177,6 +182,37 @@ func (ps *poolState) hasLiveMachine(p *planner) bool {
 		}))
 	}
 	return *ps.served
+}
+
+// sharesNames reports whether a machine that counts as serving must share its names with the pool's failing machines. That is so if it
+// has lost its session and may thus have died, while no machine that is known to live is in service.
+func (p *planner) sharesNames(ps *poolState, m *provisionrv1.Machine) bool {
+	id := m.GetMetadata().GetName()
+	seen, known := p.Presence[id]
+	if probe := p.memoryOf(id).PortProbe; !known || seen.Connected || probe != nil && len(probe.Open) > 0 {
+		return false
+	}
+	// After trouble with the servers, a missing session says nothing new about the machine.
+	lostSession := !seen.Unsure && !seen.BacksOff && p.due(seen.SilentSince.Add(reconnectGrace))
+	if !lostSession && !m.GetStatus().GetLastResort() {
+		return false
+	}
+	ps.slots[m.GetSpec().GetIndex()].staysStale = true // The answer depends on the other slots.
+	return ps.hearsOnlyFailingMachines(p)
+}
+
+// hearsOnlyFailingMachines reports whether, of the pool's machines with a connected agent, none serves and some are last resorts.
+func (ps *poolState) hearsOnlyFailingMachines(p *planner) bool {
+	if ps.onlyFailing == nil {
+		heard := func(meets func(*provisionrv1.Machine) bool) bool {
+			return ps.anySlot(func(s poolview.Slot) bool {
+				return p.Presence[s.Holder.GetMetadata().GetName()].Connected && meets(s.Holder)
+			})
+		}
+		isLastResort := func(m *provisionrv1.Machine) bool { return poolview.StandingOf(m) == poolview.LastResort }
+		ps.onlyFailing = new(!heard(poolview.Serves) && heard(isLastResort))
+	}
+	return *ps.onlyFailing
 }
 
 // mayStillServe reports whether the last check results (proofs) that a silent machine's agent sent showed the machine as serving.

@@ -115,6 +115,39 @@ func TestDeadMachineGivesWayToAFailingOne(t *testing.T) {
 	})
 }
 
+// Safeguard: A machine that has lost its session is never the only answer of its pool's name while others live.
+func TestMachineWithoutASessionSharesItsName(t *testing.T) {
+	for _, degraded := range []bool{false, true} {
+		withPool(t, reconciletest.Config{}, 3, rollout(nil), func(_ context.Context, w *reconciletest.World, _ *reconciletest.Server, _ func(int)) {
+			p := mismatchedPool{World: w, t: t}
+			if degraded {
+				p.report("web-1", "web-1", "repositories", proofFails)
+			}
+			p.report("web-2", "web-2", "check.page", proofFails)
+			p.report("web-3", "web-3", "check.page", proofFails)
+			p.expectServing(time.Second, "web-1")
+			p.Break(func(slot string) bool { return slot == "web-1" })
+			p.expectServing(5*time.Second, threeSlots...)
+			p.report("web-2", "web-2", "check.page", proofPasses)
+			p.expectServing(time.Second, "web-1", "web-2")
+			p.report("web-2", "web-2", "check.page", proofFails)
+			for range 60 { // Meanwhile it becomes unreachable.
+				p.expectServing(time.Second, threeSlots...)
+			}
+			p.Break(func(string) bool { return false })
+			p.expectServing(time.Minute, "web-1")
+		})
+	}
+}
+
+func TestSilentMachineWhosePortsAnswerKeepsItsNameToItself(t *testing.T) {
+	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		p := mismatchedPool{World: s.World, t: t}
+		p.report("web-2", "web-2", "check.page", proofFails)
+		p.expectServing(15*time.Second, "web-1")
+	})
+}
+
 func TestDegradedMachineKeepsItsNameWhileItsAgentIsSilent(t *testing.T) {
 	withExpiredKey(t, func(p mismatchedPool) {
 		p.Break(func(slot string) bool { return slot == "web-1" })

@@ -11,6 +11,7 @@ import (
 //	db-1         db-2         db-3         the pool's name has
 //	ready        fails        dead         db-1
 //	fails        fails        dead         db-1 and db-2
+//	fails        fails        silent       all three, until a probe shows whether db-3 serves
 //	dead         dead         booting      nothing
 type Standing int
 
@@ -31,6 +32,9 @@ const (
 // zones' serial whenever the result changes.
 func StandingOf(m *provisionrv1.Machine) Standing {
 	switch status, turn := m.GetStatus(), m.GetStatus().GetTurn(); {
+	// Its agent has disconnected and it may have died, so it does not keep the live machines out of the name.
+	case Serves(m) && status.GetLastResort():
+		return LastResort
 	case Serves(m) && turn.GetHandsOver() && turn.GetStage() != provisionrv1.Turn_STAGE_RETURNING:
 		return HandedOver
 	case Serves(m):
