@@ -31,6 +31,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/reconcile"
 	"github.com/provisionr/provisionr/server/provider/local"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/workflow"
 	"github.com/provisionr/provisionr/server/workflow/runlog"
 )
@@ -242,7 +243,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	if s.backups != nil {
 		source := backup.Source{Cluster: s.clusterID(), Server: s.config.Name, Files: s.backupFiles, LockFiles: s.files}
 		source.Trails, source.TrailDays = auditTrails{s}, s.config.AuditDays
-		source.Recovering = func() bool { return s.store.Read().Recovering() }
+		source.KeepAll = func() bool { return brake.Prune.Waits(s.store.Read()) }
 		group.Go(func() error { return s.backups.Run(ctx, source) })
 	}
 	return nil

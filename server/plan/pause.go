@@ -7,6 +7,7 @@ import (
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // addImmediateEffect adds to the plan an effect that reaches a pool's machines immediately, without a rollout.
@@ -33,7 +34,7 @@ func (n *indirectEffects) describeVpn(c *provisionrv1.Change) {
 	if deferred == "" {
 		return
 	}
-	for _, pool := range n.after.PausedIn(c.Name) {
+	for _, pool := range brake.PoolsKeepingVpn(n.after, c.Name) {
 		c.Effects = append(c.Effects,
 			n.formatForPool(c, pool, "its pause holds the new settings ("+deferred+") for the whole vpn, until `provisionr rollout resume`"))
 	}

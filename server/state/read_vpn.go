@@ -39,17 +39,6 @@ func (s *Snapshot) VpnInForce(name string) *provisionrv1.Vpn {
 	return &provisionrv1.Vpn{Metadata: vpn.GetMetadata(), Spec: spec}
 }
 
-// PausedIn names the paused pools that are in a VPN, or on their way into or out of it.
-func (s *Snapshot) PausedIn(vpn string) (pools []string) {
-	for p := range s.Pools() {
-		within := p.GetSpec().GetVpn().GetName() == vpn || s.VpnOf(p, nil) == vpn
-		if within && s.Paused(p) && p.GetMetadata().GetDeleted() == nil {
-			pools = append(pools, p.GetMetadata().GetName())
-		}
-	}
-	return pools
-}
-
 // Vpns yields all WireGuard networks by name.
 func (s *Snapshot) Vpns() iter.Seq[*provisionrv1.Vpn] {
 	return scan[*provisionrv1.Vpn](s, TableVpns, idIndex, nil)

@@ -16,21 +16,21 @@ const (
 // Recovering reports whether the state comes from a restored snapshot on which the cluster must not act yet.
 func (s *Snapshot) Recovering() bool { return s.Cluster().GetRecovery() != nil }
 
-// OutsideRecovery runs a loop whenever the cluster is not recovering. A restore cancels the loop's context, and the loop starts again once
-// the cluster has resumed. OutsideRecovery returns when ctx ends, or when the loop returns by itself.
-func (s *Store) OutsideRecovery(ctx context.Context, loop func(context.Context) error) error {
-	for s.awaitCluster(ctx, func(now *Snapshot) bool { return !now.Recovering() }) {
+// RunUnless runs a loop whenever it need not wait, which may depend only on the cluster's record. A wait or a restore cancels the loop's
+// context, and the loop starts again afterwards. RunUnless returns when ctx ends, or when the loop returns by itself.
+func (s *Store) RunUnless(ctx context.Context, waits func(*Snapshot) bool, loop func(context.Context) error) error {
+	for s.awaitCluster(ctx, func(now *Snapshot) bool { return !waits(now) }) {
 		incarnation := s.Read().Cluster().GetIncarnation()
 		running, stop := context.WithCancel(ctx)
-		restored := make(chan bool)
+		interrupted := make(chan bool)
 		go func() {
-			found := s.awaitCluster(running, func(now *Snapshot) bool { return now.Recovering() || now.Cluster().GetIncarnation() != incarnation })
+			found := s.awaitCluster(running, func(now *Snapshot) bool { return waits(now) || now.Cluster().GetIncarnation() != incarnation })
 			stop()
-			restored <- found
+			interrupted <- found
 		}()
 		err := loop(running)
 		stop()
-		if !<-restored {
+		if !<-interrupted {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -100,7 +101,9 @@ type leaderTerm struct {
 }
 
 // Run runs the loop until ctx is done. Only the leader may call it, after its state has caught up with the log.
-func (l *Loop) Run(ctx context.Context) error { return l.config.Store.OutsideRecovery(ctx, l.run) }
+func (l *Loop) Run(ctx context.Context) error {
+	return l.config.Store.RunUnless(ctx, brake.Run.Waits, l.run)
+}
 
 func (l *Loop) run(ctx context.Context) error {
 	t := &leaderTerm{Config: l.config, outcomes: map[string]outcome{}, reported: make(chan struct{}, 1)}

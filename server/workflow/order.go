@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // inOrderOfLast returns the machines from whose front the next wave is taken, or nil until they have answered. They are asked before every
@@ -95,7 +96,8 @@ func (w *wavePlanner) orderForWaves(machines []*provisionrv1.MachineRun) []*prov
 		status, poolRollout := record.GetStatus(), w.snapshot.Pool(record.GetSpec().GetPool()).GetRollout()
 		fails := poolRollout.GetFailed() == m.GetName() || status.GetTurn() != nil || status.GetPhase() == provisionrv1.Phase_PHASE_DEGRADED
 		switch {
-		case status.GetHold() != nil, rollout.HaltBlocksWorkflow(w.snapshot, record, w.steps):
+		case brake.On(w.snapshot, nil, record).Against(brake.StepInTurn).Has(brake.Holds),
+			rollout.HaltBlocksWorkflow(w.snapshot, record, w.steps):
 			blocked = append(blocked, m)
 		case poolRollout.GetHalted() != "" && fails:
 			failing = append(failing, m)

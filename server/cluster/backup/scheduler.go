@@ -59,9 +59,9 @@ type Source struct {
 	// none.
 	Trails    Trails
 	TrailDays int
-	// Recovering reports whether the cluster is paused after a restore. No backup is deleted during that time, because the operator may
-	// still need to restore a different one. Default: never.
-	Recovering func() bool
+	// KeepAll reports whether no backup may be deleted at present, as after a restore, when the operator may still need to restore a
+	// different one. Default: never.
+	KeepAll func() bool
 }
 
 func (s Source) prefix() string { return s.Cluster + "_" + s.Server + "_" }
@@ -163,7 +163,7 @@ func (s *Scheduler) backUpIfDue(ctx context.Context, source Source) (last time.T
 	if err := s.saveLockFiles(ctx, source); err != nil {
 		return last, fmt.Errorf("cannot back up the files of package locks: %w", err)
 	}
-	if source.Recovering != nil && source.Recovering() {
+	if source.KeepAll != nil && source.KeepAll() {
 		return last, nil
 	}
 	for _, old := range backups[:max(0, len(backups)-s.config.Keep)] {

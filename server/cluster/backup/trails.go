@@ -186,7 +186,7 @@ func (s *Scheduler) saveTrailFile(ctx context.Context, source Source, server str
 // For example, if TrailDays is 30, the server has 31 files and daysOfBackups is 8, then the 8 saved days before the server's first file
 // are retained. If the server has only one file, 38 are.
 func (s *Scheduler) pruneTrail(ctx context.Context, source Source, server string, present []*memberv1.AuditFile, saved map[trailFile][]piece) error {
-	if source.Recovering != nil && source.Recovering() {
+	if source.KeepAll != nil && source.KeepAll() {
 		return nil
 	}
 	var days []string

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 const (
@@ -35,7 +36,7 @@ func (s *Store) Run(ctx context.Context) error {
 		// Delete only if the state is up to date. A lagging server, or a cluster that was just restored from a snapshot, may not know
 		// of a lock that needs a file.
 		current := s.Size() > 0 && s.config.Cluster.Sync(ctx, provisionrv1.Consistency_CONSISTENCY_LINEARIZABLE) == nil
-		if current && !s.config.State.Read().Recovering() {
+		if current && !brake.Prune.Waits(s.config.State.Read()) {
 			s.deleteUnused(digestsOf(s.Needed()), grace)
 		}
 		problem, wait := s.describeFailures(s.catchUp(ctx)), passEvery

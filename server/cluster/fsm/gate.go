@@ -62,7 +62,7 @@ func (a *applier) deleteInstance(c *raftlogv1.DeleteInstance) *errs.Error {
 	// The instance is the temporary machine of an image build.
 	case a.Bake(c.GetId()) != nil:
 		permission = provisionrv1.Permission_PERMISSION_UNUSED
-	case brake.On(&a.Snapshot, nil, nil).Stop(brake.DeleteOrphan):
+	case brake.DeleteOrphan.Waits(&a.Snapshot):
 		return errs.New(errs.Conflict, "instance %s is not deleted while the cluster is paused", l.Name)
 	case a.KeepsInstance(c.GetId()):
 		return errs.New(errs.Conflict, "instance %s is not deleted: it may be newer than the restored snapshot", l.Name)

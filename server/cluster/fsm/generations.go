@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
@@ -94,8 +95,8 @@ func (a *applier) recordRevision(pool *provisionrv1.Pool) {
 // emptyPoolMustWait reports whether a pause, a halt or a required approval applies to a pool in which no machine serves. Otherwise such
 // a pool's next machines get the new generation immediately.
 func (a *applier) emptyPoolMustWait(present *provisionrv1.Pool, next *provisionrv1.Revision) bool {
-	// Paused is an operator's pause, while the spec's rollout.pause requires an approval after the first wave.
-	blocked := a.Paused(present) || present.GetRollout().GetHalted() != "" || next.GetSpec().GetRollout().GetPause()
+	// The spec's rollout.pause is no brake: it requires an approval after the first wave.
+	blocked := brake.On(&a.Snapshot, present, nil).Stop(brake.Settle) || next.GetSpec().GetRollout().GetPause()
 	return blocked && !a.Replays(replay.ResizesBypassBrakes) && a.LastProven(next.GetPool(), 0) != nil
 }
 
@@ -109,7 +110,7 @@ func (a *applier) needsWaves(present *provisionrv1.Pool, next *provisionrv1.Revi
 		return false
 	}
 	needsApproval := next.GetSpec().GetRollout().GetPause() && next.GetUndo() == nil
-	blocked := a.Paused(present) || needsApproval
+	blocked := brake.On(&a.Snapshot, present, nil).Stop(brake.SkipWaves) || needsApproval
 	for _, r := range slices.Backward(slices.Collect(a.Revisions(next.GetPool()))) {
 		switch {
 		case !r.GetProven():

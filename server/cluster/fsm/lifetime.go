@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
@@ -74,7 +75,8 @@ func (a *applier) extendRestoredPools() {
 // ends, so that the pool is never deleted immediately as a result.
 func (a *applier) postponeExpiry(name string) {
 	pool := a.Pool(name)
-	if a.Replays(replay.PoolsExpireAtOnce) || !findings.Expiring(pool) || a.Paused(pool) {
+	stillPaused := brake.On(&a.Snapshot, pool, nil).Against(brake.ExpirePool).Has(brake.Pauses)
+	if a.Replays(replay.PoolsExpireAtOnce) || !findings.Expiring(pool) || stillPaused {
 		return
 	}
 	if earliest := a.now.AsTime().Add(findings.ExpiryWarning(pool)); pool.GetFleet().GetExpires().AsTime().Before(earliest) {

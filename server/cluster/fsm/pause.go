@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
@@ -21,7 +22,7 @@ import (
 func (a *applier) frozenVpnSpec(present, wanted *provisionrv1.Vpn) *provisionrv1.VpnSpec {
 	inForce := cmp.Or(present.GetHeld(), present.GetSpec())
 	same := proto.Equal(inForce, wanted.GetSpec())
-	if same || a.Replays(replay.PausesIgnoreNetworks) || a.PausedIn(wanted.GetMetadata().GetName()) == nil {
+	if same || a.Replays(replay.PausesIgnoreNetworks) || brake.PoolsKeepingVpn(&a.Snapshot, wanted.GetMetadata().GetName()) == nil {
 		return nil
 	}
 	return inForce
@@ -42,7 +43,7 @@ func (a *applier) deferDomain(domain string) {
 	for p := range a.Pools() {
 		deferred := p.GetRollout().GetHeldDomains()
 		resolvesAlready := slices.ContainsFunc(enclosing, func(other string) bool { return !slices.Contains(deferred, other) })
-		if a.Paused(p) && !resolvesAlready && !slices.Contains(deferred, domain) {
+		if brake.On(&a.Snapshot, p, nil).Stop(brake.ChangeNetwork) && !resolvesAlready && !slices.Contains(deferred, domain) {
 			a.setDeferredDomains(p, append(slices.Clone(deferred), domain))
 		}
 	}
@@ -55,7 +56,7 @@ func (a *applier) releaseDeferred(c *raftlogv1.Command) {
 		return
 	}
 	for vpn := range a.Vpns() {
-		if vpn.GetHeld() != nil && a.PausedIn(vpn.GetMetadata().GetName()) == nil {
+		if vpn.GetHeld() != nil && brake.PoolsKeepingVpn(&a.Snapshot, vpn.GetMetadata().GetName()) == nil {
 			vpn = state.ShallowCopy(vpn)
 			vpn.Held = nil
 			a.Put(vpn)
@@ -67,7 +68,8 @@ func (a *applier) releaseDeferred(c *raftlogv1.Command) {
 	unused := a.unusedDomains()
 	for p := range a.Pools() {
 		deferred := p.GetRollout().GetHeldDomains()
-		stillDeferred := slices.DeleteFunc(slices.Clone(deferred), func(domain string) bool { return !a.Paused(p) || !unused[domain] })
+		waits := brake.On(&a.Snapshot, p, nil).Stop(brake.ChangeNetwork)
+		stillDeferred := slices.DeleteFunc(slices.Clone(deferred), func(domain string) bool { return !waits || !unused[domain] })
 		if len(stillDeferred) < len(deferred) {
 			a.setDeferredDomains(p, stillDeferred)
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/bake/recipe"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 const (
@@ -40,7 +41,7 @@ type Config struct {
 	Store interface {
 		Read() *state.Snapshot
 		Watch(tables ...state.Table) <-chan struct{}
-		OutsideRecovery(ctx context.Context, loop func(context.Context) error) error
+		RunUnless(ctx context.Context, waits func(*state.Snapshot) bool, loop func(context.Context) error) error
 	}
 	// Commit commits a command and waits until the local state has it.
 	Commit func(context.Context, *raftlogv1.Command) error
@@ -78,7 +79,9 @@ type Loop struct{ Config }
 
 // Run bakes and deletes images until ctx is cancelled. The caller must cancel ctx when this server stops being the Raft leader. Baking
 // is suspended while the cluster recovers from the restore of a snapshot.
-func (l Loop) Run(ctx context.Context) error { return l.Store.OutsideRecovery(ctx, l.run) }
+func (l Loop) Run(ctx context.Context) error {
+	return l.Store.RunUnless(ctx, brake.Maintain.Waits, l.run)
+}
 
 func (l Loop) run(ctx context.Context) error {
 	var workers sync.WaitGroup
@@ -126,7 +129,7 @@ func (t *providerWorker) run(ctx context.Context) {
 	for {
 		changed := t.Store.Watch(state.TablePools, state.TableRevisions, state.TableProviders, state.TableNetworks, state.TableBakes)
 		began, s := time.Now(), t.Store.Read()
-		if s.Recovering() {
+		if brake.Maintain.Waits(s) {
 			return // The context is about to end.
 		}
 		needs := recipe.Needs(s, t.providerName)

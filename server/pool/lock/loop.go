@@ -16,6 +16,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 const (
@@ -82,7 +83,7 @@ func (r *Resolver) Run(ctx context.Context) error {
 		case o := <-l.outcomes:
 			l.finish(o)
 		case <-hourly.C:
-			if !r.Store.Read().Recovering() {
+			if !brake.Prune.Waits(r.Store.Read()) {
 				r.forgetUnused(ctx)
 			}
 		case <-changed:
@@ -101,8 +102,8 @@ func (l *loop) pass(ctx context.Context, s *state.Snapshot) {
 		if p.GetMetadata().GetDeleted() != nil {
 			continue
 		}
-		// Automatic upgrades are suspended while the cluster waits to be resumed after a restore (Recovering).
-		if autoUpgrades(s, p) != "" && !s.Recovering() {
+		// A pause or a halt lets an upgrade finish that has begun, and mayUpgrade begins no other. A recovery also cancels it.
+		if autoUpgrades(s, p) != "" && !brake.On(s, nil, nil).Against(brake.UpgradeLock).Has(brake.Recovery) {
 			needed[t] = true
 			if l.isDue(t, maxUpgrading) && mayUpgrade(s, p) && len(candidates(s, p, connected())) > 0 {
 				l.start(ctx, t, func(ctx context.Context) error { return l.upgrade(ctx, p) })

@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // carryWithin bounds how long a resized pool waits for its [CarryProofs]. After that, each of its machines is planned.
@@ -95,7 +96,7 @@ func (p *planner) planCarry(ps *poolState) (Action, bool) {
 	case generation == from, generation == ps.attempted, last != nil && last.Generation == generation:
 		return Action{}, false
 	// The wait has timed out, or the state was restored from a snapshot and the cluster must not act yet.
-	case !ps.waitsUntil.After(p.now), p.Snapshot.Recovering():
+	case !ps.waitsUntil.After(p.now), brake.Maintain.Waits(p.Snapshot):
 		return Action{}, false
 	case ps.peers <= 1: // A machine that has proven itself alone needs a peer's proof as soon as there is a peer.
 		return Action{}, false

@@ -16,6 +16,7 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // Limits of a single call.
@@ -170,7 +171,7 @@ func (c executor) providerAsLeader(ctx context.Context, name string) (provider.P
 	if err := c.Leadership.VerifyLeader(ctx); err != nil {
 		return nil, err
 	}
-	if c.Store.Read().Recovering() {
+	if brake.Maintain.Waits(c.Store.Read()) {
 		return nil, errs.New(errs.Canceled, "a snapshot was restored meanwhile: %w", context.Canceled)
 	}
 	return p, nil

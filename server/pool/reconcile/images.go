@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/bake/recipe"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // The delay before a leader first checks for newer images, and the interval between checks.
@@ -55,7 +56,7 @@ func (c executor) pin(ctx context.Context, pin *raftlogv1.PinImage) error {
 func (t *term) watchImages(ctx context.Context, name string) {
 	for wait := firstImageCheck; times.Sleep(ctx, wait); wait = imageInterval {
 		for pool := range t.Store.Read().Pools() {
-			if t.Store.Read().Recovering() || !state.UsesProvider(pool, name) {
+			if brake.Maintain.Waits(t.Store.Read()) || !state.UsesProvider(pool, name) {
 				continue
 			}
 			if err := (executor{Loop: t.Loop}).checkImage(ctx, pool.GetMetadata().GetName(), name); err != nil && ctx.Err() == nil {

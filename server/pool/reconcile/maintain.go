@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/server/provider"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 const (
@@ -20,7 +21,7 @@ func (t *term) maintain(ctx context.Context, name string) {
 	for provider.Sleep(ctx, maintainPause) == nil {
 		p, _ := t.Providers.Provider(name) // The list of instances reports a provider that does not run.
 		maintainer, ok := p.(provider.Maintainer)
-		if !ok || t.Store.Read().Recovering() {
+		if !ok || brake.Maintain.Waits(t.Store.Read()) {
 			continue
 		}
 		call, cancel := context.WithTimeout(ctx, maintainTimeout)

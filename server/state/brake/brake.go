@@ -54,6 +54,17 @@ func OnAny(s *state.Snapshot, pool *provisionrv1.Pool) Set {
 	return all
 }
 
+// PoolsKeepingVpn names the pools whose brakes stop a change of a VPN. They are in it, or on their way into or out of it.
+func PoolsKeepingVpn(s *state.Snapshot, vpn string) (pools []string) {
+	for p := range s.Pools() {
+		within := p.GetSpec().GetVpn().GetName() == vpn || s.VpnOf(p, nil) == vpn
+		if within && On(s, p, nil).Stop(ChangeNetwork) && p.GetMetadata().GetDeleted() == nil {
+			pools = append(pools, p.GetMetadata().GetName())
+		}
+	}
+	return pools
+}
+
 // HaltOn returns the brake that a halt is to a slot, given the slot that caused the halt. Either may be "".
 func HaltOn(slot, failed string) Set {
 	if slot != "" && slot == failed {
@@ -78,6 +89,9 @@ func (b Set) Against(a Action) Set { return b & table[a].stoppedBy }
 
 // Stop reports whether any of the brakes stops an action.
 func (b Set) Stop(a Action) bool { return b.Against(a) != 0 }
+
+// Waits reports whether a brake of the whole cluster stops the action.
+func (a Action) Waits(s *state.Snapshot) bool { return On(s, nil, nil).Stop(a) }
 
 // Reason says which brake is applied, and what a person can do about it.
 type Reason struct {

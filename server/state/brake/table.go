@@ -7,6 +7,9 @@ type Action uint8
 const (
 	Release Action = iota
 	Correct
+	Settle
+	SkipWaves
+	ChangeNetwork
 	Resize
 	Interrupt
 	Renew
@@ -36,6 +39,7 @@ const (
 	Delete
 	ExpirePool
 	DeleteOrphan
+	Prune
 
 	StepInTurn
 	StepWithChange
@@ -61,6 +65,9 @@ type row struct {
 var table = [actions]row{
 	Release:       {"Give a change to the next wave", Pauses | Halts | Recovery},
 	Correct:       {"Give a correction to the machines that an unfinished rollout broke", Halts | Recovery},
+	Settle:        {"Give a change to the next machines of a pool in which none serves", Pauses | Halts},
+	SkipWaves:     {"Return without waves to a proven generation other than the last", Pauses},
+	ChangeNetwork: {"Give a pool a change of its VPN, or the domain of a new zone", Pauses},
 	Resize:        {"Add or remove the next `rollout.membersAtOnce` machines", Pauses | Recovery},
 	Interrupt:     {"Give a working machine a turn, to change, reboot or replace it", Hold | RunHold | Pauses | Halts | Window | Recovery},
 	Renew:         {"Give it a turn for a certificate that would expire before the next window", Hold | RunHold | Pauses | Halts | Recovery},
@@ -90,6 +97,7 @@ var table = [actions]row{
 	Delete:       {"Delete a machine after `delete machine` or `delete pool`", Recovery},
 	ExpirePool:   {"Delete a pool whose `ttl` has ended", Hold | Pauses | Recovery},
 	DeleteOrphan: {"Delete an instance that has no record", ClusterPause | Recovery},
+	Prune:        {"Delete the cluster's old backups, audit logs and logs of runs, and unused package locks", Recovery},
 
 	StepInTurn:     {"Give a working machine a turn for a workflow's step or `machine reboot`", Hold | Pauses | Window | Recovery},
 	StepWithChange: {"The same, if the turn would also apply an unproven change", Hold | Pauses | OtherHalt | Window | Recovery},

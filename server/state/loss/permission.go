@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -59,6 +60,8 @@ func (l Loss) consent(s *state.Snapshot, pool *provisionrv1.Pool) (permission pr
 func (l Loss) automaticPermission(s *state.Snapshot, pool *provisionrv1.Pool, now time.Time) provisionrv1.Permission {
 	status, safety := l.Machine.GetStatus(), pool.GetSpec().GetSafety()
 	repairIsDue := status.GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE && !status.GetDeadline().AsTime().After(now)
+	// Holds and a recovery only postpone a deletion that is permitted. A pause withdraws the permission.
+	mayRepair := !safety.GetRepairDisabled() && !brake.On(s, pool, nil).Against(brake.ReplaceLost).Has(brake.Pauses)
 	switch end := PlannedEnd(pool, l.Machine, findings.InstanceState(l.Machine), now); {
 	case end != None:
 		return end
@@ -68,7 +71,7 @@ func (l Loss) automaticPermission(s *state.Snapshot, pool *provisionrv1.Pool, no
 		return provisionrv1.Permission_PERMISSION_JOB
 	case l.Decision.Cause == replace.Aged:
 		return provisionrv1.Permission_PERMISSION_LIFETIME
-	case repairIsDue && !safety.GetRepairDisabled() && !s.Paused(pool):
+	case repairIsDue && mayRepair:
 		return provisionrv1.Permission_PERMISSION_REPAIR
 	case s.Works()[l.Machine.GetMetadata().GetName()].Action == "replace":
 		return provisionrv1.Permission_PERMISSION_WORKFLOW

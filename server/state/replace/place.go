@@ -8,6 +8,7 @@ import (
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
@@ -163,7 +164,7 @@ func Interim(s *state.Snapshot, pool *provisionrv1.Pool, index uint32) *provisio
 	if isBeingSetUp(holder) && state.DisksOf(holder) == nil && s.DiskHome(slot) != nil {
 		return predictedMachine(holder.GetSpec(), 0, holder.GetSpec().GetPoolGeneration()) // Its data may be newer than the kept disks.
 	}
-	rolloutMayWait := s.Paused(pool) || pool.GetSpec().GetRollout().GetPause() || pool.GetRollout().GetHalted() != ""
+	rolloutMayWait := brake.On(s, pool, nil).Stop(brake.Settle) || pool.GetSpec().GetRollout().GetPause()
 	settlesImmediately := !rolloutMayWait && !s.HasMachines(name) && !s.HasServed(name)
 	// There is no interim machine if new machines already get the newest generation, or are about to.
 	if state.Wanted(pool, nil) == pool.GetMetadata().GetGeneration() || settlesImmediately {

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/machine/tasklog"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
+	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 const (
@@ -126,7 +127,7 @@ func (l *Logs) fetch(ctx context.Context, job copyJob, w io.Writer) error {
 }
 
 func (l *Logs) prune() {
-	if l.config.State.Read().Recovering() {
+	if brake.Prune.Waits(l.config.State.Read()) {
 		return // A newer snapshot may yet be restored, with more runs.
 	}
 	l.pruning.Lock()
