@@ -2,7 +2,6 @@ package workflow
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
@@ -26,17 +25,14 @@ func (p *planner) stopForLostRight() {
 			p.endStep(runstate.Unknown, reason)
 		}
 	}
-	// The note explains how to take the run over. Its presence at the end of the run's reason also shows that an earlier pass has
-	// recorded the pause.
 	note := state.TakeOverNote(p.run)
-	earlierReason, hasNote := strings.CutSuffix(p.run.GetReason(), note)
 	switch {
-	// The pause is not recorded yet.
-	case !hasNote || !p.paused():
-		p.setState(runstate.Paused, text.Clip(cmp.Or(earlierReason, "before its first step"), maxReason)+note)
-	// The pause is recorded, and the code above had nothing to commit and no abort to wait for, so notify people.
+	// A run that is paused already keeps its reason: whoever continues it takes it over.
+	case !p.paused():
+		p.setState(runstate.Paused, text.Clip(cmp.Or(p.run.GetReason(), "before its first step"), maxReason)+note)
+	// The code above had nothing to commit and no abort to wait for, so notify people.
 	case p.change == nil && len(p.operations) == 0:
-		p.request(p.id("starter", p.run.GetSince().AsTime().UnixNano()), notify("run "+p.name()+" is paused: "+p.run.GetReason()))
+		p.request(p.id("starter", p.run.GetSince().AsTime().UnixNano()), notify("run "+p.name()+" is paused"+note))
 	}
 }
 

@@ -57,6 +57,17 @@ func TestRunStopsWithItsStartersRight(t *testing.T) {
 	}
 }
 
+func TestPausedRunAnnouncesThatItsStarterHasLostTheRight(t *testing.T) {
+	withWebPoolOfSize(t, 0, func(w *testEnv) {
+		w.startWorkflowWithSteps(`{name: rest, wait: {for: 1m}}`)
+		w.must(w.controlRun("pause"))
+		w.deleteUser("ann")
+		w.wantContains(w.notifications(), "ann has lost the right")
+		w.takeOver("resume")
+		w.waitForRun(runstate.Succeeded, "")
+	})
+}
+
 func TestDeletingStarterKillsCommandAndAwaitsTakeOver(t *testing.T) {
 	for action, want := range map[string]struct{ state, command string }{
 		"cancel": {runstate.Cancelled, "web-1 undo"},
