@@ -77,6 +77,11 @@ func (w *testEnv) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv
 	case ctx.Err() != nil || !w.HasSession(id):
 		return nil, errs.New(errs.Unavailable, "no session")
 	case len(ask.GetExamine().GetLast()) > 0:
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		if id == w.ignoresLast {
+			return nil, errs.New(errs.Unavailable, "no answer")
+		}
 		return &agentv1.Answer{Kind: &agentv1.Answer_Examination{Examination: &agentv1.Examination{Last: id == w.machineID("web-1")}}}, nil
 	case ask.GetTask() == nil:
 		return w.World.Ask(ctx, id, ask)

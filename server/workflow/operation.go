@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -59,8 +60,8 @@ type outcome struct {
 	// result.
 	log     string
 	printed *agentv1.TaskResult
-	// last is set by findLast: the ids of the machines that go last.
-	last map[string]bool
+	// last is set by findLast.
+	last rollout.Last
 	// review is set by watchPlan, and by a step that did nothing because it differs from what was approved.
 	review *review
 }

@@ -16,27 +16,29 @@ import (
 // inOrderOfLast returns the machines from whose front the next wave is taken, or nil until they have answered. They are asked before every
 // wave, because the command typically detects an application's leader, which can change.
 //
-// Machines that the step's own "last" selects are left out until only they remain. Those that their pool's rollout.last selects only move
-// to the end, because the pool asks again before each turn within a wave.
+// With the step's own "last", machines are left out while others go before them. With their pool's rollout.last they only move back,
+// because the pool asks again before each turn within a wave.
 func (w *wavePlanner) inOrderOfLast(pending []*provisionrv1.MachineRun) []*provisionrv1.MachineRun {
-	ask := findLast{commands: map[string][]string{}}
+	ask := findLast{among: pending, commands: map[string][]string{}}
 	for _, m := range pending {
 		if command := w.lastCommand(m); len(command) > 0 {
-			ask.among, ask.commands[m.GetId()] = append(ask.among, m), command
+			ask.commands[m.GetId()] = command
 		}
 	}
-	if len(ask.among) == 0 || len(pending) == 1 {
+	if len(ask.commands) == 0 || len(pending) == 1 {
 		return pending
 	}
 	out := w.request(w.id("last", w.step.GetWave()), ask)
 	if !out.done {
 		return nil
 	}
-	others := filter(pending, func(m *provisionrv1.MachineRun) bool { return !out.last[m.GetId()] })
-	if len(w.work.GetLast()) > 0 && len(others) > 0 {
-		return others
+	ordered := slices.SortedStableFunc(slices.Values(pending), func(a, b *provisionrv1.MachineRun) int {
+		return out.last.Compare(a.GetId(), b.GetId())
+	})
+	if len(w.work.GetLast()) == 0 {
+		return ordered
 	}
-	return append(others, filter(pending, func(m *provisionrv1.MachineRun) bool { return out.last[m.GetId()] })...)
+	return filter(ordered, func(m *provisionrv1.MachineRun) bool { return !out.last.Before(ordered[0].GetId(), m.GetId()) })
 }
 
 // lastCommand returns the command that succeeds on m if it should go last, or nil.
@@ -61,8 +63,7 @@ func (s *stepDraft) notePoolOrder(work *provisionrv1.MachineWork, names []string
 	}
 }
 
-// findLast is an operation that finds the machines that must be processed last: those on which their command succeeds. A machine that
-// does not respond is not included.
+// findLast is an operation that asks machines whether they should go last. One without a command should not.
 type findLast struct {
 	among []*provisionrv1.MachineRun
 	// commands is keyed by machine ID.
@@ -71,18 +72,24 @@ type findLast struct {
 
 func (f findLast) execute(ctx context.Context, x *executor) outcome {
 	giveUp := time.Now().Add(askTimeout)
-	answers := mapParallel(f.among, func(m *provisionrv1.MachineRun) bool {
-		ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Last: f.commands[m.GetId()]}}}
+	answers := mapParallel(f.among, func(m *provisionrv1.MachineRun) *agentv1.Examination {
+		command := f.commands[m.GetId()]
+		if len(command) == 0 {
+			return &agentv1.Examination{}
+		}
+		ask := &agentv1.Ask{Kind: &agentv1.Ask_Examine{Examine: &agentv1.Examine{Last: command}}}
 		for { // Agents take a moment to reconnect after a server has failed.
 			answer, err := x.ask(ctx, m.GetId(), askTimeout, ask)
 			if err == nil || time.Now().After(giveUp) || !times.Sleep(ctx, retryInterval) {
-				return answer.GetExamination().GetLast()
+				return answer.GetExamination()
 			}
 		}
 	})
-	last := map[string]bool{}
+	last := rollout.Last{}
 	for i, m := range f.among {
-		last[m.GetId()] = answers[i]
+		if answers[i] != nil {
+			last[m.GetId()] = answers[i].GetLast()
+		}
 	}
 	return outcome{last: last}
 }

@@ -20,3 +20,13 @@ func TestStepFollowsTheOrderOfItsPool(t *testing.T) {
 		})
 	}
 }
+
+// The command succeeds on web-1, and web-2 does not answer it.
+func TestMachineThatDoesNotAnswerMayBeTheLeader(t *testing.T) {
+	withWebPoolOfSize(t, 3, func(w *testEnv) {
+		w.locked(func() { w.ignoresLast = w.machineID("web-2") })
+		w.startWorkflowWithSteps(stepOnWeb(`waves: ["100%"], last: [leads], steps: [{run: [restart]}]`))
+		w.waitForRun(runstate.Succeeded, "")
+		w.wantCommands("web-3 restart", "web-2 restart", "web-1 restart")
+	})
+}

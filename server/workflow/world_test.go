@@ -43,6 +43,8 @@ type testEnv struct {
 	notices []string
 	// committed counts the bytes of the commands of the loop.
 	committed int
+	// ignoresLast is the ID of a machine that does not answer the command "last".
+	ignoresLast string
 }
 
 // withWebPoolOfSize runs test in a new environment, once the pool web has size ready machines.

@@ -20,14 +20,14 @@ func (ps *poolState) sortByLast(p *planner, slots []*slot) {
 	slices.SortStableFunc(slots, func(a, b *slot) int { return p.Health[ps.name].Last.Compare(a.row.GetHolder(), b.row.GetHolder()) })
 }
 
-// handsOverLater reports whether rollout.last has selected a slot's machine, and another working machine is still to hand its slot over
-// to a replacement that exists already.
+// handsOverLater reports whether rollout.last puts another working machine before a slot's, and that machine is still to hand its slot
+// over to a replacement that exists already.
 func (ps *poolState) handsOverLater(p *planner, s *slot) bool {
 	last := p.Health[ps.name].Last
-	return last[s.row.GetHolder()] && ps.rollout.Halted == "" && slices.ContainsFunc(ps.considered, func(other *slot) bool {
+	return last.MayLead(s.row.GetHolder()) && ps.rollout.Halted == "" && slices.ContainsFunc(ps.considered, func(other *slot) bool {
 		view := ps.view.Slot(other.index)
 		canHandOver := view.Works() && view.Hold == nil && view.CannotDrain == nil && !other.mustStay()
-		return !last[other.row.GetHolder()] && other.replacementViable() && canHandOver
+		return last.Before(other.row.GetHolder(), s.row.GetHolder()) && other.replacementViable() && canHandOver
 	})
 }
 

@@ -62,16 +62,18 @@ func (w *planner) grantMoves(slots []Slot) {
 		return
 	}
 	w.sort(slots)
-	othersFirst := slices.ContainsFunc(w.Slots, func(s Slot) bool {
-		return s.Move != nil && s.Move.HasReplacement && s.Hold == nil && !w.Health.Last[s.Machine]
-	})
+	awaitsOthers := func(s Slot) bool {
+		return w.Halted == "" && w.Health.Last.MayLead(s.Machine) && slices.ContainsFunc(w.Slots, func(other Slot) bool {
+			return other.Move != nil && other.Move.HasReplacement && other.Hold == nil && w.Health.Last.Before(other.Machine, s.Machine)
+		})
+	}
 	for _, s := range slots {
 		budget := w.budget.For(s.Slot)
 		room := budget.MayInterrupt() || s.Want.Kind == HandOver && budget.MayHandOver()
 		switch {
 		case w.halted(s):
 		// Stop if this machine must go last (rollout.last) while others are still moving, or if no further turn may begin.
-		case w.Halted == "" && w.Health.Last[s.Machine] && othersFirst, !w.mayBegin(s, room):
+		case awaitsOthers(s), !w.mayBegin(s, room):
 			return
 		default:
 			w.beginTurn(s, s.Want.Kind, s.Want.Reason)

@@ -21,11 +21,21 @@ const requestsWithin = 3 * time.Second
 // no entry for a machine that did not answer.
 type Last map[string]bool
 
-// Compare orders two machines, given by ID. One that did not answer may be the application's leader, so it goes after those that are not.
+// Compare orders two machines, given by ID. It is the one rule for rollouts, replacements and workflow steps: first come the machines on
+// which the command fails, then those that did not answer and so may be the application's leader, and then those that it selects.
 func (l Last) Compare(a, b string) int {
 	_, aAnswered := l[a]
 	_, bAnswered := l[b]
 	return cmp.Or(trueLast(l[a], l[b]), trueLast(!aAnswered, !bAnswered))
+}
+
+// Before reports whether machine b must wait for machine a.
+func (l Last) Before(a, b string) bool { return l.Compare(a, b) < 0 }
+
+// MayLead reports whether a machine is selected, or has not answered although others have.
+func (l Last) MayLead(id string) bool {
+	selected, answered := l[id]
+	return selected || !answered && len(l) > 0
 }
 
 // KnowsLast reports whether machines may be put in order now: the pool has no rollout.last, or its machines have just answered it.
@@ -64,12 +74,13 @@ func trueLast(a, b bool) int {
 // goesLast reports whether a slot's machine lets the others go first. It does not during a halt, when they cannot, or if a load balancer
 // has a problem with it, because it then uses up the budget that they need.
 func (w *planner) goesLast(s Slot) bool {
-	return w.Health.Last[s.Machine] && w.Halted == "" && s.Unbalanced == nil
+	return w.Health.Last.MayLead(s.Machine) && w.Halted == "" && s.Unbalanced == nil
 }
 
-// goesFirst reports whether those that go last wait for a slot's machine. They do not wait for one that can get no turn.
-func (w *planner) goesFirst(s Slot) bool {
-	return s.Machine != "" && !w.Health.Last[s.Machine] && !s.HeldByHand() && s.CannotDrain == nil && !findings.Audits(s.Failure)
+// goesBefore reports whether the machine of s waits for that of other. It does not wait for one that can get no turn.
+func (w *planner) goesBefore(other, s Slot) bool {
+	canGetTurn := other.Machine != "" && !other.HeldByHand() && other.CannotDrain == nil && !findings.Audits(other.Failure)
+	return canGetTurn && w.Health.Last.Before(other.Machine, s.Machine)
 }
 
 // awaitsOthers reports whether a machine that wants a turn must let others finish theirs first, even if the budget has room for all.
@@ -83,7 +94,7 @@ func (w *planner) awaitsOthers(s Slot) bool {
 	return slices.ContainsFunc(w.Slots, func(other Slot) bool {
 		switch {
 		// A machine whose certificate would expire does not wait for those that wait for a window.
-		case !w.goesFirst(other), other.Turn == nil && w.cannotWait(s) && !w.cannotWait(other):
+		case !w.goesBefore(other, s), other.Turn == nil && w.cannotWait(s) && !w.cannotWait(other):
 			return false
 		case other.Turn != nil, other.Works() && other.Want.Kind != Nothing:
 			return true
@@ -104,6 +115,6 @@ func (w *planner) stepsAside(s Slot) bool {
 	}
 	healthyFor := w.Policy.GetHealthyFor().AsDuration()
 	return slices.ContainsFunc(w.Slots, func(other Slot) bool {
-		return w.goesFirst(other) && (other.Proven != w.Generation || !w.due(other.ProvenAt.Add(healthyFor)))
+		return w.goesBefore(other, s) && (other.Proven != w.Generation || !w.due(other.ProvenAt.Add(healthyFor)))
 	})
 }

@@ -74,7 +74,11 @@ func TestOrder(t *testing.T) {
 			wantsTurn(p, 0)
 			p.Policy.Pause = true
 		}},
-		{"or if all machines go last", "begin m-1", func(p *rollout.Pool) {
+		{"a machine that does not answer is treated as a possible leader", "release m-2", func(p *rollout.Pool) {
+			wantsTurn(p, 0)
+			delete(p.Health.Last, "m-1")
+		}},
+		{"the leader keeps its place if all machines go last", "begin m-1", func(p *rollout.Pool) {
 			wantsTurn(p, 0)
 			p.Health.Last["m-2"], p.Health.Last["m-3"] = true, true
 		}},
