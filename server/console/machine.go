@@ -10,7 +10,6 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/console/chart"
-	"github.com/provisionr/provisionr/server/console/format"
 	"github.com/provisionr/provisionr/server/console/lists"
 )
 
@@ -24,7 +23,7 @@ func machineTab(fill func(context.Context, *request, *provisionrv1.Machine, *pag
 		}
 		pool, base := m.GetSpec().GetPool(), "/machines/"+r.name()
 		p := &page{
-			Title: m.GetSpec().GetSlot(), Subtitle: m.GetSpec().GetFqdn(), State: format.Word(m.GetStatus().GetPhase()),
+			Title: m.GetSpec().GetSlot(), Subtitle: m.GetSpec().GetFqdn(), State: findings.AppearanceOf(m, time.Now()).State,
 			Parents: machineParents(pool), Refresh: onEvents(pool),
 			Tabs: append(tabs(base, "Summary", "Proofs", "Resources", "Events"),
 				r.linksIfAllowed(provisionrv1.MachineService_GetConsole_FullMethodName, pool, link{Text: "Console", URL: base + "/console"})...),

@@ -133,9 +133,9 @@ func machineConcerns(pool *provisionrv1.PoolStatus, machines []*provisionrv1.Mac
 			continue
 		}
 		if state, what, detail := machineTrouble(m, now); state != "" {
-			switch {
-			case s.GetStillServes() && s.GetQuarantined() == "":
-				what += "; " + findings.StillServes
+			switch names := findings.AppearanceOf(m, now).Names; {
+			case names != "":
+				what += "; " + names
 			case s.GetLastResort() && s.GetQuarantined() == "" && pool.GetLastResorts() > 0:
 				what += "; " + findings.LastResort
 			// A proven generation means that the machine was ready before.
@@ -171,18 +171,16 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		return "waiting", "cannot finish draining", s.GetFailure().GetCause()
 	case findings.HoldOverdue(s.GetHold(), now) && !findings.Leaves(m):
 		return "waiting", "is held for longer than planned", findings.HoldLine(findings.Name(m), s.GetHold())
-	case findings.Leaves(m),
+	case findings.Leaves(m), findings.AppearanceOf(m, now).InTurn,
 		s.GetReboot() != nil && !findings.Stopped(m),
 		s.GetHold() != nil && s.GetQuarantined() == "":
-		// The machine is out of service on purpose: it is being removed, is rebooting, or is on hold.
+		// The machine is out of service on purpose: it is being removed, has its turn, is rebooting, or is on hold.
 	case s.GetQuarantined() != "":
 		return "quarantined", "is no longer trusted", s.GetQuarantined()
 	case findings.Stopped(m):
 		return "unreachable", "has stopped", s.GetReason()
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		return "unreachable", "does not answer", s.GetReason()
-	case s.GetTurn() != nil && s.GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_STARTING:
-		// A service is starting during the machine's turn (its permission to interrupt services), which has its own deadline.
 	case waitsForOperator(s):
 		return "waiting", "cannot be launched", s.GetReason()
 	// The agent only reports differences, until an operator lets it enforce the manifest.

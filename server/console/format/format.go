@@ -29,7 +29,7 @@ func Tone(state string) string {
 		return "bad"
 	case "waiting", "paused", "unknown", "unprovable", "expired", "differs", "slow", "warning", "disabled", "blocked":
 		return "warn"
-	case "launching", "booting", "joining", "converging", "progressing", "running", "turn", "changing", "settling", "undoing":
+	case "launching", "booting", "joining", "converging", "progressing", "running", "turn", "in turn", "changing", "settling", "undoing":
 		return "busy"
 	case updates.Older, updates.Security:
 		return "bad"

@@ -36,7 +36,7 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisi
 		})
 	}
 	out := &provisionrv1.MachineExplanation{
-		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Summary: summary(s, m), Steps: steps, Remedies: remedies(s, m),
+		Machine: m.GetSpec().GetSlot(), Id: m.GetMetadata().GetName(), Summary: summary(s, m, now), Steps: steps, Remedies: remedies(s, m),
 		Version: s.Version(),
 	}
 	waits := TurnWaits{Snapshot: s, Now: now}
@@ -50,7 +50,7 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisi
 }
 
 // summary returns one line with the machine's phase and the main reason for it, such as "web-1 is degraded (since ...): a proof fails".
-func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
+func summary(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) string {
 	status := m.GetStatus()
 	reason := status.GetReason()
 	if findings.Audits(status.GetFailure()) {
@@ -60,7 +60,8 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 	} else if status.GetPhase() == provisionrv1.Phase_PHASE_READY && status.GetFailure() != nil {
 		reason = "" // The stored reason is older than the failure.
 	}
-	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), state.PhaseName(status.GetPhase()),
+	appearance := findings.AppearanceOf(m, now)
+	text := withReason(fmt.Sprintf("%s is %s (since %s)", m.GetSpec().GetSlot(), appearance.State,
 		state.Moment(status.GetSince().AsTime())), reason)
 	switch agent := status.GetAgent(); {
 	case status.GetQuarantined() != "":
@@ -73,7 +74,7 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine) string {
 		if line := findings.Line(status.GetFailure()); line != reason {
 			text += "; " + line
 		}
-		if status.GetStillServes() {
+		if appearance.Names != "" {
 			text += "; it stays in its pool's DNS names"
 		} else if status.GetLastResort() && poolview.InNames(s, m) {
 			text += "; " + findings.LastResort

@@ -170,7 +170,7 @@ func TestReadyMachineWithAFailureIsNotCalledProven(t *testing.T) {
 	m := degradedMachine()
 	m.Status.Phase, m.Status.Reason = provisionrv1.Phase_PHASE_READY, "every assumption is proven"
 	m.Status.Failure = &provisionrv1.Failure{Cause: "nothing listens"}
-	if got := summary(state.New().Read(), m); strings.Contains(got, "proven") || !strings.Contains(got, "nothing listens") {
+	if got := summary(state.New().Read(), m, time.Now()); strings.Contains(got, "proven") || !strings.Contains(got, "nothing listens") {
 		t.Errorf("summary = %q, want the failure and no claim that the machine is proven", got)
 	}
 }

@@ -55,8 +55,8 @@ func TestPlanReboots(t *testing.T) {
 		want  []string
 	}{
 		"not asked for":         {twoMachines(nil, needsReboot, needsReboot), nil},
-		"the lowest one first":  {twoMachines(coordinated, needsReboot, needsReboot), []string{"begin turn of m-web-1: a new kernel"}},
-		"the one that needs it": {twoMachines(coordinated, nil, needsReboot), []string{"begin turn of m-web-2: a new kernel"}},
+		"the lowest one first":  {twoMachines(coordinated, needsReboot, needsReboot), []string{"begin turn of m-web-1: reboot: a new kernel"}},
+		"the one that needs it": {twoMachines(coordinated, nil, needsReboot), []string{"begin turn of m-web-2: reboot: a new kernel"}},
 		"one at a time":         {twoMachines(coordinated, booting(-time.Second, time.Minute), needsReboot), nil},
 		// The leader repeats a request that has had no effect, once the machine has drained.
 		"asked again": {twoMachines(coordinated, booting(-40*time.Second, time.Minute), needsReboot), []string{"reboot m-web-1: a new kernel"}},
@@ -69,7 +69,7 @@ func TestPlanReboots(t *testing.T) {
 			[]string{"say ChangeHeld: a change waits: web-1 does not serve (it did not reboot by 2025-12-31T23:20:00Z), and safety.maxUnavailable is 1"},
 		},
 		"it has booted not long ago":   {twoMachines(coordinated, lastRebooted("b0", -time.Hour), nil), nil},
-		"it has booted the day before": {twoMachines(coordinated, lastRebooted("b0", -25*time.Hour), nil), []string{"begin turn of m-web-1: a new kernel"}},
+		"it has booted the day before": {twoMachines(coordinated, lastRebooted("b0", -25*time.Hour), nil), []string{"begin turn of m-web-1: reboot: a new kernel"}},
 		"the budget is used up": {
 			newScene(2, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, needsReboot).
 				machine(2, provisionrv1.Phase_PHASE_CONVERGING, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 }), nil,
@@ -80,7 +80,7 @@ func TestPlanReboots(t *testing.T) {
 			coordinated(p)
 			p.Spec.Safety.MaxUnavailable = new(uint32)
 			*p.Spec.Safety.MaxUnavailable = 2
-		}, needsReboot, inTurn), []string{"begin turn of m-web-1: a new kernel"}},
+		}, needsReboot, inTurn), []string{"begin turn of m-web-1: reboot: a new kernel"}},
 		"no budget at all": {twoMachines(func(p *provisionrv1.Pool) {
 			coordinated(p)
 			p.Spec.Safety.MaxUnavailable = new(uint32)

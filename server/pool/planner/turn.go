@@ -19,6 +19,9 @@ const (
 )
 
 func (p *planner) beginTurn(ps *poolState, m *provisionrv1.Machine, s rollout.Step) {
+	if s.Kind == rollout.Reboot {
+		s.Reason = "reboot: " + s.Reason
+	}
 	p.add(Action{Op: BeginTurn, Pool: ps.name, Machine: s.Machine, Reason: s.Reason, Deadline: s.Deadline, HandsOver: p.handsOver(ps, m)})
 }
 

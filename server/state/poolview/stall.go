@@ -97,7 +97,7 @@ func (r *slotRecord) progresses(p *provisionrv1.Pool, now time.Time) bool {
 		status := m.GetStatus()
 		hasTime := inFuture(status.GetDeadline()) || inFuture(TurnDeadline(p, status.GetTurn())) || inFuture(status.GetReboot().GetDeadline())
 		changedRecently := recent(now, status.GetSince()) || recent(now, status.GetProvenAt())
-		isFailing := m == r.Holder && r.Fails()
+		isFailing := m == r.Holder && r.Fails() && !findings.AppearanceOf(m, now).InTurn
 		return changedRecently || (hasTime && !isFailing)
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/status/findings"
@@ -221,6 +222,9 @@ func (c *census) countSlot(p *provisionrv1.Pool, slot Slot) {
 		c.warnings = append(c.warnings, &provisionrv1.SlotFailure{Slot: slot.Name, Failure: w})
 	}
 	switch agent := status.GetAgent(); {
+	// A census does not depend on the time. A turn that takes too long makes its pool degraded by stalling it.
+	case slot.Down && findings.AppearanceOf(slot.Holder, time.Time{}).InTurn:
+		c.delay = cmp.Or(c.delay, slot.Name+" is "+findings.AppearanceOf(slot.Holder, time.Time{}).Turn)
 	case slot.Down && c.down == "":
 		c.down = slot.Name + ": " + status.GetReason() + findings.Countdown(slot.Failure)
 	// The cases below explain why a ready member of the pool is out of date, so skip all other slots.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -52,12 +53,17 @@ type entry struct {
 // includes at most maxFailures messages of a kind, so among slots with equal messageKinds only the first maxFailures need to be read.
 type messageKinds struct{ blocked, unconfirmed, delay, down, hold, failure, warning, worst bool }
 
-// Of returns the same as Of(s, p).Status(), with the [Pool.Conditions].
+// Of returns the same as Of(s, p).Status(), with what depends on the time: the [Pool.Conditions], and whether a turn has failed.
 func (st *Statuses) Of(s *state.Snapshot, p *provisionrv1.Pool, now time.Time) *provisionrv1.PoolStatus {
 	v, c := st.view(s, p)
 	survey := v.survey(c, Goal{})
 	status := v.status(survey)
 	status.Conditions, _ = survey.conditions(now)
+	stall := findings.Condition(status.Conditions, Stalled)
+	isDownInTurn := func(r *slotRecord) bool { return r.Down && r.Turn != nil }
+	if status.State == StateProgressing && stall.GetReason() == machinesFailing && slices.ContainsFunc(c.records, isDownInTurn) {
+		status.State, status.Message = StateDegraded, stall.GetMessage()
+	}
 	return status
 }
 

@@ -86,7 +86,8 @@ func MachineView() render.View {
 		Header: []string{"NAME", "POOL", "PHASE", "ADDRESS", "AGE", "MESSAGE", "ID", "FQDN", "PROVIDER", "AGENT", "GENERATION", "CAPACITY"},
 		Row: render.RowOf(func(m *provisionrv1.Machine) []any {
 			s := m.GetStatus()
-			return []any{findings.Name(m), m.GetSpec().GetPool(), render.PhaseCell(s.GetPhase()), render.OrDash(s.GetAddress()), render.Age(m.GetMetadata().GetCreated()),
+			return []any{findings.Name(m), m.GetSpec().GetPool(), render.MachineCell(m), render.OrDash(s.GetAddress()),
+				render.Age(m.GetMetadata().GetCreated()),
 				render.MachineMessage(m), m.GetMetadata().GetName(), m.GetSpec().GetFqdn(), m.GetSpec().GetProvider(),
 				render.OrDash(s.GetAgent().GetVersion()), render.Decimal(cmp.Or(s.GetProvenGeneration(), s.GetAgent().GetPoolGeneration())),
 				render.OrDash(s.GetLaunch().GetChoice().GetPriceClass())}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
 	"github.com/provisionr/provisionr/internal/status/findings"
@@ -53,7 +54,9 @@ func poolHeadline(p *provisionrv1.Pool) string {
 func machineHeadline(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
 	answer := fmt.Sprintf("Machine %s is %s", findings.Name(m), render.EnumText(s.GetPhase()))
-	switch {
+	switch a := findings.AppearanceOf(m, time.Now()); {
+	case a.InTurn:
+		return "Machine " + findings.Name(m) + " is " + a.Turn + "."
 	case s.GetPhase() == provisionrv1.Phase_PHASE_FAILED:
 		return "Machine " + findings.Name(m) + " failed to start."
 	case s.GetPhase() != provisionrv1.Phase_PHASE_READY:

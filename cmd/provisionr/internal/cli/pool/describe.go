@@ -247,7 +247,7 @@ func describeMachine(ctx context.Context, c *session.Client, w io.Writer, name s
 }
 
 func writeMachine(d render.Details, m *provisionrv1.Machine) {
-	s := m.GetStatus()
+	s, appearance := m.GetStatus(), findings.AppearanceOf(m, time.Now())
 	for _, f := range append([]*provisionrv1.Failure{s.GetFailure()}, s.GetWarnings()...) {
 		if f != nil {
 			render.WriteFailure(d.Out, findings.Name(m), f)
@@ -265,9 +265,7 @@ func writeMachine(d render.Details, m *provisionrv1.Machine) {
 	if hold := s.GetHold(); hold != nil {
 		d.Field("hold", "for "+render.Age(hold.GetSince())+", "+findings.HoldLine(findings.Name(m), hold))
 	}
-	if s.GetStillServes() {
-		d.Field("serving", findings.StillServes)
-	}
+	d.Field("serving", appearance.Names)
 	if job := s.GetJob(); job != nil {
 		d.Field("job", strings.TrimSuffix(job.GetState()+" for "+render.Age(job.GetSince())+": "+job.GetError(), ": "))
 	}

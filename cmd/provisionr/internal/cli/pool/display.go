@@ -188,7 +188,7 @@ func liveTable(now poolSnapshot, folded bool) *render.Table {
 	state := func(m *provisionrv1.Machine) render.Cell {
 		cell, ok := liveStates[rolloutByID[m.GetMetadata().GetName()].GetState()]
 		if phase := m.GetStatus().GetPhase(); !ok || phase != provisionrv1.Phase_PHASE_READY {
-			return render.PhaseCell(phase)
+			return render.MachineCell(m)
 		}
 		return cell
 	}
@@ -231,7 +231,7 @@ func writeMachines(w io.Writer, machines []*provisionrv1.Machine, folded bool) e
 		return render.List(render.Streams{Out: w}, render.Output{}, object.MachineView(), machines)
 	}
 	groups := fold.Alike(machines, findings.Name, func(m *provisionrv1.Machine) string {
-		return fmt.Sprintln(m.GetSpec().GetPool(), m.GetStatus().GetPhase(), render.MachineMessage(m))
+		return fmt.Sprintln(m.GetSpec().GetPool(), render.MachineCell(m).Text, render.MachineMessage(m))
 	}, true)
 	groups = fold.Last(groups, func(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_READY })
 	t := render.Table{Header: []string{"NAME", "COUNT", "PHASE", "ADDRESS", "MESSAGE"}}
@@ -240,7 +240,7 @@ func writeMachines(w io.Writer, machines []*provisionrv1.Machine, folded bool) e
 		if len(g.Items) == 1 {
 			address = s.GetAddress()
 		}
-		t.Add(g.Cell(), render.Decimal(len(g.Items)), render.PhaseCell(s.GetPhase()), render.OrDash(address), g.Say(render.MachineMessage))
+		t.Add(g.Cell(), render.Decimal(len(g.Items)), render.MachineCell(g.Items[0]), render.OrDash(address), g.Say(render.MachineMessage))
 	}
 	return t.WriteFolded(w)
 }

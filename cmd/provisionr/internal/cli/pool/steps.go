@@ -21,7 +21,7 @@ import (
 // machine's checks pass with it.
 type stepLog struct {
 	// These maps are keyed by machine ID.
-	phases   map[string]provisionrv1.Phase
+	phases   map[string]string     // As the log shows them.
 	messages map[string]string     // The last message that the machine had while it was ready.
 	states   map[string]string     // The machine's last state in its rollout.
 	turns    map[string]time.Time  // The start of the machine's current turn.
@@ -42,7 +42,7 @@ type failureKey struct {
 func (w *stepLog) newLines(now poolSnapshot) []string {
 	if w.states == nil {
 		w.states, w.turns, w.waits = map[string]string{}, map[string]time.Time{}, map[string]string{}
-		w.phases, w.messages, w.awaited = map[string]provisionrv1.Phase{}, map[string]string{}, map[string]failureKey{}
+		w.phases, w.messages, w.awaited = map[string]string{}, map[string]string{}, map[string]failureKey{}
 	}
 	lines := append(w.newPhases(now), w.newTurns(now)...)
 	for i := range lines {
@@ -53,10 +53,10 @@ func (w *stepLog) newLines(now poolSnapshot) []string {
 
 func (w *stepLog) newPhases(now poolSnapshot) (out []string) {
 	for _, m := range now.machines {
-		id, phase := m.GetMetadata().GetName(), m.GetStatus().GetPhase()
+		id, phase := m.GetMetadata().GetName(), render.MachineCell(m).Text
 		message := cmp.Or(now.earlierFailure(m), render.ActivityMessage(m))
 		// A machine gets a line when its phase changes. A ready machine also gets one when its message changes.
-		hasNewMessage := phase == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
+		hasNewMessage := m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY && message != "" && w.messages[id] != message
 		if w.phases[id] == phase && !hasNewMessage {
 			continue
 		}
@@ -64,7 +64,7 @@ func (w *stepLog) newPhases(now poolSnapshot) (out []string) {
 		if hasNewMessage {
 			w.messages[id] = message
 		}
-		line := fmt.Sprintf("%s %s", findings.Name(m), render.EnumText(phase))
+		line := fmt.Sprintf("%s %s", findings.Name(m), phase)
 		if message != "" {
 			line += ": " + message
 		}

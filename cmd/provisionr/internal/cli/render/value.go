@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -36,6 +37,15 @@ func PhaseCell(p provisionrv1.Phase) Cell {
 	return Cell{EnumText(p), Yellow}
 }
 
+// MachineCell is like [PhaseCell], but shows a machine that is out of service for its turn as such.
+func MachineCell(m *provisionrv1.Machine) Cell {
+	phase := m.GetStatus().GetPhase()
+	if a := findings.AppearanceOf(m, time.Now()); a.InTurn && phase != provisionrv1.Phase_PHASE_READY {
+		return Cell{a.State, Yellow}
+	}
+	return PhaseCell(phase)
+}
+
 // PoolCell colours a pool's state.
 func PoolCell(state string) Cell {
 	switch state {
@@ -50,25 +60,27 @@ func PoolCell(state string) Cell {
 // MachineMessage returns a one-line description of a machine's state, including any interruption by a rollout.
 func MachineMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
-	healthy := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && s.GetFailure() == nil
-	if healthy && s.GetHold() == nil && turnMessage(s) != "" {
-		return turnMessage(s)
+	healthy := s.GetPhase() == provisionrv1.Phase_PHASE_READY && s.GetQuarantined() == "" && s.GetFailure() == nil && s.GetHold() == nil
+	a := findings.AppearanceOf(m, time.Now())
+	if message := cmp.Or(a.Turn, pendingInterruption(s)); message != "" && (healthy || a.InTurn) {
+		return message
 	}
 	return ActivityMessage(m)
 }
 
 // ActivityMessage returns the most important thing to say about a machine: a quarantine, a maintenance hold, a failure, its current
-// work or a warning. Unlike MachineMessage, it does not mention interruptions by a rollout.
+// work or a warning. Unlike MachineMessage, it does not mention the interruptions of a ready machine.
 func ActivityMessage(m *provisionrv1.Machine) string {
 	s := m.GetStatus()
-	switch {
+	switch a := findings.AppearanceOf(m, time.Now()); {
+	case a.InTurn && s.GetPhase() != provisionrv1.Phase_PHASE_READY:
+		return a.Turn
 	case s.GetQuarantined() != "":
 		return "quarantined: " + s.GetQuarantined()
 	case s.GetHold() != nil:
 		return strings.TrimSuffix(findings.Held(s.GetHold())+"; "+findings.Line(s.GetFailure()), "; ")
-	// StillServes means that the machine stays in service despite its failure.
-	case s.GetFailure() != nil && s.GetStillServes() && s.GetReboot() == nil:
-		return findings.Headline("", s.GetFailure()) + "; " + findings.StillServes + findings.Countdown(s.GetFailure())
+	case s.GetFailure() != nil && a.Names != "":
+		return findings.Headline("", s.GetFailure()) + "; " + a.Names + findings.Countdown(s.GetFailure())
 	case s.GetFailure() != nil:
 		return findings.Headline("", s.GetFailure()) + findings.Countdown(s.GetFailure())
 	case s.GetPhase() == provisionrv1.Phase_PHASE_READY:
@@ -88,11 +100,9 @@ func ActivityMessage(m *provisionrv1.Machine) string {
 	return s.GetReason()
 }
 
-// turnMessage describes a ready machine's current or pending interruption, or returns "".
-func turnMessage(s *provisionrv1.MachineStatus) string {
+// pendingInterruption describes the interruption of a ready machine that has no turn, or returns "".
+func pendingInterruption(s *provisionrv1.MachineStatus) string {
 	switch {
-	case s.GetTurn() != nil:
-		return "being interrupted: " + s.GetTurn().GetReason()
 	case s.GetReboot() != nil:
 		return "boots again: " + s.GetReboot().GetReason()
 	case s.GetRequestedReboot() != nil:
