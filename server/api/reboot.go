@@ -44,7 +44,9 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	}
 	snapshot, reason := s.State.Read(), cmp.Or(req.Reason, recordedReason(ctx, ""))
 	// A machine that is held, or does not serve, counts as out of service already, and might never get a turn.
-	needsTurn := poolview.Serves(m) && m.GetStatus().GetHold() == nil
+	// One that a workflow's step has taken out of service waits for the end of the step.
+	stored := snapshot.Machine(id)
+	needsTurn := (poolview.Serves(stored) || snapshot.Works()[id].NeedsMachine()) && stored.GetStatus().GetHold() == nil
 	if needsTurn && !req.AtOnce && snapshot.FeatureLevel() >= state.LevelHandOver {
 		return request(reason)
 	}

@@ -124,6 +124,16 @@ type Work struct {
 // Running reports whether the run is executing a step on the machine.
 func (w Work) Running() bool { return w.Machine.GetState() == runstate.Running }
 
+// NeedsMachine reports whether the run would fail if the machine were taken away now: it has begun on the machine, has not seen it
+// return, and is not itself replacing or removing it.
+func (w Work) NeedsMachine() bool {
+	if !w.Running() {
+		return w.Settles
+	}
+	steps, at := MachineSteps(w.Run, w.Step), int(w.Machine.GetStep())
+	return at >= len(steps) || steps[at].GetAction() != "replace" && steps[at].GetAction() != "remove"
+}
+
 // Works returns the work that needs a turn or an action from the reconciler, by machine ID. If several runs want a machine, a run that
 // has started on it takes precedence, and otherwise the first run by name.
 func (s *Snapshot) Works() map[string]Work {

@@ -85,6 +85,15 @@ func (p *machinePlanner) ready() bool {
 }
 func (p *machinePlanner) hasTurn() bool { return p.record.GetStatus().GetTurn() != nil }
 
+// scaledAway is the reason recorded for a machine whose pool has shrunk before a step could reboot or replace it.
+const scaledAway = "its pool is removing it"
+
+// isScaledAway reports whether the machine's pool has shrunk, and removes the machine as soon as the step has finished with it.
+func (p *machinePlanner) isScaledAway() bool {
+	spec := p.record.GetSpec()
+	return p.record != nil && !state.IsMember(p.snapshot.Pool(spec.GetPool()), spec.GetIndex())
+}
+
 // isTerminated reports whether a machine will never run a command again. A draining machine still can.
 func isTerminated(m *provisionrv1.Machine) bool {
 	phase := m.GetStatus().GetPhase()
@@ -233,6 +242,8 @@ func (p *machinePlanner) advanceRunning() {
 		p.advanceCommand()
 	case p.stopReason != "":
 		p.end(runstate.Failed, joinReasons(p.stopReason, p.m.GetReason()))
+	case p.works[p.m.GetId()].Action != "" && p.isScaledAway():
+		p.end(runstate.Skipped, scaledAway)
 	case s.GetAction() == "replace":
 		p.advanceReplace()
 	case s.GetAction() == "remove":
@@ -331,7 +342,7 @@ func (p *machinePlanner) advanceRemove() {
 // advanceSettling waits for the reconciler to end the machine's turn, which it does once the machine and its pool are healthy.
 func (p *machinePlanner) advanceSettling() {
 	switch {
-	case p.ready() && !p.hasTurn():
+	case p.ready() && (!p.hasTurn() || p.isScaledAway()): // A machine that is scaled away does not return to its clients.
 		p.end(runstate.Succeeded, "")
 	case p.ready() && p.halted && len(p.work.GetUndo()) > 0 && !p.step.GetUndoes():
 		// Do not wait for the pool: it may stay unhealthy until the step is undone on the machine that failed.

@@ -38,6 +38,13 @@ func (p *planner) drainsForRun(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == draining && p.works[m.GetMetadata().GetName()].Action == "replace"
 }
 
+// neededByRun reports whether m's replacement or removal must wait for a workflow's step. The step's deadline bounds the wait, even if
+// its run is suspended.
+func (p *planner) neededByRun(m *provisionrv1.Machine) bool {
+	w := p.works[m.GetMetadata().GetName()]
+	return w.NeedsMachine() && !p.due(w.Machine.GetDeadline().AsTime())
+}
+
 // planHold plans to end m's hold (a period in which an operator forbids repairs and changes) if it ends by itself. It also warns about a
 // machine that went down during maintenance and has stayed down.
 func (p *planner) planHold(m *provisionrv1.Machine) {

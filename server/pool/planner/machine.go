@@ -61,8 +61,8 @@ func (p *planner) planMachine(ps *poolState, m *provisionrv1.Machine) {
 		return
 	case p.holdsOn(m).Stop(brake.Remove):
 		p.recordNotice(m) // A machine on hold is not removed, but its phase is still updated below.
-	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && ps.standsIn(m):
-		ps.slots[m.GetSpec().GetIndex()].staysStale = true // The answer depends on another slot.
+	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && (ps.standsIn(m) || p.neededByRun(m)):
+		ps.slots[m.GetSpec().GetIndex()].staysStale = true // The answer depends on another slot, or on a run.
 		p.recordNotice(m)
 	// The slot was scaled away, the pool has not grown back to include it, and the deletion lacks no approval.
 	case !state.IsMember(ps.pool, m.GetSpec().GetIndex()) && !ps.rejoins(m) && p.missingApproval(ps, m) == nil:

@@ -259,6 +259,7 @@ func (ps *poolState) promoteReplacement(p *planner, s *slot) {
 	switch {
 	case s.Announced != "":
 		p.handOver(s, s.Announced)
+	case p.neededByRun(s.holder):
 	case s.holder.GetStatus().GetPhase() == unreachable && p.brakesOn(ps, nil).Stop(brake.ReplaceLost):
 	case ps.replacesAsRepair(s.holder):
 		p.handOver(s, s.outdated)

@@ -217,6 +217,10 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	if out.Ready || status.GetPhase() == degraded {
 		want = ps.neededInterruption(p, s)
 	}
+	// A step's turn ends with the machine's return, so a replacement needs a turn of its own.
+	if (want.Kind == rollout.Replace || want.Kind == rollout.HandOver) && p.neededByRun(m) {
+		want = rollout.Want{}
+	}
 	// p.busy marks the machines for which this plan already has an action. out.Busy, in contrast, is about a worker's job.
 	if !p.busy[id] {
 		out.Want = want
