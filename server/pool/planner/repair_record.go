@@ -32,7 +32,8 @@ func (p *planner) recordSilence(ps *poolState, m *provisionrv1.Machine, d diagno
 			return
 		}
 	}
-	p.setPhase(set)
+	// A beforeLeaving command would wait for the agent until rollout.leaveWithin has passed, and so delay this record.
+	p.add(Action{Op: Move, Machine: set.GetId(), Phase: set, EndsLeave: true})
 }
 
 // repairRecord returns r in the form in which it is stored.

@@ -44,7 +44,9 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 			getsRequests := spec.Balanced(ps.pool.GetSpec()) && s.Works() && healthyInBalancer(s.Holder)
 			// A machine that is about to be replaced is to change nothing, so it makes its last backup in this stage.
 			isReplaced := s.Want.Kind == rollout.Replace || state.LastBackupRuns(s.Holder) || p.downForBackup(s.Holder)
-			if !getsRequests && !isReplaced && p.advanceDrain(ps, s.Holder, p.turnDeparture(ps, s)) {
+			// Without its agent it can neither hand over nor act, and the change would be blamed for the silence.
+			connected := p.Presence[s.Machine].Connected
+			if connected && !getsRequests && !isReplaced && p.advanceDrain(ps, s.Holder, p.turnDeparture(ps, s)) {
 				p.addTurnAction(StageTurn, s.Holder, acting)
 			}
 		case acting:
@@ -61,11 +63,12 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 }
 
 // givesTurnBack reports whether a machine that has yet to be interrupted is to serve again until its next turn. That is so if others have
-// failed and used up the budget meanwhile. It is also so under a person's hold, after which the order and the hand-over are out of date.
+// failed and used up the budget meanwhile. It is also so under a person's hold or if its agent is silent, after which the order and the
+// hand-over are out of date.
 func givesTurnBack(s rollout.Slot, budget poolview.Budget) bool {
 	budget.Remove(s.Slot)
 	lacksRoom := s.Turn.GetHandsOver() && s.Works() && !budget.For(s.Slot).MayHandOver()
-	return (s.HeldByHand() || lacksRoom) && !state.LastBackupRuns(s.Holder)
+	return (s.HeldByHand() || s.Silent || lacksRoom) && !state.LastBackupRuns(s.Holder)
 }
 
 // standsIn reports whether a machine that was scaled away must go on serving, because a member has left its clients to it for a turn. The

@@ -170,3 +170,36 @@ func TestHoldEndsATurnThatHasInterruptedNothing(t *testing.T) {
 		}
 	})
 }
+
+// endless are agents whose beforeLeaving command never ends.
+type endless struct{ reconcile.Agents }
+
+func (e endless) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.Answer, error) {
+	if ask.GetTask() == nil {
+		return e.Agents.Ask(ctx, id, ask)
+	}
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// The agent goes silent before its command has begun, or while it runs. The change has touched nothing, so it is not blamed.
+func TestSilenceEndsATurnThatHasInterruptedNothing(t *testing.T) {
+	for _, after := range []time.Duration{0, 10 * time.Second} {
+		inWorld(t, func(ctx context.Context, w *world) {
+			w.Loop = func(c *reconcile.Config) { c.Agents = endless{w.World} }
+			w.Keep(ctx, nil)
+			w.Pool("web", 2, withBeforeLeaving)
+			w.Until("the pool is ready", w.PoolReady("web", 2))
+			w.Pool("web", 2, withBeforeLeaving, withFiles(1))
+			id := w.Read().Slot("web-1").GetHolder()
+			w.Until("web-1 leaves", func(s *state.Snapshot) bool { return s.Machine(id).GetStatus().GetTurn() != nil })
+			time.Sleep(after)
+			w.Break(func(slot string) bool { return slot == "web-1" })
+			time.Sleep(time.Minute)
+			status := w.Read().Machine(id).GetStatus()
+			if status.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE || status.GetTurn() != nil || w.events("RolloutHalted") > 0 {
+				t.Errorf("silent after %s: want web-1 unreachable without a turn, and no halt:\n%s", after, w.Describe())
+			}
+		})
+	}
+}

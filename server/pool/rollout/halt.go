@@ -146,9 +146,9 @@ func (s Slot) blamesGeneration() bool {
 	switch s.Failure.GetKind() {
 	case provisionrv1.FailureKind_FAILURE_KIND_UNSPECIFIED, provisionrv1.FailureKind_FAILURE_KIND_BLOCKED:
 		return false
-	// A disconnected agent is attributed to the generation only while the machine has a turn.
+	// A disconnected agent is attributed to the generation only once the machine's turn has let it act.
 	case silent:
-		return s.Turn != nil
+		return s.Turn != nil && s.Turn.GetStage() != provisionrv1.Turn_STAGE_LEAVING
 	case provisionrv1.FailureKind_FAILURE_KIND_STEP, provisionrv1.FailureKind_FAILURE_KIND_BOOT:
 		return !s.NeverGetsTarget // An agent that cannot run a generation reports the failure under the previous generation.
 	}
