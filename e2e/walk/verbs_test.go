@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -39,8 +40,8 @@ func verbs() []verb {
 		{name: "machine replace", argument: "SLOT<||| --cancel>", weight: 8, do: splitArgument((*walk).replace)},
 		{name: "machine remove", argument: "SLOT", weight: 2, do: (*walk).remove},
 		{name: "machine reboot", argument: "SLOT<||| --cancel>", weight: 2, do: splitArgument((*walk).reboot)},
-		{name: "machine hold", argument: "SLOT", weight: 3, do: func(w *walk, name string) error { return w.hold(name, false) }},
-		{name: "machine release", argument: "SLOT", weight: 1, do: func(w *walk, name string) error { return w.hold(name, true) }},
+		{name: "machine hold", argument: "SLOT<| --for 30s><|| --auto-release>", weight: 3, do: splitArgument((*walk).hold)},
+		{name: "machine release", argument: "SLOT", weight: 1, do: (*walk).release},
 		{name: "delete machine", argument: "SLOT", weight: 3, do: (*walk).deleteMachine},
 		{name: "delete disk", argument: "PROVIDER/SLOT --abandon", weight: 1, do: splitArgument((*walk).releaseDisks)},
 		{name: "wipe", argument: "PROVIDER", weight: 6, do: (*walk).deleteAllDisks},
@@ -203,10 +204,19 @@ func (w *walk) reboot(name, flag string) error {
 	return errorOf(w.RebootMachine(w.ctx, &provisionrv1.RebootMachineRequest{Name: name, Cancel: flag != ""}))
 }
 
-func (w *walk) hold(name string, release bool) error {
+func (w *walk) hold(name, flags string) error {
+	flags, autoRelease := strings.CutSuffix(flags, "--auto-release")
+	r := &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", AutoRelease: autoRelease}
+	if d, ok := strings.CutPrefix(strings.TrimSpace(flags), "--for "); ok {
+		r.Duration = durationpb.New(must(time.ParseDuration(d)))
+	}
 	w.holdChanged = time.Now()
-	// The hold must end by itself, or the pool might never come to rest.
-	return errorOf(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Reason: "maintenance", Release: release, AutoRelease: true}))
+	return errorOf(w.HoldMachine(w.ctx, r))
+}
+
+func (w *walk) release(name string) error {
+	w.holdChanged = time.Now()
+	return errorOf(w.HoldMachine(w.ctx, &provisionrv1.HoldMachineRequest{Name: name, Release: true}))
 }
 
 func (w *walk) deleteMachine(name string) error {
