@@ -262,13 +262,19 @@ func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	if !converged && len(waits) == 0 {
 		hash = m.GetStatus().GetAgent().GetDesiredHash() // An agent reports a new hash only when it has finished converging.
 	}
+	var failure *provisionrv1.Failure
+	if converged || len(waits) > 0 { // An agent reports a failure at the end of a run.
+		failure = w.rejection(id)
+	}
+	converged = converged && failure == nil
 	report := &raftlogv1.ReportMachine{Id: id}
 	agent := m.GetStatus().GetAgent()
 	convergenceChanged := agent.GetDesiredHash() != hash || agent.GetConverged() != converged || !slices.Equal(agent.GetInterrupts(), waits)
+	convergenceChanged = convergenceChanged || agent.GetFailed() != (failure != nil)
 	if convergenceChanged || agent.GetBootId() != boot || !proto.Equal(agent.GetCopy(), copied) {
 		report.Agent = &provisionrv1.AgentStatus{
 			Version: "1", BootId: boot, DesiredHash: hash, Converged: converged, PoolGeneration: state.Wanted(s.Pool(m.GetSpec().GetPool()), m),
-			ProvenHash: &hash, Interrupts: waits, TakesTurns: true, Level: fsm.Level, Copy: copied,
+			ProvenHash: &hash, Interrupts: waits, TakesTurns: true, Level: fsm.Level, Copy: copied, Failed: failure != nil, Failure: failure,
 		}
 	}
 	if why := seen.rebootRequired; why != m.GetStatus().GetFacts().GetRebootRequired() {

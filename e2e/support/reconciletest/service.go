@@ -17,6 +17,8 @@ type service struct {
 	upAt time.Time
 	// crashed is set by CrashService.
 	crashed bool
+	// rejected is set by RejectChange, and so is restartOwed until the machine gets a turn.
+	rejected, restartOwed bool
 }
 
 // convergeService restarts a machine's service if its number of files has changed. If needsTurn is set, the machine has no permission
@@ -29,6 +31,10 @@ func (w *World) convergeService(id string, files int, needsTurn bool) (converged
 	switch {
 	case !runs:
 		s = service{files: files}
+	case s.restartOwed && needsTurn:
+		return false, []string{"restart other.service"}
+	case s.restartOwed:
+		s.restartOwed, s.upAt = false, time.Now().Add(w.Restart)
 	case s.files == files:
 	case needsTurn && !crashes:
 		return false, []string{"restart web.service"}
@@ -56,6 +62,24 @@ func (w *World) CrashService(id string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.services[id] = service{files: w.services[id].files, crashed: true}
+}
+
+// RejectChange makes a machine take its present configuration back, as after a crash. Its service runs again at once, but another one
+// needs a turn to restart with its previous files.
+func (w *World) RejectChange(id string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.services[id] = service{files: w.services[id].files, rejected: true, restartOwed: true}
+}
+
+// rejection returns the failure that a machine's agent reports after RejectChange, or nil.
+func (w *World) rejection(id string) *provisionrv1.Failure {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.services[id].rejected {
+		return nil
+	}
+	return &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_UNIT, Subject: "service/web.service", Cause: "it crashes"}
 }
 
 // Down returns the slots that the servers have taken out of service for a restart, reboot or replacement. It ignores broken machines.

@@ -125,7 +125,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 	for _, slot := range view.WorstFirst() {
 		if e.broken = failing[slot.Name]; e.broken != nil {
 			out.Failure = cmp.Or(out.Failure, findings.OnSlot(slot.Name, slot.Failure))
-			e.replaceEffect, e.brokenServes = replaceEffect(snapshot, slot.Holder), slot.Mismatched
+			e.replaceEffect, e.brokenServes, e.brokenRejects = replaceEffect(snapshot, slot.Holder), slot.Works(), poolview.Rejects(slot.Holder)
 			break
 		}
 	}
@@ -135,7 +135,7 @@ func rolloutStatus(snapshot *state.Snapshot, p *provisionrv1.Pool, history map[s
 			e.held = slot
 		}
 	}
-	if p.GetRollout().GetHalted() != "" && !revision.GetProven() {
+	if (p.GetRollout().GetHalted() != "" && !revision.GetProven()) || e.brokenRejects {
 		e.rollbackTo = snapshot.RollbackTarget(p).GetGeneration()
 	}
 	e.explain(view.Conditions(now))
@@ -240,7 +240,7 @@ type explainer struct {
 	*provisionrv1.RolloutStatus
 	snapshot *state.Snapshot
 	pool     *provisionrv1.Pool
-	// rollbackTo is the generation to which a halted rollout can be rolled back, or 0.
+	// rollbackTo is the generation to which a halted or rejected change can be rolled back, or 0.
 	rollbackTo uint64
 	// broken is the machine with the most severe failure, or nil.
 	broken *provisionrv1.RolloutMachine
@@ -249,6 +249,8 @@ type explainer struct {
 	// brokenServes is true if the broken machine is still in service. Replacing it is then not suggested, because the cause may be
 	// external.
 	brokenServes bool
+	// brokenRejects is true if it serves with its previous files, because a service has rejected the new ones.
+	brokenRejects bool
 	// held is a slot whose machine a person holds, or the zero Slot.
 	held poolview.Slot
 	// blocked says, by slot, why the data of a machine that is due for replacement cannot reach its successor.
@@ -333,6 +335,11 @@ func (e *explainer) explain(conditions []*provisionrv1.Condition) {
 		e.setState(RolloutProgressing, fmt.Sprintf("%s is being interrupted: %s", turn.GetMachine(), turn.GetReason()), turn.GetSince())
 		e.Next = "once it passes its proofs again, " + formatRemaining(waiting+held)
 		e.addRemedy("keeps further machines from being interrupted", "provisionr rollout pause %s", e.Pool)
+	// The agent tries the files again only on request, and a replacement would get the same ones.
+	case e.brokenRejects:
+		e.setState(RolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
+		e.Next = "nothing until you act: " + broken.GetMachine() + " keeps serving with its previous files"
+		e.addRemediesForBadChange()
 	case broken != nil:
 		e.setState(RolloutWaiting, fmt.Sprintf("%s fails: %s", broken.GetMachine(), broken.GetReason()), broken.GetSince())
 		e.Next = "the machine is repaired or replaced; then " + formatRemaining(waiting+held)
@@ -464,6 +471,11 @@ func (e *explainer) explainHalt() {
 	if others != nil {
 		e.Next = "nothing until you act: " + text.Few(others) + " will stay unchanged"
 	}
+	e.addRemediesForBadChange()
+}
+
+// addRemediesForBadChange suggests undoing, correcting or retrying the change.
+func (e *explainer) addRemediesForBadChange() {
 	if e.rollbackTo != 0 {
 		e.addRemedy(fmt.Sprintf("rolls back to the last configuration that worked (generation %d)", e.rollbackTo), "provisionr rollout undo %s", e.Pool)
 	}

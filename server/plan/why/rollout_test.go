@@ -1,6 +1,7 @@
 package why
 
 import (
+	"slices"
 	"testing"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -27,5 +28,33 @@ func TestDeadlineCountsFromTheWave(t *testing.T) {
 	recordEvent(tx, 20, "GenerationSettled", "", nil)
 	if got := Rollout(&tx.Snapshot, p, at(40).AsTime()).Machines[0]; got.GetDeadline().GetSeconds() != 620 {
 		t.Errorf("got %v, want a deadline ten minutes after the wave began", got)
+	}
+}
+
+// The only machine proved generation 2, so nothing halts when its service crashes later and gets its previous files back.
+func TestLateRejectionIsUndoneCorrectedOrRetried(t *testing.T) {
+	tx := state.New().Begin()
+	defer tx.Abort()
+	p := &provisionrv1.Pool{
+		Metadata: &provisionrv1.Metadata{Name: "web", Generation: 2},
+		Spec:     &provisionrv1.PoolSpec{Size: 1, Files: []*provisionrv1.File{{Path: "/etc/web.conf"}}},
+		Rollout:  &provisionrv1.Rollout{Settled: 2, Members: 1, Since: at(10)},
+	}
+	m := degradedMachine()
+	m.Spec.Index, m.Status.ProvenGeneration, m.Status.Phase = 1, 2, provisionrv1.Phase_PHASE_READY
+	m.Status.Failure = &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_UNIT, Cause: "it crashes", Since: at(35)}
+	m.Status.Agent = &provisionrv1.AgentStatus{Failed: true, Failure: m.Status.Failure}
+	tx.Put(p)
+	tx.Put(m)
+	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 1, Spec: &provisionrv1.PoolSpec{Size: 1}, Proven: true})
+	tx.Put(&provisionrv1.Revision{Pool: "web", Generation: 2, Spec: p.Spec, Proven: true})
+	tx.Put(&provisionrv1.Slot{Metadata: &provisionrv1.Metadata{Name: "web-1"}, Pool: "web", Index: 1, Holder: "m-new", Served: true})
+	var got []string
+	for _, r := range Rollout(&tx.Snapshot, p, at(40).AsTime()).Remedies {
+		got = append(got, r.GetCommand())
+	}
+	want := []string{"provisionr rollout undo web", "provisionr apply -f FILE", "provisionr rollout resume web", "provisionr describe machine web-1"}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

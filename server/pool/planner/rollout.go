@@ -202,6 +202,7 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	out.MaintenanceEnded, out.ReplacementBlocked = known.MaintenanceEnded, cmp.Or(s.unapproved, s.uninstallable)
 	out.Restarted, out.WatchedUntil = known.RestartedFor > proven, ps.watchedUntil[id]
 	out.Undecided, out.Requested = ps.undecided(p, s), known.Requested
+	out.RejectedLate = view.Proven == view.Wanted && poolview.Rejects(m)
 	if f, diagnosed := p.failures[id]; diagnosed {
 		out.Failure = f
 	}
@@ -231,8 +232,8 @@ func (ps *poolState) rolloutSlot(p *planner, view poolview.Slot, proven uint64) 
 	// If a halted change fails on a machine that still serves, its turn must end anyway, or it would block the workflow run for ever.
 	yields := p.works[id].Settles && ps.rollout.Halted != "" && out.Failure != nil
 	out.AtRest = view.Ready && (converged && !pending || yields)
-	// A machine that differs from its manifest but still serves (Mismatched) is never AtRest. Finished lets its turn end anyway.
-	out.Finished = view.Mismatched && !pending && !p.works[id].Settles && p.finishedAttempt(m)
+	// A machine that serves although it differs from its manifest is never AtRest. Finished lets its turn end anyway.
+	out.Finished = (view.Mismatched || out.RejectedLate) && !pending && !p.works[id].Settles && p.finishedAttempt(m)
 	if s.outdated != "" && s.failedLaunches(out.Wanted) == 0 {
 		// The deadline applies to the replacement. Waiting for room within maxSurge is not a failure.
 		out.BehindSince = p.memoryOf(s.replacement.GetMetadata().GetName()).BehindSince

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	"github.com/provisionr/provisionr/e2e/support/depth"
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
@@ -128,4 +130,41 @@ func TestChangeAtTheEndOfATurnStaysWithinTheBudget(t *testing.T) {
 		apply(&provisionrv1.File{Path: "/etc/a"})
 		w.Until("the second change is proven", func(s *state.Snapshot) bool { return s.Revision("web", 3).GetProven() })
 	})
+}
+
+// A service of web-1 crashes after the machine has proven a change, and the agent takes the change back. That halts the rollout if
+// others have yet to get the change. Either way, web-1 gets a turn for its other service, and then serves again.
+//
+// Safeguard: A change that a machine rejects late reaches no further machine.
+func TestLateRejectionGetsATurnToGoBack(t *testing.T) {
+	for size, halts := range map[uint32]bool{1: false, 3: true} {
+		inWorld(t, func(ctx context.Context, w *world) {
+			slowly := func(s *provisionrv1.PoolSpec) {
+				s.Rollout = &provisionrv1.RolloutPolicy{HealthyFor: durationpb.New(time.Minute)}
+			}
+			w.Restart = 3 * time.Second
+			w.Keep(ctx, nil)
+			w.Pool("web", size, slowly)
+			w.Until("the pool is ready", w.PoolReady("web", int(size)))
+			w.Pool("web", size, slowly, withFiles(1))
+			id := w.Read().Slot("web-1").GetHolder()
+			w.Until("web-1 has proven the change", func(s *state.Snapshot) bool {
+				return s.Machine(id).GetStatus().GetProvenGeneration() == 2 && s.Machine(id).GetStatus().GetTurn() == nil
+			})
+			time.Sleep(5 * time.Second)
+			w.RejectChange(id)
+			time.Sleep(5 * time.Minute)
+			s := w.Read()
+			if halted := s.Pool("web").GetRollout().GetHalted() != ""; halted != halts {
+				t.Errorf("size %d: halted: got %t, want %t", size, halted, halts)
+			}
+			m := s.Machine(id)
+			if waits := m.GetStatus().GetAgent().GetInterrupts(); len(waits) > 0 || m.GetStatus().GetTurn() != nil || !poolview.InNames(s, m) {
+				t.Errorf("size %d: web-1 waits for %q, or is not back in service:\n%s", size, waits, w.Describe())
+			}
+			if n := w.events("TurnBegun"); n != 2 {
+				t.Errorf("size %d: got %d turns, want the two of web-1", size, n)
+			}
+		})
+	}
 }

@@ -16,6 +16,8 @@ func (w *planner) brakesOnTurn(s Slot) (brakes brake.Set, opens time.Time) {
 		action = brake.FinishCopy
 	case s.Want.PassesHalt:
 		action = brake.StepInTurn
+	case s.RejectedLate && s.Want.Kind == InPlace:
+		action = brake.TakeBack
 	}
 	brakes = (w.Brakes(s.Name) | brake.Window.If(!open)).Against(action)
 	if w.cannotWait(s) {

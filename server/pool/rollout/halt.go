@@ -60,7 +60,7 @@ func (w *planner) haltOnFailure() bool {
 		case w.balancerRejects(s):
 			why = fmt.Sprintf("%s was not healthy within %s: %s", s.Name, poolview.Deadline(w.Policy), findings.Line(s.Unbalanced))
 			failure = s.Unbalanced
-		// The machine passed and then went down. A halt helps only while other machines have yet to finish the change.
+		// The machine passed and then failed. A halt helps only while other machines have yet to finish the change.
 		case othersToCome && w.failsSoonAfter(s):
 			why = fmt.Sprintf("%s failed soon after it got it: %s", s.Name, findings.Line(s.Failure))
 		}
@@ -180,12 +180,12 @@ func (w *planner) overdue(s Slot) bool {
 	return s.Want.Kind == Nothing && !s.BehindSince.IsZero() && w.due(later(s.BehindSince, w.Since).Add(deadline))
 }
 
-// failsSoonAfter reports whether a machine went down so soon after proving the newest generation that the generation is the likely
-// cause. Once the generation is released to all machines, it is blamed only if it restarted a service, because a mere resize is a
-// generation too.
+// failsSoonAfter reports whether a machine went down, or took its change back, so soon after proving the newest generation that the
+// generation is the likely cause. Once the generation is released to all machines, it is blamed only if it restarted a service, because
+// a mere resize is a generation too.
 func (w *planner) failsSoonAfter(s Slot) bool {
 	changed := s.Restarted || w.Settled != w.Generation
-	return changed && s.Down && s.blamesGeneration() && w.soonAfterProof(s) && w.isPersistent(s.Failure)
+	return changed && (s.Down || s.RejectedLate) && s.blamesGeneration() && w.soonAfterProof(s) && w.isPersistent(s.Failure)
 }
 
 // soonAfterProof reports whether a machine's failure began within the deadline after it last proved a generation.

@@ -127,7 +127,7 @@ func (w *planner) endTurns() {
 		if !s.WatchedUntil.IsZero() {
 			w.recordWait(forWatch, s.Name, "%s is watched for %s after it started a service", s.Name, Watch(w.Policy)).Until = timestamppb.New(s.WatchedUntil)
 		}
-		// The machine has nothing pending, and is ready (AtRest) or degraded but serving (Finished). The checks must have begun after
+		// The machine has nothing pending, and is ready (AtRest) or serves despite a failure (Finished). The checks must have begun after
 		// its latest report.
 		if s.Turn != nil && (s.AtRest || s.Finished) && w.healthy(s.Reported) {
 			w.step(Step{Op: End, Machine: s.Machine})

@@ -126,8 +126,10 @@ type Slot struct {
 	Machine string
 	// AtRest is set if the machine is ready and has proven its target generation, with nothing pending.
 	AtRest bool
-	// Finished is set if a degraded but serving machine has nothing pending. Its turn can end, although AtRest is false.
+	// Finished is set if a machine that serves despite a failure has nothing pending. Its turn can end, although AtRest is false.
 	Finished bool
+	// RejectedLate is set if the machine has proven its target generation, and a service has rejected its files since.
+	RejectedLate bool
 	// Undecided is set if a working machine has yet to report whether its present desired state needs a turn.
 	Undecided bool
 	// Requested is when a person's pending request to reboot or replace the machine was first seen, or zero.

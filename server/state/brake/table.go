@@ -13,6 +13,7 @@ const (
 	Resize
 	Interrupt
 	Renew
+	TakeBack
 	ChangeAtOnce
 	Mend
 	ChangeFailing
@@ -71,6 +72,7 @@ var table = [actions]row{
 	Resize:        {"Add or remove the next `rollout.membersAtOnce` machines", Pauses | Recovery},
 	Interrupt:     {"Give a working machine a turn, to change, reboot or replace it", Hold | RunHold | Pauses | Halts | Window | Recovery},
 	Renew:         {"Give it a turn for a certificate that would expire before the next window", Hold | RunHold | Pauses | Halts | Recovery},
+	TakeBack:      {"Give it a turn to take back a change that it has proven and then rejected", Hold | RunHold | Pauses | Window | Recovery},
 	ChangeAtOnce:  {"Let agents restart services without turns, after `--at-once`", Pauses},
 	Mend:          {"Give a machine that is down a turn, or replace it", Hold | RunHold | Recovery},
 	ChangeFailing: {"The same, if it would get an unproven change", Hold | RunHold | Pauses | Halts | Recovery},

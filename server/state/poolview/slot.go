@@ -173,6 +173,12 @@ func Mismatched(m *provisionrv1.Machine) bool {
 // interrupted only in a turn, within the [Budget].
 func Works(m *provisionrv1.Machine) bool { return m.GetStatus().GetPhase() == ready || Mismatched(m) }
 
+// Rejects reports whether a machine [Works] although its agent reports a failed unit. A service has then rejected its new files, and
+// runs with the previous ones.
+func Rejects(m *provisionrv1.Machine) bool {
+	return Works(m) && m.GetStatus().GetAgent().GetFailure().GetKind() == provisionrv1.FailureKind_FAILURE_KIND_UNIT
+}
+
 // Serves reports whether a machine is in service: it is ready, or nothing shows that it has stopped serving. A machine that is about to
 // reboot is not. m may be nil. [StandingOf] says whether it is in its pool's names.
 func Serves(m *provisionrv1.Machine) bool {
