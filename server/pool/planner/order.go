@@ -3,6 +3,7 @@ package planner
 import (
 	"slices"
 
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -26,7 +27,7 @@ func (ps *poolState) handsOverLater(p *planner, s *slot) bool {
 	last := p.Health[ps.name].Last
 	return last.MayLead(s.row.GetHolder()) && ps.rollout.Halted == "" && slices.ContainsFunc(ps.considered, func(other *slot) bool {
 		view := ps.view.Slot(other.index)
-		canHandOver := view.Works() && view.Hold == nil && view.CannotDrain == nil && !other.mustStay()
+		canHandOver := view.Works() && !p.holdsOn(view.Holder).Stop(brake.HandOver) && view.CannotDrain == nil && !other.mustStay()
 		return last.Before(other.row.GetHolder(), s.row.GetHolder()) && other.replacementViable() && canHandOver
 	})
 }

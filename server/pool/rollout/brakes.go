@@ -57,3 +57,11 @@ func (w *planner) halted(s Slot) bool {
 func (s Slot) moves() bool {
 	return s.Works() && s.Move != nil && s.Want.Kind != InPlace && s.Want.Kind != Reboot
 }
+
+// heldAgainst reports whether a hold on the slot's machine stops an action. It does not tell a run's hold from that of a last backup.
+func (s Slot) heldAgainst(a brake.Action) bool {
+	if s.HeldByHand() {
+		return brake.Hold.Stop(a)
+	}
+	return (brake.RunHold | brake.BackupHold).If(s.Hold != nil).Stop(a)
+}

@@ -22,7 +22,7 @@ func (w *planner) awaitLock(released, others []Slot) {
 	if len(released) > 0 || w.Brakes("").Stop(brake.Release) || slices.ContainsFunc(w.Slots, canResolve) || !w.askLast() {
 		return
 	}
-	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Machine == "" || s.Hold != nil })
+	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Machine == "" || s.heldAgainst(brake.Converge) })
 	w.sort(others)
 	// Prefer a machine whose agent is connected, then one that is out of service anyway, then one that is already a canary.
 	slices.SortStableFunc(others, func(a, b Slot) int {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -64,7 +65,8 @@ func (w *planner) grantMoves(slots []Slot) {
 	w.sort(slots)
 	awaitsOthers := func(s Slot) bool {
 		return w.Halted == "" && w.Health.Last.MayLead(s.Machine) && slices.ContainsFunc(w.Slots, func(other Slot) bool {
-			return other.Move != nil && other.Move.HasReplacement && other.Hold == nil && w.Health.Last.Before(other.Machine, s.Machine)
+			canHandOver := other.Move != nil && other.Move.HasReplacement && !other.heldAgainst(brake.HandOver)
+			return canHandOver && w.Health.Last.Before(other.Machine, s.Machine)
 		})
 	}
 	for _, s := range slots {

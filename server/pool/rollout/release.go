@@ -165,7 +165,7 @@ func (w *planner) releaseWave(released int, others []Slot) {
 	}
 	// Waves skip a machine that is on hold, and the generation is not settled until that machine can get it too.
 	left := len(others)
-	others = slices.DeleteFunc(others, func(s Slot) bool { return s.Hold != nil })
+	others = slices.DeleteFunc(others, func(s Slot) bool { return s.heldAgainst(brake.Converge) })
 	next := others[:min(len(others), waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), released)-released)]
 	// This wave covers all remaining machines, so release to the whole pool.
 	if len(next) == left {
