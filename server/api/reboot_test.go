@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -47,5 +48,28 @@ func TestRebootMachine(t *testing.T) {
 	}
 	if err := reboot(&provisionrv1.RebootMachineRequest{}); !errs.Is(err, errs.Conflict) {
 		t.Errorf("during a reboot: got %v, want Conflict", err)
+	}
+}
+
+func TestRebootWaitsForAStepThatHasStoppedTheMachinesServices(t *testing.T) {
+	c := newCluster(t)
+	c.commit(poolWithVariables("web", 1, nil))
+	id := c.addRunningMachine("web", 1)
+	c.report(id, &provisionrv1.AgentStatus{BootId: "b1"})
+	c.setPhase(id, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_DEGRADED)
+	c.agents.connected = map[string]bool{id: true}
+	work := &provisionrv1.MachineWork{Steps: []*provisionrv1.MachineStep{{Run: []string{"migrate"}}}}
+	tx := c.store.Begin()
+	tx.Put(&provisionrv1.WorkflowRun{
+		Metadata: &provisionrv1.Metadata{Name: "flow-1"}, Workflow: "flow", State: runstate.Running, TurnsByDefault: true,
+		Spec:  &provisionrv1.WorkflowSpec{Steps: []*provisionrv1.WorkflowStep{{Machines: work}}},
+		Steps: []*provisionrv1.StepRun{{Machines: []*provisionrv1.MachineRun{{Id: id, State: runstate.Running}}}},
+	})
+	c.must(tx.Commit())
+	c.store.Publish()
+	_, err := provisionrv1.NewMachineServiceClient(c.dialAs(operator)).RebootMachine(t.Context(), &provisionrv1.RebootMachineRequest{Name: "web-1"})
+	c.must(err)
+	if s := c.store.Read().Machine(id).GetStatus(); s.GetRequestedReboot() == nil || s.GetReboot() != nil {
+		t.Errorf("status = %v, want only a request", s)
 	}
 }
