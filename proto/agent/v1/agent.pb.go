@@ -199,6 +199,7 @@ const (
 	Proof_CERTIFICATES      Proof_Name = 45
 	Proof_DISKS             Proof_Name = 46
 	Proof_PEER_PORTS        Proof_Name = 47
+	Proof_DATA              Proof_Name = 48
 )
 
 // Enum value maps for Proof_Name.
@@ -252,6 +253,7 @@ var (
 		45: "CERTIFICATES",
 		46: "DISKS",
 		47: "PEER_PORTS",
+		48: "DATA",
 	}
 	Proof_Name_value = map[string]int32{
 		"NAME_UNSPECIFIED":  0,
@@ -302,6 +304,7 @@ var (
 		"CERTIFICATES":      45,
 		"DISKS":             46,
 		"PEER_PORTS":        47,
+		"DATA":              48,
 	}
 )
 
@@ -329,7 +332,7 @@ func (x Proof_Name) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Proof_Name.Descriptor instead.
 func (Proof_Name) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{113, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{117, 0}
 }
 
 type Interruption_Action int32
@@ -391,7 +394,7 @@ func (x Interruption_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Interruption_Action.Descriptor instead.
 func (Interruption_Action) EnumDescriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{115, 0}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{119, 0}
 }
 
 type ConfirmRequest struct {
@@ -870,6 +873,114 @@ func (x *SecretsResponse) GetValues() [][]byte {
 	return nil
 }
 
+type OtherPasswordsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The secret that has the machine's present password. Unset if its backups name none.
+	Present       *SecretRef `protobuf:"bytes,1,opt,name=present,proto3" json:"present,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OtherPasswordsRequest) Reset() {
+	*x = OtherPasswordsRequest{}
+	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OtherPasswordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OtherPasswordsRequest) ProtoMessage() {}
+
+func (x *OtherPasswordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OtherPasswordsRequest.ProtoReflect.Descriptor instead.
+func (*OtherPasswordsRequest) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *OtherPasswordsRequest) GetPresent() *SecretRef {
+	if x != nil {
+		return x.Present
+	}
+	return nil
+}
+
+type OtherPasswordsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The other passwords that the pool has, or has had, for the machine's repository.
+	Passwords [][]byte `protobuf:"bytes,1,rep,name=passwords,proto3" json:"passwords,omitempty"`
+	// How many machines of the pool come before this one in adding a key for the present password.
+	Ahead uint32 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	// True if all of the pool's machines have the present password.
+	Unused        bool `protobuf:"varint,3,opt,name=unused,proto3" json:"unused,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OtherPasswordsResponse) Reset() {
+	*x = OtherPasswordsResponse{}
+	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OtherPasswordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OtherPasswordsResponse) ProtoMessage() {}
+
+func (x *OtherPasswordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OtherPasswordsResponse.ProtoReflect.Descriptor instead.
+func (*OtherPasswordsResponse) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *OtherPasswordsResponse) GetPasswords() [][]byte {
+	if x != nil {
+		return x.Passwords
+	}
+	return nil
+}
+
+func (x *OtherPasswordsResponse) GetAhead() uint32 {
+	if x != nil {
+		return x.Ahead
+	}
+	return 0
+}
+
+func (x *OtherPasswordsResponse) GetUnused() bool {
+	if x != nil {
+		return x.Unused
+	}
+	return false
+}
+
 type InitializeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The unit name.
@@ -883,7 +994,7 @@ type InitializeRequest struct {
 
 func (x *InitializeRequest) Reset() {
 	*x = InitializeRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	mi := &file_agent_v1_agent_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -895,7 +1006,7 @@ func (x *InitializeRequest) String() string {
 func (*InitializeRequest) ProtoMessage() {}
 
 func (x *InitializeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[9]
+	mi := &file_agent_v1_agent_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -908,7 +1019,7 @@ func (x *InitializeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitializeRequest.ProtoReflect.Descriptor instead.
 func (*InitializeRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{9}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *InitializeRequest) GetService() string {
@@ -940,7 +1051,7 @@ type InitializeResponse struct {
 
 func (x *InitializeResponse) Reset() {
 	*x = InitializeResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	mi := &file_agent_v1_agent_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1063,7 @@ func (x *InitializeResponse) String() string {
 func (*InitializeResponse) ProtoMessage() {}
 
 func (x *InitializeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[10]
+	mi := &file_agent_v1_agent_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1076,7 @@ func (x *InitializeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitializeResponse.ProtoReflect.Descriptor instead.
 func (*InitializeResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{10}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{12}
 }
 
 type CertifyHostRequest struct {
@@ -978,7 +1089,7 @@ type CertifyHostRequest struct {
 
 func (x *CertifyHostRequest) Reset() {
 	*x = CertifyHostRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[11]
+	mi := &file_agent_v1_agent_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1101,7 @@ func (x *CertifyHostRequest) String() string {
 func (*CertifyHostRequest) ProtoMessage() {}
 
 func (x *CertifyHostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[11]
+	mi := &file_agent_v1_agent_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1114,7 @@ func (x *CertifyHostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyHostRequest.ProtoReflect.Descriptor instead.
 func (*CertifyHostRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{11}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CertifyHostRequest) GetPublicKeys() []string {
@@ -1025,7 +1136,7 @@ type CertifyHostResponse struct {
 
 func (x *CertifyHostResponse) Reset() {
 	*x = CertifyHostResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[12]
+	mi := &file_agent_v1_agent_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1148,7 @@ func (x *CertifyHostResponse) String() string {
 func (*CertifyHostResponse) ProtoMessage() {}
 
 func (x *CertifyHostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[12]
+	mi := &file_agent_v1_agent_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1161,7 @@ func (x *CertifyHostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyHostResponse.ProtoReflect.Descriptor instead.
 func (*CertifyHostResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{12}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CertifyHostResponse) GetCertificates() []string {
@@ -1079,7 +1190,7 @@ type CertifyServiceRequest struct {
 
 func (x *CertifyServiceRequest) Reset() {
 	*x = CertifyServiceRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[13]
+	mi := &file_agent_v1_agent_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1091,7 +1202,7 @@ func (x *CertifyServiceRequest) String() string {
 func (*CertifyServiceRequest) ProtoMessage() {}
 
 func (x *CertifyServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[13]
+	mi := &file_agent_v1_agent_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1104,7 +1215,7 @@ func (x *CertifyServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyServiceRequest.ProtoReflect.Descriptor instead.
 func (*CertifyServiceRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{13}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CertifyServiceRequest) GetPath() string {
@@ -1131,7 +1242,7 @@ type CertifyServiceResponse struct {
 
 func (x *CertifyServiceResponse) Reset() {
 	*x = CertifyServiceResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[14]
+	mi := &file_agent_v1_agent_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1254,7 @@ func (x *CertifyServiceResponse) String() string {
 func (*CertifyServiceResponse) ProtoMessage() {}
 
 func (x *CertifyServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[14]
+	mi := &file_agent_v1_agent_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1267,7 @@ func (x *CertifyServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertifyServiceResponse.ProtoReflect.Descriptor instead.
 func (*CertifyServiceResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{14}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CertifyServiceResponse) GetCertificate() []byte {
@@ -1177,7 +1288,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[15]
+	mi := &file_agent_v1_agent_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1189,7 +1300,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[15]
+	mi := &file_agent_v1_agent_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1202,7 +1313,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{15}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FetchRequest) GetSha256() []byte {
@@ -1230,7 +1341,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[16]
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1242,7 +1353,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[16]
+	mi := &file_agent_v1_agent_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1255,7 +1366,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{16}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *FetchResponse) GetData() []byte {
@@ -1287,7 +1398,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1299,7 +1410,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[17]
+	mi := &file_agent_v1_agent_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1312,7 +1423,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{17}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JoinRequest) GetMachineId() string {
@@ -1359,7 +1470,7 @@ type RenewRequest struct {
 
 func (x *RenewRequest) Reset() {
 	*x = RenewRequest{}
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1371,7 +1482,7 @@ func (x *RenewRequest) String() string {
 func (*RenewRequest) ProtoMessage() {}
 
 func (x *RenewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[18]
+	mi := &file_agent_v1_agent_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1384,7 +1495,7 @@ func (x *RenewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewRequest.ProtoReflect.Descriptor instead.
 func (*RenewRequest) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{18}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RenewRequest) GetCsr() []byte {
@@ -1407,7 +1518,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1530,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[19]
+	mi := &file_agent_v1_agent_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1543,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{19}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JoinResponse) GetCertificate() []byte {
@@ -1464,15 +1575,17 @@ type Trust struct {
 	// CA certificates in PEM.
 	Roots []byte `protobuf:"bytes,2,opt,name=roots,proto3" json:"roots,omitempty"`
 	// The host:port of every server's agent listener, as reachable from the machine's network.
-	Endpoints     []string `protobuf:"bytes,3,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
-	ClusterId     string   `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Endpoints []string `protobuf:"bytes,3,rep,name=endpoints,proto3" json:"endpoints,omitempty"`
+	ClusterId string   `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// The cluster's latest takeover, if it has had one. Versions compare only within one takeover.
+	Takeover      *Takeover `protobuf:"bytes,470,opt,name=takeover,proto3" json:"takeover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Trust) Reset() {
 	*x = Trust{}
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1597,7 @@ func (x *Trust) String() string {
 func (*Trust) ProtoMessage() {}
 
 func (x *Trust) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[20]
+	mi := &file_agent_v1_agent_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1610,7 @@ func (x *Trust) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trust.ProtoReflect.Descriptor instead.
 func (*Trust) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{20}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Trust) GetVersion() uint64 {
@@ -1528,6 +1641,76 @@ func (x *Trust) GetClusterId() string {
 	return ""
 }
 
+func (x *Trust) GetTakeover() *Takeover {
+	if x != nil {
+		return x.Takeover
+	}
+	return nil
+}
+
+// Takeover identifies one rebuilding of the cluster's servers: see provisionr.v1.Takeover. An agent keeps the latest one that is signed,
+// and obeys no server with a lower ID.
+type Takeover struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     int64                  `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Server string                 `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
+	// A MAC of the other fields that only servers can make. Empty until an admin has confirmed the takeover.
+	Signature     []byte `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Takeover) Reset() {
+	*x = Takeover{}
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Takeover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Takeover) ProtoMessage() {}
+
+func (x *Takeover) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Takeover.ProtoReflect.Descriptor instead.
+func (*Takeover) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Takeover) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Takeover) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *Takeover) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
 // AgentMessage is sent by the agent during a session. The first message is Hello.
 type AgentMessage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1546,7 +1729,7 @@ type AgentMessage struct {
 
 func (x *AgentMessage) Reset() {
 	*x = AgentMessage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1558,7 +1741,7 @@ func (x *AgentMessage) String() string {
 func (*AgentMessage) ProtoMessage() {}
 
 func (x *AgentMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[21]
+	mi := &file_agent_v1_agent_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1571,7 +1754,7 @@ func (x *AgentMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentMessage.ProtoReflect.Descriptor instead.
 func (*AgentMessage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{21}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AgentMessage) GetKind() isAgentMessage_Kind {
@@ -1699,7 +1882,7 @@ type ServerMessage struct {
 
 func (x *ServerMessage) Reset() {
 	*x = ServerMessage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1894,7 @@ func (x *ServerMessage) String() string {
 func (*ServerMessage) ProtoMessage() {}
 
 func (x *ServerMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[22]
+	mi := &file_agent_v1_agent_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1907,7 @@ func (x *ServerMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerMessage.ProtoReflect.Descriptor instead.
 func (*ServerMessage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{22}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ServerMessage) GetKind() isServerMessage_Kind {
@@ -1934,7 +2117,7 @@ type SshAccess struct {
 
 func (x *SshAccess) Reset() {
 	*x = SshAccess{}
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1946,7 +2129,7 @@ func (x *SshAccess) String() string {
 func (*SshAccess) ProtoMessage() {}
 
 func (x *SshAccess) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[23]
+	mi := &file_agent_v1_agent_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1959,7 +2142,7 @@ func (x *SshAccess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshAccess.ProtoReflect.Descriptor instead.
 func (*SshAccess) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{23}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SshAccess) GetRevoked() []*SshRevocation {
@@ -1990,7 +2173,7 @@ type SshRevocation struct {
 
 func (x *SshRevocation) Reset() {
 	*x = SshRevocation{}
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2002,7 +2185,7 @@ func (x *SshRevocation) String() string {
 func (*SshRevocation) ProtoMessage() {}
 
 func (x *SshRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[24]
+	mi := &file_agent_v1_agent_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2015,7 +2198,7 @@ func (x *SshRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshRevocation.ProtoReflect.Descriptor instead.
 func (*SshRevocation) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{24}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SshRevocation) GetPrincipal() string {
@@ -2051,7 +2234,7 @@ type SshStatus struct {
 
 func (x *SshStatus) Reset() {
 	*x = SshStatus{}
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2063,7 +2246,7 @@ func (x *SshStatus) String() string {
 func (*SshStatus) ProtoMessage() {}
 
 func (x *SshStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[25]
+	mi := &file_agent_v1_agent_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2076,7 +2259,7 @@ func (x *SshStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshStatus.ProtoReflect.Descriptor instead.
 func (*SshStatus) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{25}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SshStatus) GetProblem() string {
@@ -2107,7 +2290,7 @@ type SshLogin struct {
 
 func (x *SshLogin) Reset() {
 	*x = SshLogin{}
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2302,7 @@ func (x *SshLogin) String() string {
 func (*SshLogin) ProtoMessage() {}
 
 func (x *SshLogin) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[26]
+	mi := &file_agent_v1_agent_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2315,7 @@ func (x *SshLogin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SshLogin.ProtoReflect.Descriptor instead.
 func (*SshLogin) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{26}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SshLogin) GetUser() string {
@@ -2193,7 +2376,7 @@ type Ask struct {
 
 func (x *Ask) Reset() {
 	*x = Ask{}
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2205,7 +2388,7 @@ func (x *Ask) String() string {
 func (*Ask) ProtoMessage() {}
 
 func (x *Ask) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[27]
+	mi := &file_agent_v1_agent_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2218,7 +2401,7 @@ func (x *Ask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ask.ProtoReflect.Descriptor instead.
 func (*Ask) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{27}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Ask) GetId() string {
@@ -2522,7 +2705,7 @@ type Answer struct {
 
 func (x *Answer) Reset() {
 	*x = Answer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2717,7 @@ func (x *Answer) String() string {
 func (*Answer) ProtoMessage() {}
 
 func (x *Answer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[28]
+	mi := &file_agent_v1_agent_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2730,7 @@ func (x *Answer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Answer.ProtoReflect.Descriptor instead.
 func (*Answer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{28}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Answer) GetId() string {
@@ -2800,7 +2983,7 @@ type Measure struct {
 
 func (x *Measure) Reset() {
 	*x = Measure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2995,7 @@ func (x *Measure) String() string {
 func (*Measure) ProtoMessage() {}
 
 func (x *Measure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[29]
+	mi := &file_agent_v1_agent_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +3008,7 @@ func (x *Measure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measure.ProtoReflect.Descriptor instead.
 func (*Measure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{29}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Measure) GetActivity() bool {
@@ -2865,7 +3048,7 @@ type Measurement struct {
 
 func (x *Measurement) Reset() {
 	*x = Measurement{}
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +3060,7 @@ func (x *Measurement) String() string {
 func (*Measurement) ProtoMessage() {}
 
 func (x *Measurement) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[30]
+	mi := &file_agent_v1_agent_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3073,7 @@ func (x *Measurement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measurement.ProtoReflect.Descriptor instead.
 func (*Measurement) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{30}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Measurement) GetTime() *timestamppb.Timestamp {
@@ -2977,7 +3160,7 @@ type UnitActivity struct {
 
 func (x *UnitActivity) Reset() {
 	*x = UnitActivity{}
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2989,7 +3172,7 @@ func (x *UnitActivity) String() string {
 func (*UnitActivity) ProtoMessage() {}
 
 func (x *UnitActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[31]
+	mi := &file_agent_v1_agent_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3002,7 +3185,7 @@ func (x *UnitActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnitActivity.ProtoReflect.Descriptor instead.
 func (*UnitActivity) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{31}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UnitActivity) GetUnit() string {
@@ -3054,7 +3237,7 @@ type FilesystemUsage struct {
 
 func (x *FilesystemUsage) Reset() {
 	*x = FilesystemUsage{}
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3249,7 @@ func (x *FilesystemUsage) String() string {
 func (*FilesystemUsage) ProtoMessage() {}
 
 func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[32]
+	mi := &file_agent_v1_agent_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3262,7 @@ func (x *FilesystemUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FilesystemUsage.ProtoReflect.Descriptor instead.
 func (*FilesystemUsage) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{32}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FilesystemUsage) GetPath() string {
@@ -3126,7 +3309,7 @@ type ReachList struct {
 
 func (x *ReachList) Reset() {
 	*x = ReachList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3138,7 +3321,7 @@ func (x *ReachList) String() string {
 func (*ReachList) ProtoMessage() {}
 
 func (x *ReachList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[33]
+	mi := &file_agent_v1_agent_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3151,7 +3334,7 @@ func (x *ReachList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReachList.ProtoReflect.Descriptor instead.
 func (*ReachList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{33}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReachList) GetReached() []*Reach {
@@ -3176,7 +3359,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3188,7 +3371,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[34]
+	mi := &file_agent_v1_agent_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3201,7 +3384,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{34}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Probe) GetAddress() string {
@@ -3246,7 +3429,7 @@ type Preview struct {
 
 func (x *Preview) Reset() {
 	*x = Preview{}
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3441,7 @@ func (x *Preview) String() string {
 func (*Preview) ProtoMessage() {}
 
 func (x *Preview) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[35]
+	mi := &file_agent_v1_agent_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3454,7 @@ func (x *Preview) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Preview.ProtoReflect.Descriptor instead.
 func (*Preview) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{35}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Preview) GetDesired() *Desired {
@@ -3305,7 +3488,7 @@ type CheckInstall struct {
 
 func (x *CheckInstall) Reset() {
 	*x = CheckInstall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3317,7 +3500,7 @@ func (x *CheckInstall) String() string {
 func (*CheckInstall) ProtoMessage() {}
 
 func (x *CheckInstall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[36]
+	mi := &file_agent_v1_agent_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3330,7 +3513,7 @@ func (x *CheckInstall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckInstall.ProtoReflect.Descriptor instead.
 func (*CheckInstall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{36}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CheckInstall) GetPackages() []*Package {
@@ -3356,7 +3539,7 @@ type PreviewResult struct {
 
 func (x *PreviewResult) Reset() {
 	*x = PreviewResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3368,7 +3551,7 @@ func (x *PreviewResult) String() string {
 func (*PreviewResult) ProtoMessage() {}
 
 func (x *PreviewResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[37]
+	mi := &file_agent_v1_agent_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3381,7 +3564,7 @@ func (x *PreviewResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewResult.ProtoReflect.Descriptor instead.
 func (*PreviewResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{37}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PreviewResult) GetDifferences() []*ResourceChange {
@@ -3424,7 +3607,7 @@ type Enforce struct {
 
 func (x *Enforce) Reset() {
 	*x = Enforce{}
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3436,7 +3619,7 @@ func (x *Enforce) String() string {
 func (*Enforce) ProtoMessage() {}
 
 func (x *Enforce) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[38]
+	mi := &file_agent_v1_agent_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3449,7 +3632,7 @@ func (x *Enforce) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Enforce.ProtoReflect.Descriptor instead.
 func (*Enforce) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{38}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Enforce) GetDryRun() bool {
@@ -3475,7 +3658,7 @@ type Leave struct {
 
 func (x *Leave) Reset() {
 	*x = Leave{}
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3670,7 @@ func (x *Leave) String() string {
 func (*Leave) ProtoMessage() {}
 
 func (x *Leave) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[39]
+	mi := &file_agent_v1_agent_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +3683,7 @@ func (x *Leave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leave.ProtoReflect.Descriptor instead.
 func (*Leave) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{39}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
 }
 
 type LeaveResult struct {
@@ -3513,7 +3696,7 @@ type LeaveResult struct {
 
 func (x *LeaveResult) Reset() {
 	*x = LeaveResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3525,7 +3708,7 @@ func (x *LeaveResult) String() string {
 func (*LeaveResult) ProtoMessage() {}
 
 func (x *LeaveResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[40]
+	mi := &file_agent_v1_agent_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3538,7 +3721,7 @@ func (x *LeaveResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResult.ProtoReflect.Descriptor instead.
 func (*LeaveResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{40}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LeaveResult) GetNotes() []string {
@@ -3557,7 +3740,7 @@ type ListResources struct {
 
 func (x *ListResources) Reset() {
 	*x = ListResources{}
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3569,7 +3752,7 @@ func (x *ListResources) String() string {
 func (*ListResources) ProtoMessage() {}
 
 func (x *ListResources) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[41]
+	mi := &file_agent_v1_agent_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3582,7 +3765,7 @@ func (x *ListResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResources.ProtoReflect.Descriptor instead.
 func (*ListResources) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{41}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
 }
 
 type ResourceList struct {
@@ -3595,7 +3778,7 @@ type ResourceList struct {
 
 func (x *ResourceList) Reset() {
 	*x = ResourceList{}
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3607,7 +3790,7 @@ func (x *ResourceList) String() string {
 func (*ResourceList) ProtoMessage() {}
 
 func (x *ResourceList) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[42]
+	mi := &file_agent_v1_agent_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3620,7 +3803,7 @@ func (x *ResourceList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceList.ProtoReflect.Descriptor instead.
 func (*ResourceList) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{42}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ResourceList) GetResources() []*ResourceChange {
@@ -3642,7 +3825,7 @@ type Upgrade struct {
 
 func (x *Upgrade) Reset() {
 	*x = Upgrade{}
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3654,7 +3837,7 @@ func (x *Upgrade) String() string {
 func (*Upgrade) ProtoMessage() {}
 
 func (x *Upgrade) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[43]
+	mi := &file_agent_v1_agent_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3667,7 +3850,7 @@ func (x *Upgrade) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Upgrade.ProtoReflect.Descriptor instead.
 func (*Upgrade) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{43}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Upgrade) GetSha256() []byte {
@@ -3696,7 +3879,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3708,7 +3891,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[44]
+	mi := &file_agent_v1_agent_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3721,7 +3904,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{44}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Reboot) GetReason() string {
@@ -3767,7 +3950,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +3962,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[45]
+	mi := &file_agent_v1_agent_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +3975,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{45}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Task) GetId() string {
@@ -3907,7 +4090,7 @@ type TaskResult struct {
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4102,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[46]
+	mi := &file_agent_v1_agent_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4115,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{46}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TaskResult) GetState() string {
@@ -4035,7 +4218,7 @@ type UnmaskedOutput struct {
 
 func (x *UnmaskedOutput) Reset() {
 	*x = UnmaskedOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4047,7 +4230,7 @@ func (x *UnmaskedOutput) String() string {
 func (*UnmaskedOutput) ProtoMessage() {}
 
 func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[47]
+	mi := &file_agent_v1_agent_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4060,7 +4243,7 @@ func (x *UnmaskedOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnmaskedOutput.ProtoReflect.Descriptor instead.
 func (*UnmaskedOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{47}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *UnmaskedOutput) GetOutput() []byte {
@@ -4109,7 +4292,7 @@ type Mask struct {
 
 func (x *Mask) Reset() {
 	*x = Mask{}
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4121,7 +4304,7 @@ func (x *Mask) String() string {
 func (*Mask) ProtoMessage() {}
 
 func (x *Mask) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[48]
+	mi := &file_agent_v1_agent_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4134,7 +4317,7 @@ func (x *Mask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mask.ProtoReflect.Descriptor instead.
 func (*Mask) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{48}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Mask) GetText() []byte {
@@ -4168,7 +4351,7 @@ type ReadOutput struct {
 
 func (x *ReadOutput) Reset() {
 	*x = ReadOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4180,7 +4363,7 @@ func (x *ReadOutput) String() string {
 func (*ReadOutput) ProtoMessage() {}
 
 func (x *ReadOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[49]
+	mi := &file_agent_v1_agent_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4193,7 +4376,7 @@ func (x *ReadOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadOutput.ProtoReflect.Descriptor instead.
 func (*ReadOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{49}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReadOutput) GetTask() string {
@@ -4242,7 +4425,7 @@ type OutputPart struct {
 
 func (x *OutputPart) Reset() {
 	*x = OutputPart{}
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4254,7 +4437,7 @@ func (x *OutputPart) String() string {
 func (*OutputPart) ProtoMessage() {}
 
 func (x *OutputPart) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[50]
+	mi := &file_agent_v1_agent_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4267,7 +4450,7 @@ func (x *OutputPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputPart.ProtoReflect.Descriptor instead.
 func (*OutputPart) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{50}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *OutputPart) GetChunks() []*OutputChunk {
@@ -4320,7 +4503,7 @@ type OutputChunk struct {
 
 func (x *OutputChunk) Reset() {
 	*x = OutputChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4332,7 +4515,7 @@ func (x *OutputChunk) String() string {
 func (*OutputChunk) ProtoMessage() {}
 
 func (x *OutputChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[51]
+	mi := &file_agent_v1_agent_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4345,7 +4528,7 @@ func (x *OutputChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutputChunk.ProtoReflect.Descriptor instead.
 func (*OutputChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{51}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *OutputChunk) GetData() []byte {
@@ -4388,7 +4571,7 @@ type TaskFile struct {
 
 func (x *TaskFile) Reset() {
 	*x = TaskFile{}
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4583,7 @@ func (x *TaskFile) String() string {
 func (*TaskFile) ProtoMessage() {}
 
 func (x *TaskFile) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[52]
+	mi := &file_agent_v1_agent_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4596,7 @@ func (x *TaskFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFile.ProtoReflect.Descriptor instead.
 func (*TaskFile) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{52}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TaskFile) GetPath() string {
@@ -4456,7 +4639,7 @@ type Examine struct {
 
 func (x *Examine) Reset() {
 	*x = Examine{}
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4651,7 @@ func (x *Examine) String() string {
 func (*Examine) ProtoMessage() {}
 
 func (x *Examine) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[53]
+	mi := &file_agent_v1_agent_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4664,7 @@ func (x *Examine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examine.ProtoReflect.Descriptor instead.
 func (*Examine) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{53}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Examine) GetChecks() []*Check {
@@ -4510,7 +4693,7 @@ type Examination struct {
 
 func (x *Examination) Reset() {
 	*x = Examination{}
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4522,7 +4705,7 @@ func (x *Examination) String() string {
 func (*Examination) ProtoMessage() {}
 
 func (x *Examination) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[54]
+	mi := &file_agent_v1_agent_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4535,7 +4718,7 @@ func (x *Examination) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Examination.ProtoReflect.Descriptor instead.
 func (*Examination) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{54}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Examination) GetOutcomes() []*CheckOutcome {
@@ -4566,7 +4749,7 @@ type CheckOutcome struct {
 
 func (x *CheckOutcome) Reset() {
 	*x = CheckOutcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4578,7 +4761,7 @@ func (x *CheckOutcome) String() string {
 func (*CheckOutcome) ProtoMessage() {}
 
 func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[55]
+	mi := &file_agent_v1_agent_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4591,7 +4774,7 @@ func (x *CheckOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckOutcome.ProtoReflect.Descriptor instead.
 func (*CheckOutcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{55}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CheckOutcome) GetName() string {
@@ -4642,7 +4825,7 @@ type Check struct {
 
 func (x *Check) Reset() {
 	*x = Check{}
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4654,7 +4837,7 @@ func (x *Check) String() string {
 func (*Check) ProtoMessage() {}
 
 func (x *Check) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[56]
+	mi := &file_agent_v1_agent_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4667,7 +4850,7 @@ func (x *Check) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Check.ProtoReflect.Descriptor instead.
 func (*Check) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{56}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Check) GetName() string {
@@ -4751,14 +4934,16 @@ type Hello struct {
 	// True if the agent understands Update. Only servers of 0.5.0 read it.
 	TakesUpdates bool `protobuf:"varint,8,opt,name=takes_updates,json=takesUpdates,proto3" json:"takes_updates,omitempty"`
 	// The latest ServerMessage.receipt. It is empty if the agent has none yet. Servers of 0.5.0 send receipts only if it is set.
-	Receipt       []byte `protobuf:"bytes,210,opt,name=receipt,proto3,oneof" json:"receipt,omitempty"`
+	Receipt []byte `protobuf:"bytes,210,opt,name=receipt,proto3,oneof" json:"receipt,omitempty"`
+	// The latest signed Trust.takeover. A server whose cluster it has superseded stops.
+	Takeover      *Takeover `protobuf:"bytes,470,opt,name=takeover,proto3" json:"takeover,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Hello) Reset() {
 	*x = Hello{}
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4770,7 +4955,7 @@ func (x *Hello) String() string {
 func (*Hello) ProtoMessage() {}
 
 func (x *Hello) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[57]
+	mi := &file_agent_v1_agent_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4783,7 +4968,7 @@ func (x *Hello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hello.ProtoReflect.Descriptor instead.
 func (*Hello) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{57}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Hello) GetAgentVersion() string {
@@ -4849,6 +5034,13 @@ func (x *Hello) GetReceipt() []byte {
 	return nil
 }
 
+func (x *Hello) GetTakeover() *Takeover {
+	if x != nil {
+		return x.Takeover
+	}
+	return nil
+}
+
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Server        string                 `protobuf:"bytes,1,opt,name=server,proto3" json:"server,omitempty"`
@@ -4860,7 +5052,7 @@ type Welcome struct {
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4872,7 +5064,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[58]
+	mi := &file_agent_v1_agent_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4885,7 +5077,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{58}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Welcome) GetServer() string {
@@ -4930,7 +5122,7 @@ type Desired struct {
 
 func (x *Desired) Reset() {
 	*x = Desired{}
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4942,7 +5134,7 @@ func (x *Desired) String() string {
 func (*Desired) ProtoMessage() {}
 
 func (x *Desired) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[59]
+	mi := &file_agent_v1_agent_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4955,7 +5147,7 @@ func (x *Desired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Desired.ProtoReflect.Descriptor instead.
 func (*Desired) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{59}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Desired) GetHash() []byte {
@@ -5012,7 +5204,7 @@ type Update struct {
 
 func (x *Update) Reset() {
 	*x = Update{}
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5024,7 +5216,7 @@ func (x *Update) String() string {
 func (*Update) ProtoMessage() {}
 
 func (x *Update) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[60]
+	mi := &file_agent_v1_agent_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5037,7 +5229,7 @@ func (x *Update) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Update.ProtoReflect.Descriptor instead.
 func (*Update) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{60}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Update) GetHash() []byte {
@@ -5097,7 +5289,7 @@ type MemberUpdate struct {
 
 func (x *MemberUpdate) Reset() {
 	*x = MemberUpdate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5109,7 +5301,7 @@ func (x *MemberUpdate) String() string {
 func (*MemberUpdate) ProtoMessage() {}
 
 func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[61]
+	mi := &file_agent_v1_agent_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5122,7 +5314,7 @@ func (x *MemberUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberUpdate.ProtoReflect.Descriptor instead.
 func (*MemberUpdate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{61}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MemberUpdate) GetPool() string {
@@ -5161,7 +5353,7 @@ type MemberChanges struct {
 
 func (x *MemberChanges) Reset() {
 	*x = MemberChanges{}
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5173,7 +5365,7 @@ func (x *MemberChanges) String() string {
 func (*MemberChanges) ProtoMessage() {}
 
 func (x *MemberChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[62]
+	mi := &file_agent_v1_agent_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5186,7 +5378,7 @@ func (x *MemberChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChanges.ProtoReflect.Descriptor instead.
 func (*MemberChanges) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{62}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MemberChanges) GetPut() []*Member {
@@ -5225,7 +5417,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5429,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[63]
+	mi := &file_agent_v1_agent_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5442,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{63}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Hold) GetReason() string {
@@ -5287,7 +5479,7 @@ type ComponentRef struct {
 
 func (x *ComponentRef) Reset() {
 	*x = ComponentRef{}
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5299,7 +5491,7 @@ func (x *ComponentRef) String() string {
 func (*ComponentRef) ProtoMessage() {}
 
 func (x *ComponentRef) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[64]
+	mi := &file_agent_v1_agent_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5312,7 +5504,7 @@ func (x *ComponentRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ComponentRef.ProtoReflect.Descriptor instead.
 func (*ComponentRef) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{64}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ComponentRef) GetName() string {
@@ -5343,7 +5535,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5355,7 +5547,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[65]
+	mi := &file_agent_v1_agent_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5368,7 +5560,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{65}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Want) GetHashes() [][]byte {
@@ -5396,7 +5588,7 @@ type Component struct {
 
 func (x *Component) Reset() {
 	*x = Component{}
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5408,7 +5600,7 @@ func (x *Component) String() string {
 func (*Component) ProtoMessage() {}
 
 func (x *Component) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[66]
+	mi := &file_agent_v1_agent_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5421,7 +5613,7 @@ func (x *Component) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Component.ProtoReflect.Descriptor instead.
 func (*Component) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{66}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Component) GetHash() []byte {
@@ -5499,6 +5691,11 @@ type MachineComponent struct {
 	HadBackup bool `protobuf:"varint,73,opt,name=had_backup,json=hadBackup,proto3" json:"had_backup,omitempty"`
 	// True if the pool has backups and another machine has the slot's name.
 	BesideSlot bool `protobuf:"varint,74,opt,name=beside_slot,json=besideSlot,proto3" json:"beside_slot,omitempty"`
+	// Not 0 if the machine must reject its clients, because its last backup has to contain every write that it has acknowledged.
+	// The value identifies this closing, as Copy.final does a pass.
+	Closed int64 `protobuf:"varint,75,opt,name=closed,proto3" json:"closed,omitempty"`
+	// What the machine must hold before its services start. Set only if it has never been in service.
+	Restore *Restore `protobuf:"bytes,76,opt,name=restore,proto3" json:"restore,omitempty"`
 	// Set while the machine's kept disks are copied to or from another machine of its slot.
 	Copy          *Copy `protobuf:"bytes,50,opt,name=copy,proto3" json:"copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5507,7 +5704,7 @@ type MachineComponent struct {
 
 func (x *MachineComponent) Reset() {
 	*x = MachineComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5519,7 +5716,7 @@ func (x *MachineComponent) String() string {
 func (*MachineComponent) ProtoMessage() {}
 
 func (x *MachineComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[67]
+	mi := &file_agent_v1_agent_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5532,7 +5729,7 @@ func (x *MachineComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineComponent.ProtoReflect.Descriptor instead.
 func (*MachineComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{67}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *MachineComponent) GetMachineId() string {
@@ -5759,6 +5956,20 @@ func (x *MachineComponent) GetBesideSlot() bool {
 	return false
 }
 
+func (x *MachineComponent) GetClosed() int64 {
+	if x != nil {
+		return x.Closed
+	}
+	return 0
+}
+
+func (x *MachineComponent) GetRestore() *Restore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
 func (x *MachineComponent) GetCopy() *Copy {
 	if x != nil {
 		return x.Copy
@@ -5778,14 +5989,16 @@ type Copy struct {
 	// The holder's address. Set on the heir.
 	From string `protobuf:"bytes,4,opt,name=from,proto3" json:"from,omitempty"`
 	// 0 while the holder's services run. Once they are stopped, it identifies the final pass.
-	Final         int64 `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
+	Final int64 `protobuf:"varint,5,opt,name=final,proto3" json:"final,omitempty"`
+	// Directories and files that are copied too, and are on none of those file systems.
+	PlainPaths    []string `protobuf:"bytes,6,rep,name=plain_paths,json=plainPaths,proto3" json:"plain_paths,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Copy) Reset() {
 	*x = Copy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5797,7 +6010,7 @@ func (x *Copy) String() string {
 func (*Copy) ProtoMessage() {}
 
 func (x *Copy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[68]
+	mi := &file_agent_v1_agent_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5810,7 +6023,7 @@ func (x *Copy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Copy.ProtoReflect.Descriptor instead.
 func (*Copy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{68}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *Copy) GetPaths() []string {
@@ -5848,6 +6061,86 @@ func (x *Copy) GetFinal() int64 {
 	return 0
 }
 
+func (x *Copy) GetPlainPaths() []string {
+	if x != nil {
+		return x.PlainPaths
+	}
+	return nil
+}
+
+// Restore names the snapshot that has the data of a new machine's slot.
+type Restore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty if the servers know of none.
+	Snapshot string `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// True if the slot's previous machine may have made a later snapshot, which then takes precedence.
+	OrNewer bool `protobuf:"varint,2,opt,name=or_newer,json=orNewer,proto3" json:"or_newer,omitempty"`
+	// The paths that may have outlived the previous machine, as on kept disks. Those that this machine finds are newer than any snapshot.
+	KeptPaths []string `protobuf:"bytes,3,rep,name=kept_paths,json=keptPaths,proto3" json:"kept_paths,omitempty"`
+	// True if nothing is to be restored, even with start_from: the data was copied to this machine, or was given up.
+	Nothing       bool `protobuf:"varint,4,opt,name=nothing,proto3" json:"nothing,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Restore) Reset() {
+	*x = Restore{}
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Restore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Restore) ProtoMessage() {}
+
+func (x *Restore) ProtoReflect() protoreflect.Message {
+	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Restore.ProtoReflect.Descriptor instead.
+func (*Restore) Descriptor() ([]byte, []int) {
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+}
+
+func (x *Restore) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *Restore) GetOrNewer() bool {
+	if x != nil {
+		return x.OrNewer
+	}
+	return false
+}
+
+func (x *Restore) GetKeptPaths() []string {
+	if x != nil {
+		return x.KeptPaths
+	}
+	return nil
+}
+
+func (x *Restore) GetNothing() bool {
+	if x != nil {
+		return x.Nothing
+	}
+	return false
+}
+
 // CopyProgress mirrors provisionr.v1.CopyProgress.
 type CopyProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5863,7 +6156,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5875,7 +6168,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[69]
+	mi := &file_agent_v1_agent_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5888,7 +6181,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{69}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -5957,7 +6250,7 @@ type VpnMember struct {
 
 func (x *VpnMember) Reset() {
 	*x = VpnMember{}
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5969,7 +6262,7 @@ func (x *VpnMember) String() string {
 func (*VpnMember) ProtoMessage() {}
 
 func (x *VpnMember) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[70]
+	mi := &file_agent_v1_agent_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5982,7 +6275,7 @@ func (x *VpnMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnMember.ProtoReflect.Descriptor instead.
 func (*VpnMember) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{70}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *VpnMember) GetName() string {
@@ -6073,7 +6366,7 @@ type VpnComponent struct {
 
 func (x *VpnComponent) Reset() {
 	*x = VpnComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6085,7 +6378,7 @@ func (x *VpnComponent) String() string {
 func (*VpnComponent) ProtoMessage() {}
 
 func (x *VpnComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[71]
+	mi := &file_agent_v1_agent_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6098,7 +6391,7 @@ func (x *VpnComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnComponent.ProtoReflect.Descriptor instead.
 func (*VpnComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{71}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *VpnComponent) GetNodes() []*VpnNode {
@@ -6137,7 +6430,7 @@ type VpnNode struct {
 
 func (x *VpnNode) Reset() {
 	*x = VpnNode{}
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6149,7 +6442,7 @@ func (x *VpnNode) String() string {
 func (*VpnNode) ProtoMessage() {}
 
 func (x *VpnNode) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[72]
+	mi := &file_agent_v1_agent_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6162,7 +6455,7 @@ func (x *VpnNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VpnNode.ProtoReflect.Descriptor instead.
 func (*VpnNode) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{72}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *VpnNode) GetName() string {
@@ -6267,7 +6560,7 @@ type Recipe struct {
 
 func (x *Recipe) Reset() {
 	*x = Recipe{}
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6279,7 +6572,7 @@ func (x *Recipe) String() string {
 func (*Recipe) ProtoMessage() {}
 
 func (x *Recipe) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[73]
+	mi := &file_agent_v1_agent_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6292,7 +6585,7 @@ func (x *Recipe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recipe.ProtoReflect.Descriptor instead.
 func (*Recipe) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{73}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Recipe) GetMachine() *MachineComponent {
@@ -6322,7 +6615,7 @@ type BakeResult struct {
 
 func (x *BakeResult) Reset() {
 	*x = BakeResult{}
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6334,7 +6627,7 @@ func (x *BakeResult) String() string {
 func (*BakeResult) ProtoMessage() {}
 
 func (x *BakeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[74]
+	mi := &file_agent_v1_agent_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6347,7 +6640,7 @@ func (x *BakeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakeResult.ProtoReflect.Descriptor instead.
 func (*BakeResult) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{74}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *BakeResult) GetError() string {
@@ -6374,7 +6667,7 @@ type OperatingSystem struct {
 
 func (x *OperatingSystem) Reset() {
 	*x = OperatingSystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6386,7 +6679,7 @@ func (x *OperatingSystem) String() string {
 func (*OperatingSystem) ProtoMessage() {}
 
 func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[75]
+	mi := &file_agent_v1_agent_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6399,7 +6692,7 @@ func (x *OperatingSystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatingSystem.ProtoReflect.Descriptor instead.
 func (*OperatingSystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{75}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *OperatingSystem) GetDistribution() string {
@@ -6473,7 +6766,7 @@ type PoolComponent struct {
 
 func (x *PoolComponent) Reset() {
 	*x = PoolComponent{}
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6485,7 +6778,7 @@ func (x *PoolComponent) String() string {
 func (*PoolComponent) ProtoMessage() {}
 
 func (x *PoolComponent) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[76]
+	mi := &file_agent_v1_agent_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6498,7 +6791,7 @@ func (x *PoolComponent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolComponent.ProtoReflect.Descriptor instead.
 func (*PoolComponent) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{76}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PoolComponent) GetName() string {
@@ -6774,7 +7067,7 @@ type PublishedPort struct {
 
 func (x *PublishedPort) Reset() {
 	*x = PublishedPort{}
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6786,7 +7079,7 @@ func (x *PublishedPort) String() string {
 func (*PublishedPort) ProtoMessage() {}
 
 func (x *PublishedPort) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[77]
+	mi := &file_agent_v1_agent_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6799,7 +7092,7 @@ func (x *PublishedPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishedPort.ProtoReflect.Descriptor instead.
 func (*PublishedPort) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{77}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *PublishedPort) GetAssumption() string {
@@ -6872,7 +7165,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6884,7 +7177,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[78]
+	mi := &file_agent_v1_agent_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6897,7 +7190,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{78}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Backups) GetPaths() []string {
@@ -7098,20 +7391,22 @@ func (x *Backups) GetStandby() bool {
 
 // BackupReport mirrors provisionr.v1.BackupReport.
 type BackupReport struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Snapshot      string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
-	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
-	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	Repository    string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
-	Suspect       string                 `protobuf:"bytes,220,opt,name=suspect,proto3" json:"suspect,omitempty"`
-	Notes         []string               `protobuf:"bytes,221,rep,name=notes,proto3" json:"notes,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Snapshot   string                 `protobuf:"bytes,1,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Time       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	Error      string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	Repository string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
+	Suspect    string                 `protobuf:"bytes,220,opt,name=suspect,proto3" json:"suspect,omitempty"`
+	Notes      []string               `protobuf:"bytes,221,rep,name=notes,proto3" json:"notes,omitempty"`
+	// The value of MachineComponent.closed under which the machine has made its last backup, or 0. Without a snapshot, it has no data.
+	Final         int64 `protobuf:"varint,222,opt,name=final,proto3" json:"final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7418,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[79]
+	mi := &file_agent_v1_agent_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7431,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{79}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BackupReport) GetSnapshot() string {
@@ -7181,6 +7476,13 @@ func (x *BackupReport) GetNotes() []string {
 	return nil
 }
 
+func (x *BackupReport) GetFinal() int64 {
+	if x != nil {
+		return x.Final
+	}
+	return 0
+}
+
 type Command struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7210,7 +7512,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7222,7 +7524,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[80]
+	mi := &file_agent_v1_agent_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7235,7 +7537,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{80}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Command) GetName() string {
@@ -7365,7 +7667,7 @@ type Timer struct {
 
 func (x *Timer) Reset() {
 	*x = Timer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7377,7 +7679,7 @@ func (x *Timer) String() string {
 func (*Timer) ProtoMessage() {}
 
 func (x *Timer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[81]
+	mi := &file_agent_v1_agent_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7390,7 +7692,7 @@ func (x *Timer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timer.ProtoReflect.Descriptor instead.
 func (*Timer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{81}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Timer) GetName() string {
@@ -7447,7 +7749,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7459,7 +7761,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[82]
+	mi := &file_agent_v1_agent_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7472,7 +7774,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{82}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Certificate) GetPath() string {
@@ -7518,7 +7820,7 @@ type Repository struct {
 
 func (x *Repository) Reset() {
 	*x = Repository{}
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7530,7 +7832,7 @@ func (x *Repository) String() string {
 func (*Repository) ProtoMessage() {}
 
 func (x *Repository) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[83]
+	mi := &file_agent_v1_agent_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7543,7 +7845,7 @@ func (x *Repository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repository.ProtoReflect.Descriptor instead.
 func (*Repository) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{83}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Repository) GetName() string {
@@ -7610,7 +7912,7 @@ type Package struct {
 
 func (x *Package) Reset() {
 	*x = Package{}
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7622,7 +7924,7 @@ func (x *Package) String() string {
 func (*Package) ProtoMessage() {}
 
 func (x *Package) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[84]
+	mi := &file_agent_v1_agent_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7635,7 +7937,7 @@ func (x *Package) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Package.ProtoReflect.Descriptor instead.
 func (*Package) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{84}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Package) GetName() string {
@@ -7699,7 +8001,7 @@ type Download struct {
 
 func (x *Download) Reset() {
 	*x = Download{}
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7711,7 +8013,7 @@ func (x *Download) String() string {
 func (*Download) ProtoMessage() {}
 
 func (x *Download) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[85]
+	mi := &file_agent_v1_agent_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7724,7 +8026,7 @@ func (x *Download) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Download.ProtoReflect.Descriptor instead.
 func (*Download) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{85}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Download) GetPath() string {
@@ -7810,7 +8112,7 @@ type Group struct {
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7822,7 +8124,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[86]
+	mi := &file_agent_v1_agent_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7835,7 +8137,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{86}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Group) GetName() string {
@@ -7880,7 +8182,7 @@ type Ssh struct {
 
 func (x *Ssh) Reset() {
 	*x = Ssh{}
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7892,7 +8194,7 @@ func (x *Ssh) String() string {
 func (*Ssh) ProtoMessage() {}
 
 func (x *Ssh) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[87]
+	mi := &file_agent_v1_agent_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7905,7 +8207,7 @@ func (x *Ssh) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ssh.ProtoReflect.Descriptor instead.
 func (*Ssh) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{87}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Ssh) GetPasswordLogin() bool {
@@ -7947,7 +8249,7 @@ type KernelModule struct {
 
 func (x *KernelModule) Reset() {
 	*x = KernelModule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7959,7 +8261,7 @@ func (x *KernelModule) String() string {
 func (*KernelModule) ProtoMessage() {}
 
 func (x *KernelModule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[88]
+	mi := &file_agent_v1_agent_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7972,7 +8274,7 @@ func (x *KernelModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KernelModule.ProtoReflect.Descriptor instead.
 func (*KernelModule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{88}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *KernelModule) GetName() string {
@@ -8006,7 +8308,7 @@ type Swap struct {
 
 func (x *Swap) Reset() {
 	*x = Swap{}
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8018,7 +8320,7 @@ func (x *Swap) String() string {
 func (*Swap) ProtoMessage() {}
 
 func (x *Swap) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[89]
+	mi := &file_agent_v1_agent_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8031,7 +8333,7 @@ func (x *Swap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Swap.ProtoReflect.Descriptor instead.
 func (*Swap) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{89}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Swap) GetSizeMib() uint32 {
@@ -8064,7 +8366,7 @@ type Filesystem struct {
 
 func (x *Filesystem) Reset() {
 	*x = Filesystem{}
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8076,7 +8378,7 @@ func (x *Filesystem) String() string {
 func (*Filesystem) ProtoMessage() {}
 
 func (x *Filesystem) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[90]
+	mi := &file_agent_v1_agent_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8089,7 +8391,7 @@ func (x *Filesystem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Filesystem.ProtoReflect.Descriptor instead.
 func (*Filesystem) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{90}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Filesystem) GetPath() string {
@@ -8153,7 +8455,7 @@ type Networking struct {
 
 func (x *Networking) Reset() {
 	*x = Networking{}
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8165,7 +8467,7 @@ func (x *Networking) String() string {
 func (*Networking) ProtoMessage() {}
 
 func (x *Networking) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[91]
+	mi := &file_agent_v1_agent_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8178,7 +8480,7 @@ func (x *Networking) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Networking.ProtoReflect.Descriptor instead.
 func (*Networking) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{91}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Networking) GetMtu() uint32 {
@@ -8213,7 +8515,7 @@ type Route struct {
 
 func (x *Route) Reset() {
 	*x = Route{}
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8225,7 +8527,7 @@ func (x *Route) String() string {
 func (*Route) ProtoMessage() {}
 
 func (x *Route) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[92]
+	mi := &file_agent_v1_agent_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8238,7 +8540,7 @@ func (x *Route) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Route.ProtoReflect.Descriptor instead.
 func (*Route) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{92}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Route) GetTo() string {
@@ -8275,7 +8577,7 @@ type OsPolicy struct {
 
 func (x *OsPolicy) Reset() {
 	*x = OsPolicy{}
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8287,7 +8589,7 @@ func (x *OsPolicy) String() string {
 func (*OsPolicy) ProtoMessage() {}
 
 func (x *OsPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[93]
+	mi := &file_agent_v1_agent_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8300,7 +8602,7 @@ func (x *OsPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OsPolicy.ProtoReflect.Descriptor instead.
 func (*OsPolicy) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{93}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *OsPolicy) GetUnattendedUpgrades() string {
@@ -8359,7 +8661,7 @@ type File struct {
 
 func (x *File) Reset() {
 	*x = File{}
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8371,7 +8673,7 @@ func (x *File) String() string {
 func (*File) ProtoMessage() {}
 
 func (x *File) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[94]
+	mi := &file_agent_v1_agent_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8384,7 +8686,7 @@ func (x *File) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use File.ProtoReflect.Descriptor instead.
 func (*File) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{94}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *File) GetPath() string {
@@ -8562,7 +8864,7 @@ type Parts struct {
 
 func (x *Parts) Reset() {
 	*x = Parts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8574,7 +8876,7 @@ func (x *Parts) String() string {
 func (*Parts) ProtoMessage() {}
 
 func (x *Parts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[95]
+	mi := &file_agent_v1_agent_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8587,7 +8889,7 @@ func (x *Parts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Parts.ProtoReflect.Descriptor instead.
 func (*Parts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{95}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Parts) GetParts() []*Part {
@@ -8613,7 +8915,7 @@ type Part struct {
 
 func (x *Part) Reset() {
 	*x = Part{}
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8625,7 +8927,7 @@ func (x *Part) String() string {
 func (*Part) ProtoMessage() {}
 
 func (x *Part) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[96]
+	mi := &file_agent_v1_agent_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8638,7 +8940,7 @@ func (x *Part) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Part.ProtoReflect.Descriptor instead.
 func (*Part) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{96}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Part) GetLine() string {
@@ -8712,7 +9014,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8724,7 +9026,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[97]
+	mi := &file_agent_v1_agent_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8737,7 +9039,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{97}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *User) GetName() string {
@@ -8840,7 +9142,7 @@ type Firewall struct {
 
 func (x *Firewall) Reset() {
 	*x = Firewall{}
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8852,7 +9154,7 @@ func (x *Firewall) String() string {
 func (*Firewall) ProtoMessage() {}
 
 func (x *Firewall) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[98]
+	mi := &file_agent_v1_agent_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8865,7 +9167,7 @@ func (x *Firewall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Firewall.ProtoReflect.Descriptor instead.
 func (*Firewall) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{98}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Firewall) GetEnabled() bool {
@@ -8918,7 +9220,7 @@ type FirewallRule struct {
 
 func (x *FirewallRule) Reset() {
 	*x = FirewallRule{}
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8930,7 +9232,7 @@ func (x *FirewallRule) String() string {
 func (*FirewallRule) ProtoMessage() {}
 
 func (x *FirewallRule) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[99]
+	mi := &file_agent_v1_agent_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8943,7 +9245,7 @@ func (x *FirewallRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirewallRule.ProtoReflect.Descriptor instead.
 func (*FirewallRule) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{99}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FirewallRule) GetName() string {
@@ -9012,7 +9314,7 @@ type PortRange struct {
 
 func (x *PortRange) Reset() {
 	*x = PortRange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9024,7 +9326,7 @@ func (x *PortRange) String() string {
 func (*PortRange) ProtoMessage() {}
 
 func (x *PortRange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[100]
+	mi := &file_agent_v1_agent_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9037,7 +9339,7 @@ func (x *PortRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PortRange.ProtoReflect.Descriptor instead.
 func (*PortRange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{100}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *PortRange) GetFirst() uint32 {
@@ -9085,7 +9387,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9097,7 +9399,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[101]
+	mi := &file_agent_v1_agent_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9110,7 +9412,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{101}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Service) GetName() string {
@@ -9236,7 +9538,7 @@ type Dependency struct {
 
 func (x *Dependency) Reset() {
 	*x = Dependency{}
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9248,7 +9550,7 @@ func (x *Dependency) String() string {
 func (*Dependency) ProtoMessage() {}
 
 func (x *Dependency) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[102]
+	mi := &file_agent_v1_agent_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9261,7 +9563,7 @@ func (x *Dependency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Dependency.ProtoReflect.Descriptor instead.
 func (*Dependency) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{102}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *Dependency) GetPool() string {
@@ -9296,7 +9598,7 @@ type Initializer struct {
 
 func (x *Initializer) Reset() {
 	*x = Initializer{}
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9308,7 +9610,7 @@ func (x *Initializer) String() string {
 func (*Initializer) ProtoMessage() {}
 
 func (x *Initializer) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[103]
+	mi := &file_agent_v1_agent_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9321,7 +9623,7 @@ func (x *Initializer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Initializer.ProtoReflect.Descriptor instead.
 func (*Initializer) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{103}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Initializer) GetCommand() []string {
@@ -9384,7 +9686,7 @@ type MemberChunk struct {
 
 func (x *MemberChunk) Reset() {
 	*x = MemberChunk{}
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9396,7 +9698,7 @@ func (x *MemberChunk) String() string {
 func (*MemberChunk) ProtoMessage() {}
 
 func (x *MemberChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[104]
+	mi := &file_agent_v1_agent_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9409,7 +9711,7 @@ func (x *MemberChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberChunk.ProtoReflect.Descriptor instead.
 func (*MemberChunk) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{104}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *MemberChunk) GetPool() string {
@@ -9454,7 +9756,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9466,7 +9768,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[105]
+	mi := &file_agent_v1_agent_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9479,7 +9781,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{105}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Member) GetName() string {
@@ -9592,7 +9894,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9604,7 +9906,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[106]
+	mi := &file_agent_v1_agent_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9617,7 +9919,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{106}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *Report) GetSequence() uint64 {
@@ -9751,7 +10053,7 @@ type Reclaim struct {
 
 func (x *Reclaim) Reset() {
 	*x = Reclaim{}
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9763,7 +10065,7 @@ func (x *Reclaim) String() string {
 func (*Reclaim) ProtoMessage() {}
 
 func (x *Reclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[107]
+	mi := &file_agent_v1_agent_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9776,7 +10078,7 @@ func (x *Reclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reclaim.ProtoReflect.Descriptor instead.
 func (*Reclaim) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{107}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Reclaim) GetAt() int64 {
@@ -9811,7 +10113,7 @@ type Failure struct {
 
 func (x *Failure) Reset() {
 	*x = Failure{}
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9823,7 +10125,7 @@ func (x *Failure) String() string {
 func (*Failure) ProtoMessage() {}
 
 func (x *Failure) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[108]
+	mi := &file_agent_v1_agent_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9836,7 +10138,7 @@ func (x *Failure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Failure.ProtoReflect.Descriptor instead.
 func (*Failure) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{108}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Failure) GetKind() FailureKind {
@@ -9909,7 +10211,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_agent_v1_agent_proto_msgTypes[109]
+	mi := &file_agent_v1_agent_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9921,7 +10223,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[109]
+	mi := &file_agent_v1_agent_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9934,7 +10236,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{109}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -10037,7 +10339,7 @@ type TakeSurvey struct {
 
 func (x *TakeSurvey) Reset() {
 	*x = TakeSurvey{}
-	mi := &file_agent_v1_agent_proto_msgTypes[110]
+	mi := &file_agent_v1_agent_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10049,7 +10351,7 @@ func (x *TakeSurvey) String() string {
 func (*TakeSurvey) ProtoMessage() {}
 
 func (x *TakeSurvey) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[110]
+	mi := &file_agent_v1_agent_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10062,7 +10364,7 @@ func (x *TakeSurvey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSurvey.ProtoReflect.Descriptor instead.
 func (*TakeSurvey) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{110}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{114}
 }
 
 // Survey has what should be equal on the machines of a pool, whether or not the manifest names it.
@@ -10076,7 +10378,7 @@ type Survey struct {
 
 func (x *Survey) Reset() {
 	*x = Survey{}
-	mi := &file_agent_v1_agent_proto_msgTypes[111]
+	mi := &file_agent_v1_agent_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10088,7 +10390,7 @@ func (x *Survey) String() string {
 func (*Survey) ProtoMessage() {}
 
 func (x *Survey) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[111]
+	mi := &file_agent_v1_agent_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10101,7 +10403,7 @@ func (x *Survey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Survey.ProtoReflect.Descriptor instead.
 func (*Survey) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{111}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Survey) GetItems() map[string]string {
@@ -10123,7 +10425,7 @@ type ReportAck struct {
 
 func (x *ReportAck) Reset() {
 	*x = ReportAck{}
-	mi := &file_agent_v1_agent_proto_msgTypes[112]
+	mi := &file_agent_v1_agent_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10135,7 +10437,7 @@ func (x *ReportAck) String() string {
 func (*ReportAck) ProtoMessage() {}
 
 func (x *ReportAck) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[112]
+	mi := &file_agent_v1_agent_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10148,7 +10450,7 @@ func (x *ReportAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportAck.ProtoReflect.Descriptor instead.
 func (*ReportAck) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{112}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ReportAck) GetSequence() uint64 {
@@ -10188,7 +10490,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_agent_v1_agent_proto_msgTypes[113]
+	mi := &file_agent_v1_agent_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10200,7 +10502,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[113]
+	mi := &file_agent_v1_agent_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10213,7 +10515,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{113}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Proof) GetAssumption() string {
@@ -10305,7 +10607,7 @@ type ResourceChange struct {
 
 func (x *ResourceChange) Reset() {
 	*x = ResourceChange{}
-	mi := &file_agent_v1_agent_proto_msgTypes[114]
+	mi := &file_agent_v1_agent_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10317,7 +10619,7 @@ func (x *ResourceChange) String() string {
 func (*ResourceChange) ProtoMessage() {}
 
 func (x *ResourceChange) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[114]
+	mi := &file_agent_v1_agent_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10330,7 +10632,7 @@ func (x *ResourceChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResourceChange.ProtoReflect.Descriptor instead.
 func (*ResourceChange) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{114}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ResourceChange) GetResource() string {
@@ -10414,7 +10716,7 @@ type Interruption struct {
 
 func (x *Interruption) Reset() {
 	*x = Interruption{}
-	mi := &file_agent_v1_agent_proto_msgTypes[115]
+	mi := &file_agent_v1_agent_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10426,7 +10728,7 @@ func (x *Interruption) String() string {
 func (*Interruption) ProtoMessage() {}
 
 func (x *Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[115]
+	mi := &file_agent_v1_agent_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10439,7 +10741,7 @@ func (x *Interruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Interruption.ProtoReflect.Descriptor instead.
 func (*Interruption) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{115}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Interruption) GetAction() Interruption_Action {
@@ -10489,7 +10791,7 @@ type Exec struct {
 
 func (x *Exec) Reset() {
 	*x = Exec{}
-	mi := &file_agent_v1_agent_proto_msgTypes[116]
+	mi := &file_agent_v1_agent_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10501,7 +10803,7 @@ func (x *Exec) String() string {
 func (*Exec) ProtoMessage() {}
 
 func (x *Exec) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[116]
+	mi := &file_agent_v1_agent_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10514,7 +10816,7 @@ func (x *Exec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Exec.ProtoReflect.Descriptor instead.
 func (*Exec) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{116}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Exec) GetId() string {
@@ -10554,7 +10856,7 @@ type ExecCancel struct {
 
 func (x *ExecCancel) Reset() {
 	*x = ExecCancel{}
-	mi := &file_agent_v1_agent_proto_msgTypes[117]
+	mi := &file_agent_v1_agent_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10566,7 +10868,7 @@ func (x *ExecCancel) String() string {
 func (*ExecCancel) ProtoMessage() {}
 
 func (x *ExecCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[117]
+	mi := &file_agent_v1_agent_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10579,7 +10881,7 @@ func (x *ExecCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecCancel.ProtoReflect.Descriptor instead.
 func (*ExecCancel) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{117}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ExecCancel) GetId() string {
@@ -10605,7 +10907,7 @@ type ExecOutput struct {
 
 func (x *ExecOutput) Reset() {
 	*x = ExecOutput{}
-	mi := &file_agent_v1_agent_proto_msgTypes[118]
+	mi := &file_agent_v1_agent_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10617,7 +10919,7 @@ func (x *ExecOutput) String() string {
 func (*ExecOutput) ProtoMessage() {}
 
 func (x *ExecOutput) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[118]
+	mi := &file_agent_v1_agent_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10630,7 +10932,7 @@ func (x *ExecOutput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecOutput.ProtoReflect.Descriptor instead.
 func (*ExecOutput) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{118}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ExecOutput) GetId() string {
@@ -10721,7 +11023,7 @@ type Verify struct {
 
 func (x *Verify) Reset() {
 	*x = Verify{}
-	mi := &file_agent_v1_agent_proto_msgTypes[119]
+	mi := &file_agent_v1_agent_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10733,7 +11035,7 @@ func (x *Verify) String() string {
 func (*Verify) ProtoMessage() {}
 
 func (x *Verify) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[119]
+	mi := &file_agent_v1_agent_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10746,7 +11048,7 @@ func (x *Verify) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Verify.ProtoReflect.Descriptor instead.
 func (*Verify) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{119}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Verify) GetId() string {
@@ -10765,7 +11067,7 @@ type VerifyDone struct {
 
 func (x *VerifyDone) Reset() {
 	*x = VerifyDone{}
-	mi := &file_agent_v1_agent_proto_msgTypes[120]
+	mi := &file_agent_v1_agent_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10777,7 +11079,7 @@ func (x *VerifyDone) String() string {
 func (*VerifyDone) ProtoMessage() {}
 
 func (x *VerifyDone) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_v1_agent_proto_msgTypes[120]
+	mi := &file_agent_v1_agent_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10790,7 +11092,7 @@ func (x *VerifyDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyDone.ProtoReflect.Descriptor instead.
 func (*VerifyDone) Descriptor() ([]byte, []int) {
-	return file_agent_v1_agent_proto_rawDescGZIP(), []int{120}
+	return file_agent_v1_agent_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *VerifyDone) GetId() string {
@@ -10830,7 +11132,13 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x19\n" +
 	"\arestore\x18\xd2\x01 \x01(\x03R\arestore\")\n" +
 	"\x0fSecretsResponse\x12\x16\n" +
-	"\x06values\x18\x01 \x03(\fR\x06values\"a\n" +
+	"\x06values\x18\x01 \x03(\fR\x06values\"F\n" +
+	"\x15OtherPasswordsRequest\x12-\n" +
+	"\apresent\x18\x01 \x01(\v2\x13.agent.v1.SecretRefR\apresent\"d\n" +
+	"\x16OtherPasswordsResponse\x12\x1c\n" +
+	"\tpasswords\x18\x01 \x03(\fR\tpasswords\x12\x14\n" +
+	"\x05ahead\x18\x02 \x01(\rR\x05ahead\x12\x16\n" +
+	"\x06unused\x18\x03 \x01(\bR\x06unused\"a\n" +
 	"\x11InitializeRequest\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\rR\x05epoch\x12\x1c\n" +
@@ -10866,13 +11174,18 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\vcertificate\x18\x01 \x01(\fR\vcertificate\x12;\n" +
 	"\vserver_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"serverTime\x12%\n" +
-	"\x05trust\x18\x03 \x01(\v2\x0f.agent.v1.TrustR\x05trust\"t\n" +
+	"\x05trust\x18\x03 \x01(\v2\x0f.agent.v1.TrustR\x05trust\"\xa5\x01\n" +
 	"\x05Trust\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05roots\x18\x02 \x01(\fR\x05roots\x12\x1c\n" +
 	"\tendpoints\x18\x03 \x03(\tR\tendpoints\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x04 \x01(\tR\tclusterId\"\xaf\x02\n" +
+	"cluster_id\x18\x04 \x01(\tR\tclusterId\x12/\n" +
+	"\btakeover\x18\xd6\x03 \x01(\v2\x12.agent.v1.TakeoverR\btakeover\"P\n" +
+	"\bTakeover\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x16\n" +
+	"\x06server\x18\x02 \x01(\tR\x06server\x12\x1c\n" +
+	"\tsignature\x18\x03 \x01(\fR\tsignature\"\xaf\x02\n" +
 	"\fAgentMessage\x12'\n" +
 	"\x05hello\x18\x01 \x01(\v2\x0f.agent.v1.HelloH\x00R\x05hello\x12$\n" +
 	"\x04want\x18\x02 \x01(\v2\x0e.agent.v1.WantH\x00R\x04want\x12*\n" +
@@ -11113,7 +11426,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06expect\x18\x06 \x01(\tR\x06expect\x12\x0e\n" +
 	"\x02on\x18\a \x01(\tR\x02on\x123\n" +
 	"\atimeout\x18\b \x01(\v2\x19.google.protobuf.DurationR\atimeout\x12\x18\n" +
-	"\aretries\x18\t \x01(\rR\aretries\"\xad\x02\n" +
+	"\aretries\x18\t \x01(\rR\aretries\"\xde\x02\n" +
 	"\x05Hello\x12#\n" +
 	"\ragent_version\x18\x01 \x01(\tR\fagentVersion\x12\x17\n" +
 	"\aboot_id\x18\x02 \x01(\tR\x06bootId\x12\x12\n" +
@@ -11124,7 +11437,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"takesTurns\x12\x14\n" +
 	"\x05level\x18\a \x01(\rR\x05level\x12#\n" +
 	"\rtakes_updates\x18\b \x01(\bR\ftakesUpdates\x12\x1e\n" +
-	"\areceipt\x18\xd2\x01 \x01(\fH\x00R\areceipt\x88\x01\x01B\n" +
+	"\areceipt\x18\xd2\x01 \x01(\fH\x00R\areceipt\x88\x01\x01\x12/\n" +
+	"\btakeover\x18\xd6\x03 \x01(\v2\x12.agent.v1.TakeoverR\btakeoverB\n" +
 	"\n" +
 	"\b_receipt\"\x85\x01\n" +
 	"\aWelcome\x12\x16\n" +
@@ -11169,7 +11483,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05whole\x18\x02 \x01(\bR\x05whole\"3\n" +
 	"\tComponent\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x12\n" +
-	"\x04body\x18\x02 \x01(\fR\x04body\"\x80\n" +
+	"\x04body\x18\x02 \x01(\fR\x04body\"\xc5\n" +
 	"\n" +
 	"\x10MachineComponent\x12\x1d\n" +
 	"\n" +
@@ -11211,20 +11525,30 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\n" +
 	"had_backup\x18I \x01(\bR\thadBackup\x12\x1f\n" +
 	"\vbeside_slot\x18J \x01(\bR\n" +
-	"besideSlot\x12\"\n" +
+	"besideSlot\x12\x16\n" +
+	"\x06closed\x18K \x01(\x03R\x06closed\x12+\n" +
+	"\arestore\x18L \x01(\v2\x11.agent.v1.RestoreR\arestore\x12\"\n" +
 	"\x04copy\x182 \x01(\v2\x0e.agent.v1.CopyR\x04copy\x1aA\n" +
 	"\x13PackageMirrorsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a;\n" +
 	"\rProgramsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"}\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"\x9e\x01\n" +
 	"\x04Copy\x12\x14\n" +
 	"\x05paths\x18\x01 \x03(\tR\x05paths\x12\x1a\n" +
 	"\breceives\x18\x02 \x01(\bR\breceives\x12\x19\n" +
 	"\bpeer_key\x18\x03 \x01(\tR\apeerKey\x12\x12\n" +
 	"\x04from\x18\x04 \x01(\tR\x04from\x12\x14\n" +
-	"\x05final\x18\x05 \x01(\x03R\x05final\"\xa3\x01\n" +
+	"\x05final\x18\x05 \x01(\x03R\x05final\x12\x1f\n" +
+	"\vplain_paths\x18\x06 \x03(\tR\n" +
+	"plainPaths\"y\n" +
+	"\aRestore\x12\x1a\n" +
+	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12\x19\n" +
+	"\bor_newer\x18\x02 \x01(\bR\aorNewer\x12\x1d\n" +
+	"\n" +
+	"kept_paths\x18\x03 \x03(\tR\tkeptPaths\x12\x18\n" +
+	"\anothing\x18\x04 \x01(\bR\anothing\"\xa3\x01\n" +
 	"\fCopyProgress\x12\x14\n" +
 	"\x05final\x18\x01 \x01(\x03R\x05final\x12\x1c\n" +
 	"\tverifying\x18\x02 \x01(\bR\tverifying\x12\x12\n" +
@@ -11375,7 +11699,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
 	"\tKeepEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xc2\x01\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xd9\x01\n" +
 	"\fBackupReport\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
@@ -11384,7 +11708,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"repository\x18\x04 \x01(\tR\n" +
 	"repository\x12\x19\n" +
 	"\asuspect\x18\xdc\x01 \x01(\tR\asuspect\x12\x15\n" +
-	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\"\xa1\x04\n" +
+	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\x12\x15\n" +
+	"\x05final\x18\xde\x01 \x01(\x03R\x05final\"\xa1\x04\n" +
 	"\aCommand\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x18\n" +
@@ -11676,7 +12001,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"L\n" +
 	"\tReportAck\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12#\n" +
-	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\xa0\b\n" +
+	"\rproofs_digest\x18\x02 \x01(\fR\fproofsDigest\"\xaa\b\n" +
 	"\x05Proof\x12\x1e\n" +
 	"\n" +
 	"assumption\x18\x01 \x01(\tR\n" +
@@ -11688,7 +12013,7 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x06remedy\x18\x06 \x01(\tR\x06remedy\x12+\n" +
 	"\afailure\x18\a \x01(\v2\x11.agent.v1.FailureR\afailure\x12\x19\n" +
 	"\x05holds\x18\b \x01(\bH\x00R\x05holds\x88\x01\x01\x12!\n" +
-	"\fstill_serves\x18\t \x01(\bR\vstillServes\"\xf1\x05\n" +
+	"\fstill_serves\x18\t \x01(\bR\vstillServes\"\xfb\x05\n" +
 	"\x04Name\x12\x14\n" +
 	"\x10NAME_UNSPECIFIED\x10\x00\x12\x06\n" +
 	"\x02OS\x10\x01\x12\f\n" +
@@ -11742,7 +12067,8 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\fCERTIFICATES\x10-\x12\t\n" +
 	"\x05DISKS\x10.\x12\x0e\n" +
 	"\n" +
-	"PEER_PORTS\x10/B\b\n" +
+	"PEER_PORTS\x10/\x12\b\n" +
+	"\x04DATA\x100B\b\n" +
 	"\x06_holds\"\xb9\x02\n" +
 	"\x0eResourceChange\x12\x1a\n" +
 	"\bresource\x18\x01 \x01(\tR\bresource\x12\x12\n" +
@@ -11805,14 +12131,15 @@ const file_agent_v1_agent_proto_rawDesc = "" +
 	"\x17PROOF_STATE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12PROOF_STATE_PROVEN\x10\x01\x12\x16\n" +
 	"\x12PROOF_STATE_FAILED\x10\x02\x12\x1a\n" +
-	"\x16PROOF_STATE_UNPROVABLE\x10\x032\xa7\x05\n" +
+	"\x16PROOF_STATE_UNPROVABLE\x10\x032\xfc\x05\n" +
 	"\fAgentService\x125\n" +
 	"\x04Join\x12\x15.agent.v1.JoinRequest\x1a\x16.agent.v1.JoinResponse\x127\n" +
 	"\x05Renew\x12\x16.agent.v1.RenewRequest\x1a\x16.agent.v1.JoinResponse\x12>\n" +
 	"\aSession\x12\x16.agent.v1.AgentMessage\x1a\x17.agent.v1.ServerMessage(\x010\x01\x12>\n" +
 	"\aConfirm\x12\x18.agent.v1.ConfirmRequest\x1a\x19.agent.v1.ConfirmResponse\x12A\n" +
 	"\bTryPorts\x12\x19.agent.v1.TryPortsRequest\x1a\x1a.agent.v1.TryPortsResponse\x12>\n" +
-	"\aSecrets\x12\x18.agent.v1.SecretsRequest\x1a\x19.agent.v1.SecretsResponse\x12G\n" +
+	"\aSecrets\x12\x18.agent.v1.SecretsRequest\x1a\x19.agent.v1.SecretsResponse\x12S\n" +
+	"\x0eOtherPasswords\x12\x1f.agent.v1.OtherPasswordsRequest\x1a .agent.v1.OtherPasswordsResponse\x12G\n" +
 	"\n" +
 	"Initialize\x12\x1b.agent.v1.InitializeRequest\x1a\x1c.agent.v1.InitializeResponse\x12J\n" +
 	"\vCertifyHost\x12\x1c.agent.v1.CertifyHostRequest\x1a\x1d.agent.v1.CertifyHostResponse\x12S\n" +
@@ -11832,7 +12159,7 @@ func file_agent_v1_agent_proto_rawDescGZIP() []byte {
 }
 
 var file_agent_v1_agent_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_agent_v1_agent_proto_msgTypes = make([]protoimpl.MessageInfo, 140)
 var file_agent_v1_agent_proto_goTypes = []any{
 	(FailureKind)(0),               // 0: agent.v1.FailureKind
 	(ProofState)(0),                // 1: agent.v1.ProofState
@@ -11847,340 +12174,350 @@ var file_agent_v1_agent_proto_goTypes = []any{
 	(*SecretsRequest)(nil),         // 10: agent.v1.SecretsRequest
 	(*SecretRef)(nil),              // 11: agent.v1.SecretRef
 	(*SecretsResponse)(nil),        // 12: agent.v1.SecretsResponse
-	(*InitializeRequest)(nil),      // 13: agent.v1.InitializeRequest
-	(*InitializeResponse)(nil),     // 14: agent.v1.InitializeResponse
-	(*CertifyHostRequest)(nil),     // 15: agent.v1.CertifyHostRequest
-	(*CertifyHostResponse)(nil),    // 16: agent.v1.CertifyHostResponse
-	(*CertifyServiceRequest)(nil),  // 17: agent.v1.CertifyServiceRequest
-	(*CertifyServiceResponse)(nil), // 18: agent.v1.CertifyServiceResponse
-	(*FetchRequest)(nil),           // 19: agent.v1.FetchRequest
-	(*FetchResponse)(nil),          // 20: agent.v1.FetchResponse
-	(*JoinRequest)(nil),            // 21: agent.v1.JoinRequest
-	(*RenewRequest)(nil),           // 22: agent.v1.RenewRequest
-	(*JoinResponse)(nil),           // 23: agent.v1.JoinResponse
-	(*Trust)(nil),                  // 24: agent.v1.Trust
-	(*AgentMessage)(nil),           // 25: agent.v1.AgentMessage
-	(*ServerMessage)(nil),          // 26: agent.v1.ServerMessage
-	(*SshAccess)(nil),              // 27: agent.v1.SshAccess
-	(*SshRevocation)(nil),          // 28: agent.v1.SshRevocation
-	(*SshStatus)(nil),              // 29: agent.v1.SshStatus
-	(*SshLogin)(nil),               // 30: agent.v1.SshLogin
-	(*Ask)(nil),                    // 31: agent.v1.Ask
-	(*Answer)(nil),                 // 32: agent.v1.Answer
-	(*Measure)(nil),                // 33: agent.v1.Measure
-	(*Measurement)(nil),            // 34: agent.v1.Measurement
-	(*UnitActivity)(nil),           // 35: agent.v1.UnitActivity
-	(*FilesystemUsage)(nil),        // 36: agent.v1.FilesystemUsage
-	(*ReachList)(nil),              // 37: agent.v1.ReachList
-	(*Probe)(nil),                  // 38: agent.v1.Probe
-	(*Preview)(nil),                // 39: agent.v1.Preview
-	(*CheckInstall)(nil),           // 40: agent.v1.CheckInstall
-	(*PreviewResult)(nil),          // 41: agent.v1.PreviewResult
-	(*Enforce)(nil),                // 42: agent.v1.Enforce
-	(*Leave)(nil),                  // 43: agent.v1.Leave
-	(*LeaveResult)(nil),            // 44: agent.v1.LeaveResult
-	(*ListResources)(nil),          // 45: agent.v1.ListResources
-	(*ResourceList)(nil),           // 46: agent.v1.ResourceList
-	(*Upgrade)(nil),                // 47: agent.v1.Upgrade
-	(*Reboot)(nil),                 // 48: agent.v1.Reboot
-	(*Task)(nil),                   // 49: agent.v1.Task
-	(*TaskResult)(nil),             // 50: agent.v1.TaskResult
-	(*UnmaskedOutput)(nil),         // 51: agent.v1.UnmaskedOutput
-	(*Mask)(nil),                   // 52: agent.v1.Mask
-	(*ReadOutput)(nil),             // 53: agent.v1.ReadOutput
-	(*OutputPart)(nil),             // 54: agent.v1.OutputPart
-	(*OutputChunk)(nil),            // 55: agent.v1.OutputChunk
-	(*TaskFile)(nil),               // 56: agent.v1.TaskFile
-	(*Examine)(nil),                // 57: agent.v1.Examine
-	(*Examination)(nil),            // 58: agent.v1.Examination
-	(*CheckOutcome)(nil),           // 59: agent.v1.CheckOutcome
-	(*Check)(nil),                  // 60: agent.v1.Check
-	(*Hello)(nil),                  // 61: agent.v1.Hello
-	(*Welcome)(nil),                // 62: agent.v1.Welcome
-	(*Desired)(nil),                // 63: agent.v1.Desired
-	(*Update)(nil),                 // 64: agent.v1.Update
-	(*MemberUpdate)(nil),           // 65: agent.v1.MemberUpdate
-	(*MemberChanges)(nil),          // 66: agent.v1.MemberChanges
-	(*Hold)(nil),                   // 67: agent.v1.Hold
-	(*ComponentRef)(nil),           // 68: agent.v1.ComponentRef
-	(*Want)(nil),                   // 69: agent.v1.Want
-	(*Component)(nil),              // 70: agent.v1.Component
-	(*MachineComponent)(nil),       // 71: agent.v1.MachineComponent
-	(*Copy)(nil),                   // 72: agent.v1.Copy
-	(*CopyProgress)(nil),           // 73: agent.v1.CopyProgress
-	(*VpnMember)(nil),              // 74: agent.v1.VpnMember
-	(*VpnComponent)(nil),           // 75: agent.v1.VpnComponent
-	(*VpnNode)(nil),                // 76: agent.v1.VpnNode
-	(*Recipe)(nil),                 // 77: agent.v1.Recipe
-	(*BakeResult)(nil),             // 78: agent.v1.BakeResult
-	(*OperatingSystem)(nil),        // 79: agent.v1.OperatingSystem
-	(*PoolComponent)(nil),          // 80: agent.v1.PoolComponent
-	(*PublishedPort)(nil),          // 81: agent.v1.PublishedPort
-	(*Backups)(nil),                // 82: agent.v1.Backups
-	(*BackupReport)(nil),           // 83: agent.v1.BackupReport
-	(*Command)(nil),                // 84: agent.v1.Command
-	(*Timer)(nil),                  // 85: agent.v1.Timer
-	(*Certificate)(nil),            // 86: agent.v1.Certificate
-	(*Repository)(nil),             // 87: agent.v1.Repository
-	(*Package)(nil),                // 88: agent.v1.Package
-	(*Download)(nil),               // 89: agent.v1.Download
-	(*Group)(nil),                  // 90: agent.v1.Group
-	(*Ssh)(nil),                    // 91: agent.v1.Ssh
-	(*KernelModule)(nil),           // 92: agent.v1.KernelModule
-	(*Swap)(nil),                   // 93: agent.v1.Swap
-	(*Filesystem)(nil),             // 94: agent.v1.Filesystem
-	(*Networking)(nil),             // 95: agent.v1.Networking
-	(*Route)(nil),                  // 96: agent.v1.Route
-	(*OsPolicy)(nil),               // 97: agent.v1.OsPolicy
-	(*File)(nil),                   // 98: agent.v1.File
-	(*Parts)(nil),                  // 99: agent.v1.Parts
-	(*Part)(nil),                   // 100: agent.v1.Part
-	(*User)(nil),                   // 101: agent.v1.User
-	(*Firewall)(nil),               // 102: agent.v1.Firewall
-	(*FirewallRule)(nil),           // 103: agent.v1.FirewallRule
-	(*PortRange)(nil),              // 104: agent.v1.PortRange
-	(*Service)(nil),                // 105: agent.v1.Service
-	(*Dependency)(nil),             // 106: agent.v1.Dependency
-	(*Initializer)(nil),            // 107: agent.v1.Initializer
-	(*MemberChunk)(nil),            // 108: agent.v1.MemberChunk
-	(*Member)(nil),                 // 109: agent.v1.Member
-	(*Report)(nil),                 // 110: agent.v1.Report
-	(*Reclaim)(nil),                // 111: agent.v1.Reclaim
-	(*Failure)(nil),                // 112: agent.v1.Failure
-	(*Facts)(nil),                  // 113: agent.v1.Facts
-	(*TakeSurvey)(nil),             // 114: agent.v1.TakeSurvey
-	(*Survey)(nil),                 // 115: agent.v1.Survey
-	(*ReportAck)(nil),              // 116: agent.v1.ReportAck
-	(*Proof)(nil),                  // 117: agent.v1.Proof
-	(*ResourceChange)(nil),         // 118: agent.v1.ResourceChange
-	(*Interruption)(nil),           // 119: agent.v1.Interruption
-	(*Exec)(nil),                   // 120: agent.v1.Exec
-	(*ExecCancel)(nil),             // 121: agent.v1.ExecCancel
-	(*ExecOutput)(nil),             // 122: agent.v1.ExecOutput
-	(*Verify)(nil),                 // 123: agent.v1.Verify
-	(*VerifyDone)(nil),             // 124: agent.v1.VerifyDone
-	nil,                            // 125: agent.v1.Task.EnvironmentEntry
-	nil,                            // 126: agent.v1.Task.SecretsEntry
-	nil,                            // 127: agent.v1.MachineComponent.PackageMirrorsEntry
-	nil,                            // 128: agent.v1.MachineComponent.ProgramsEntry
-	nil,                            // 129: agent.v1.PoolComponent.VariablesEntry
-	nil,                            // 130: agent.v1.PoolComponent.SysctlEntry
-	nil,                            // 131: agent.v1.PoolComponent.StructuredVariablesEntry
-	nil,                            // 132: agent.v1.PoolComponent.VariableTypesEntry
-	nil,                            // 133: agent.v1.Backups.EnvironmentEntry
-	nil,                            // 134: agent.v1.Backups.KeepEntry
-	nil,                            // 135: agent.v1.Command.EnvironmentEntry
-	nil,                            // 136: agent.v1.Timer.EnvironmentEntry
-	nil,                            // 137: agent.v1.Package.DebconfEntry
-	nil,                            // 138: agent.v1.Ssh.SettingsEntry
-	nil,                            // 139: agent.v1.Survey.ItemsEntry
-	(*timestamppb.Timestamp)(nil),  // 140: google.protobuf.Timestamp
-	(*ListUpdates)(nil),            // 141: agent.v1.ListUpdates
-	(*ResolvePackages)(nil),        // 142: agent.v1.ResolvePackages
-	(*ListVersions)(nil),           // 143: agent.v1.ListVersions
-	(*UpdateList)(nil),             // 144: agent.v1.UpdateList
-	(*Resolution)(nil),             // 145: agent.v1.Resolution
-	(*VersionList)(nil),            // 146: agent.v1.VersionList
-	(*durationpb.Duration)(nil),    // 147: google.protobuf.Duration
-	(*PackageLock)(nil),            // 148: agent.v1.PackageLock
+	(*OtherPasswordsRequest)(nil),  // 13: agent.v1.OtherPasswordsRequest
+	(*OtherPasswordsResponse)(nil), // 14: agent.v1.OtherPasswordsResponse
+	(*InitializeRequest)(nil),      // 15: agent.v1.InitializeRequest
+	(*InitializeResponse)(nil),     // 16: agent.v1.InitializeResponse
+	(*CertifyHostRequest)(nil),     // 17: agent.v1.CertifyHostRequest
+	(*CertifyHostResponse)(nil),    // 18: agent.v1.CertifyHostResponse
+	(*CertifyServiceRequest)(nil),  // 19: agent.v1.CertifyServiceRequest
+	(*CertifyServiceResponse)(nil), // 20: agent.v1.CertifyServiceResponse
+	(*FetchRequest)(nil),           // 21: agent.v1.FetchRequest
+	(*FetchResponse)(nil),          // 22: agent.v1.FetchResponse
+	(*JoinRequest)(nil),            // 23: agent.v1.JoinRequest
+	(*RenewRequest)(nil),           // 24: agent.v1.RenewRequest
+	(*JoinResponse)(nil),           // 25: agent.v1.JoinResponse
+	(*Trust)(nil),                  // 26: agent.v1.Trust
+	(*Takeover)(nil),               // 27: agent.v1.Takeover
+	(*AgentMessage)(nil),           // 28: agent.v1.AgentMessage
+	(*ServerMessage)(nil),          // 29: agent.v1.ServerMessage
+	(*SshAccess)(nil),              // 30: agent.v1.SshAccess
+	(*SshRevocation)(nil),          // 31: agent.v1.SshRevocation
+	(*SshStatus)(nil),              // 32: agent.v1.SshStatus
+	(*SshLogin)(nil),               // 33: agent.v1.SshLogin
+	(*Ask)(nil),                    // 34: agent.v1.Ask
+	(*Answer)(nil),                 // 35: agent.v1.Answer
+	(*Measure)(nil),                // 36: agent.v1.Measure
+	(*Measurement)(nil),            // 37: agent.v1.Measurement
+	(*UnitActivity)(nil),           // 38: agent.v1.UnitActivity
+	(*FilesystemUsage)(nil),        // 39: agent.v1.FilesystemUsage
+	(*ReachList)(nil),              // 40: agent.v1.ReachList
+	(*Probe)(nil),                  // 41: agent.v1.Probe
+	(*Preview)(nil),                // 42: agent.v1.Preview
+	(*CheckInstall)(nil),           // 43: agent.v1.CheckInstall
+	(*PreviewResult)(nil),          // 44: agent.v1.PreviewResult
+	(*Enforce)(nil),                // 45: agent.v1.Enforce
+	(*Leave)(nil),                  // 46: agent.v1.Leave
+	(*LeaveResult)(nil),            // 47: agent.v1.LeaveResult
+	(*ListResources)(nil),          // 48: agent.v1.ListResources
+	(*ResourceList)(nil),           // 49: agent.v1.ResourceList
+	(*Upgrade)(nil),                // 50: agent.v1.Upgrade
+	(*Reboot)(nil),                 // 51: agent.v1.Reboot
+	(*Task)(nil),                   // 52: agent.v1.Task
+	(*TaskResult)(nil),             // 53: agent.v1.TaskResult
+	(*UnmaskedOutput)(nil),         // 54: agent.v1.UnmaskedOutput
+	(*Mask)(nil),                   // 55: agent.v1.Mask
+	(*ReadOutput)(nil),             // 56: agent.v1.ReadOutput
+	(*OutputPart)(nil),             // 57: agent.v1.OutputPart
+	(*OutputChunk)(nil),            // 58: agent.v1.OutputChunk
+	(*TaskFile)(nil),               // 59: agent.v1.TaskFile
+	(*Examine)(nil),                // 60: agent.v1.Examine
+	(*Examination)(nil),            // 61: agent.v1.Examination
+	(*CheckOutcome)(nil),           // 62: agent.v1.CheckOutcome
+	(*Check)(nil),                  // 63: agent.v1.Check
+	(*Hello)(nil),                  // 64: agent.v1.Hello
+	(*Welcome)(nil),                // 65: agent.v1.Welcome
+	(*Desired)(nil),                // 66: agent.v1.Desired
+	(*Update)(nil),                 // 67: agent.v1.Update
+	(*MemberUpdate)(nil),           // 68: agent.v1.MemberUpdate
+	(*MemberChanges)(nil),          // 69: agent.v1.MemberChanges
+	(*Hold)(nil),                   // 70: agent.v1.Hold
+	(*ComponentRef)(nil),           // 71: agent.v1.ComponentRef
+	(*Want)(nil),                   // 72: agent.v1.Want
+	(*Component)(nil),              // 73: agent.v1.Component
+	(*MachineComponent)(nil),       // 74: agent.v1.MachineComponent
+	(*Copy)(nil),                   // 75: agent.v1.Copy
+	(*Restore)(nil),                // 76: agent.v1.Restore
+	(*CopyProgress)(nil),           // 77: agent.v1.CopyProgress
+	(*VpnMember)(nil),              // 78: agent.v1.VpnMember
+	(*VpnComponent)(nil),           // 79: agent.v1.VpnComponent
+	(*VpnNode)(nil),                // 80: agent.v1.VpnNode
+	(*Recipe)(nil),                 // 81: agent.v1.Recipe
+	(*BakeResult)(nil),             // 82: agent.v1.BakeResult
+	(*OperatingSystem)(nil),        // 83: agent.v1.OperatingSystem
+	(*PoolComponent)(nil),          // 84: agent.v1.PoolComponent
+	(*PublishedPort)(nil),          // 85: agent.v1.PublishedPort
+	(*Backups)(nil),                // 86: agent.v1.Backups
+	(*BackupReport)(nil),           // 87: agent.v1.BackupReport
+	(*Command)(nil),                // 88: agent.v1.Command
+	(*Timer)(nil),                  // 89: agent.v1.Timer
+	(*Certificate)(nil),            // 90: agent.v1.Certificate
+	(*Repository)(nil),             // 91: agent.v1.Repository
+	(*Package)(nil),                // 92: agent.v1.Package
+	(*Download)(nil),               // 93: agent.v1.Download
+	(*Group)(nil),                  // 94: agent.v1.Group
+	(*Ssh)(nil),                    // 95: agent.v1.Ssh
+	(*KernelModule)(nil),           // 96: agent.v1.KernelModule
+	(*Swap)(nil),                   // 97: agent.v1.Swap
+	(*Filesystem)(nil),             // 98: agent.v1.Filesystem
+	(*Networking)(nil),             // 99: agent.v1.Networking
+	(*Route)(nil),                  // 100: agent.v1.Route
+	(*OsPolicy)(nil),               // 101: agent.v1.OsPolicy
+	(*File)(nil),                   // 102: agent.v1.File
+	(*Parts)(nil),                  // 103: agent.v1.Parts
+	(*Part)(nil),                   // 104: agent.v1.Part
+	(*User)(nil),                   // 105: agent.v1.User
+	(*Firewall)(nil),               // 106: agent.v1.Firewall
+	(*FirewallRule)(nil),           // 107: agent.v1.FirewallRule
+	(*PortRange)(nil),              // 108: agent.v1.PortRange
+	(*Service)(nil),                // 109: agent.v1.Service
+	(*Dependency)(nil),             // 110: agent.v1.Dependency
+	(*Initializer)(nil),            // 111: agent.v1.Initializer
+	(*MemberChunk)(nil),            // 112: agent.v1.MemberChunk
+	(*Member)(nil),                 // 113: agent.v1.Member
+	(*Report)(nil),                 // 114: agent.v1.Report
+	(*Reclaim)(nil),                // 115: agent.v1.Reclaim
+	(*Failure)(nil),                // 116: agent.v1.Failure
+	(*Facts)(nil),                  // 117: agent.v1.Facts
+	(*TakeSurvey)(nil),             // 118: agent.v1.TakeSurvey
+	(*Survey)(nil),                 // 119: agent.v1.Survey
+	(*ReportAck)(nil),              // 120: agent.v1.ReportAck
+	(*Proof)(nil),                  // 121: agent.v1.Proof
+	(*ResourceChange)(nil),         // 122: agent.v1.ResourceChange
+	(*Interruption)(nil),           // 123: agent.v1.Interruption
+	(*Exec)(nil),                   // 124: agent.v1.Exec
+	(*ExecCancel)(nil),             // 125: agent.v1.ExecCancel
+	(*ExecOutput)(nil),             // 126: agent.v1.ExecOutput
+	(*Verify)(nil),                 // 127: agent.v1.Verify
+	(*VerifyDone)(nil),             // 128: agent.v1.VerifyDone
+	nil,                            // 129: agent.v1.Task.EnvironmentEntry
+	nil,                            // 130: agent.v1.Task.SecretsEntry
+	nil,                            // 131: agent.v1.MachineComponent.PackageMirrorsEntry
+	nil,                            // 132: agent.v1.MachineComponent.ProgramsEntry
+	nil,                            // 133: agent.v1.PoolComponent.VariablesEntry
+	nil,                            // 134: agent.v1.PoolComponent.SysctlEntry
+	nil,                            // 135: agent.v1.PoolComponent.StructuredVariablesEntry
+	nil,                            // 136: agent.v1.PoolComponent.VariableTypesEntry
+	nil,                            // 137: agent.v1.Backups.EnvironmentEntry
+	nil,                            // 138: agent.v1.Backups.KeepEntry
+	nil,                            // 139: agent.v1.Command.EnvironmentEntry
+	nil,                            // 140: agent.v1.Timer.EnvironmentEntry
+	nil,                            // 141: agent.v1.Package.DebconfEntry
+	nil,                            // 142: agent.v1.Ssh.SettingsEntry
+	nil,                            // 143: agent.v1.Survey.ItemsEntry
+	(*timestamppb.Timestamp)(nil),  // 144: google.protobuf.Timestamp
+	(*ListUpdates)(nil),            // 145: agent.v1.ListUpdates
+	(*ResolvePackages)(nil),        // 146: agent.v1.ResolvePackages
+	(*ListVersions)(nil),           // 147: agent.v1.ListVersions
+	(*UpdateList)(nil),             // 148: agent.v1.UpdateList
+	(*Resolution)(nil),             // 149: agent.v1.Resolution
+	(*VersionList)(nil),            // 150: agent.v1.VersionList
+	(*durationpb.Duration)(nil),    // 151: google.protobuf.Duration
+	(*PackageLock)(nil),            // 152: agent.v1.PackageLock
 }
 var file_agent_v1_agent_proto_depIdxs = []int32{
 	9,   // 0: agent.v1.ConfirmResponse.reached:type_name -> agent.v1.Reach
 	7,   // 1: agent.v1.TryPortsRequest.trials:type_name -> agent.v1.Trial
-	37,  // 2: agent.v1.TryPortsResponse.results:type_name -> agent.v1.ReachList
+	40,  // 2: agent.v1.TryPortsResponse.results:type_name -> agent.v1.ReachList
 	11,  // 3: agent.v1.SecretsRequest.secrets:type_name -> agent.v1.SecretRef
-	140, // 4: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
-	140, // 5: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
-	24,  // 6: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
-	61,  // 7: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
-	69,  // 8: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
-	110, // 9: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
-	122, // 10: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
-	124, // 11: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
-	32,  // 12: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
-	62,  // 13: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
-	63,  // 14: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
-	70,  // 15: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
-	120, // 16: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
-	121, // 17: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
-	123, // 18: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
-	116, // 19: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
-	24,  // 20: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
-	31,  // 21: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
-	64,  // 22: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
-	27,  // 23: agent.v1.ServerMessage.ssh_access:type_name -> agent.v1.SshAccess
-	28,  // 24: agent.v1.SshAccess.revoked:type_name -> agent.v1.SshRevocation
-	140, // 25: agent.v1.SshRevocation.until:type_name -> google.protobuf.Timestamp
-	30,  // 26: agent.v1.SshStatus.logins:type_name -> agent.v1.SshLogin
-	38,  // 27: agent.v1.Ask.probe:type_name -> agent.v1.Probe
-	39,  // 28: agent.v1.Ask.preview:type_name -> agent.v1.Preview
-	40,  // 29: agent.v1.Ask.check_install:type_name -> agent.v1.CheckInstall
-	45,  // 30: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
-	141, // 31: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
-	142, // 32: agent.v1.Ask.resolve_packages:type_name -> agent.v1.ResolvePackages
-	143, // 33: agent.v1.Ask.list_versions:type_name -> agent.v1.ListVersions
-	114, // 34: agent.v1.Ask.take_survey:type_name -> agent.v1.TakeSurvey
-	47,  // 35: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
-	48,  // 36: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
-	57,  // 37: agent.v1.Ask.examine:type_name -> agent.v1.Examine
-	49,  // 38: agent.v1.Ask.task:type_name -> agent.v1.Task
-	53,  // 39: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
-	42,  // 40: agent.v1.Ask.enforce:type_name -> agent.v1.Enforce
-	43,  // 41: agent.v1.Ask.leave:type_name -> agent.v1.Leave
-	33,  // 42: agent.v1.Ask.measure:type_name -> agent.v1.Measure
-	27,  // 43: agent.v1.Ask.ssh_access:type_name -> agent.v1.SshAccess
-	37,  // 44: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
-	41,  // 45: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
-	46,  // 46: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
-	144, // 47: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
-	145, // 48: agent.v1.Answer.resolution:type_name -> agent.v1.Resolution
-	146, // 49: agent.v1.Answer.versions:type_name -> agent.v1.VersionList
-	115, // 50: agent.v1.Answer.survey:type_name -> agent.v1.Survey
-	58,  // 51: agent.v1.Answer.examination:type_name -> agent.v1.Examination
-	50,  // 52: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
-	54,  // 53: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
-	44,  // 54: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
-	34,  // 55: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
-	29,  // 56: agent.v1.Answer.ssh_status:type_name -> agent.v1.SshStatus
-	140, // 57: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
-	36,  // 58: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
-	35,  // 59: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
-	144, // 60: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
-	140, // 61: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
-	9,   // 62: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
-	147, // 63: agent.v1.Probe.timeout:type_name -> google.protobuf.Duration
-	63,  // 64: agent.v1.Preview.desired:type_name -> agent.v1.Desired
-	70,  // 65: agent.v1.Preview.components:type_name -> agent.v1.Component
-	88,  // 66: agent.v1.CheckInstall.packages:type_name -> agent.v1.Package
-	118, // 67: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
-	118, // 68: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
-	125, // 69: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
-	147, // 70: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
-	147, // 71: agent.v1.Task.wait:type_name -> google.protobuf.Duration
-	126, // 72: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
-	52,  // 73: agent.v1.Task.masks:type_name -> agent.v1.Mask
-	56,  // 74: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
-	140, // 75: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
-	140, // 76: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
-	51,  // 77: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
-	52,  // 78: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
-	147, // 79: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
-	55,  // 80: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
-	60,  // 81: agent.v1.Examine.checks:type_name -> agent.v1.Check
-	59,  // 82: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
-	147, // 83: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
-	140, // 84: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
-	140, // 85: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
-	24,  // 86: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
-	68,  // 87: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
-	67,  // 88: agent.v1.Desired.hold:type_name -> agent.v1.Hold
-	68,  // 89: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
-	67,  // 90: agent.v1.Update.hold:type_name -> agent.v1.Hold
-	65,  // 91: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
-	109, // 92: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
-	140, // 93: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	79,  // 94: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
-	127, // 95: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
-	74,  // 96: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
-	128, // 97: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
-	72,  // 98: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
-	76,  // 99: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
-	71,  // 100: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
-	80,  // 101: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
-	87,  // 102: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
-	88,  // 103: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
-	98,  // 104: agent.v1.PoolComponent.files:type_name -> agent.v1.File
-	101, // 105: agent.v1.PoolComponent.users:type_name -> agent.v1.User
-	147, // 106: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
-	102, // 107: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
-	105, // 108: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
-	129, // 109: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
-	89,  // 110: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
-	90,  // 111: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
-	91,  // 112: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
-	130, // 113: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
-	92,  // 114: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
-	93,  // 115: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
-	94,  // 116: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
-	95,  // 117: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
-	97,  // 118: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
-	11,  // 119: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
-	60,  // 120: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
-	84,  // 121: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
-	85,  // 122: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
-	86,  // 123: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
-	131, // 124: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
-	82,  // 125: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
-	132, // 126: agent.v1.PoolComponent.variable_types:type_name -> agent.v1.PoolComponent.VariableTypesEntry
-	81,  // 127: agent.v1.PoolComponent.published_ports:type_name -> agent.v1.PublishedPort
-	148, // 128: agent.v1.PoolComponent.package_lock:type_name -> agent.v1.PackageLock
-	133, // 129: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
-	134, // 130: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
-	147, // 131: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
-	147, // 132: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
-	147, // 133: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
-	60,  // 134: agent.v1.Backups.drill_checks:type_name -> agent.v1.Check
-	140, // 135: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
-	135, // 136: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
-	147, // 137: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
-	136, // 138: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
-	147, // 139: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
-	137, // 140: agent.v1.Package.debconf:type_name -> agent.v1.Package.DebconfEntry
-	138, // 141: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
-	96,  // 142: agent.v1.Networking.routes:type_name -> agent.v1.Route
-	99,  // 143: agent.v1.File.parts:type_name -> agent.v1.Parts
-	100, // 144: agent.v1.Parts.parts:type_name -> agent.v1.Part
-	103, // 145: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
-	103, // 146: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
-	104, // 147: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
-	106, // 148: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
-	107, // 149: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
-	147, // 150: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
-	109, // 151: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
-	117, // 152: agent.v1.Report.proofs:type_name -> agent.v1.Proof
-	118, // 153: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
-	113, // 154: agent.v1.Report.facts:type_name -> agent.v1.Facts
-	119, // 155: agent.v1.Report.interruptions:type_name -> agent.v1.Interruption
-	112, // 156: agent.v1.Report.failure:type_name -> agent.v1.Failure
-	111, // 157: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
-	73,  // 158: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
-	0,   // 159: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
-	36,  // 160: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
-	83,  // 161: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
-	139, // 162: agent.v1.Survey.items:type_name -> agent.v1.Survey.ItemsEntry
-	1,   // 163: agent.v1.Proof.state:type_name -> agent.v1.ProofState
-	112, // 164: agent.v1.Proof.failure:type_name -> agent.v1.Failure
-	140, // 165: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
-	112, // 166: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
-	119, // 167: agent.v1.ResourceChange.interruptions:type_name -> agent.v1.Interruption
-	3,   // 168: agent.v1.Interruption.action:type_name -> agent.v1.Interruption.Action
-	140, // 169: agent.v1.Interruption.by:type_name -> google.protobuf.Timestamp
-	147, // 170: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
-	21,  // 171: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
-	22,  // 172: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
-	25,  // 173: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
-	4,   // 174: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
-	6,   // 175: agent.v1.AgentService.TryPorts:input_type -> agent.v1.TryPortsRequest
-	10,  // 176: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
-	13,  // 177: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
-	15,  // 178: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
-	17,  // 179: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
-	19,  // 180: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
-	23,  // 181: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
-	23,  // 182: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
-	26,  // 183: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
-	5,   // 184: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
-	8,   // 185: agent.v1.AgentService.TryPorts:output_type -> agent.v1.TryPortsResponse
-	12,  // 186: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
-	14,  // 187: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
-	16,  // 188: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
-	18,  // 189: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
-	20,  // 190: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
-	181, // [181:191] is the sub-list for method output_type
-	171, // [171:181] is the sub-list for method input_type
-	171, // [171:171] is the sub-list for extension type_name
-	171, // [171:171] is the sub-list for extension extendee
-	0,   // [0:171] is the sub-list for field type_name
+	11,  // 4: agent.v1.OtherPasswordsRequest.present:type_name -> agent.v1.SecretRef
+	144, // 5: agent.v1.CertifyHostResponse.renew_at:type_name -> google.protobuf.Timestamp
+	144, // 6: agent.v1.JoinResponse.server_time:type_name -> google.protobuf.Timestamp
+	26,  // 7: agent.v1.JoinResponse.trust:type_name -> agent.v1.Trust
+	27,  // 8: agent.v1.Trust.takeover:type_name -> agent.v1.Takeover
+	64,  // 9: agent.v1.AgentMessage.hello:type_name -> agent.v1.Hello
+	72,  // 10: agent.v1.AgentMessage.want:type_name -> agent.v1.Want
+	114, // 11: agent.v1.AgentMessage.report:type_name -> agent.v1.Report
+	126, // 12: agent.v1.AgentMessage.exec_output:type_name -> agent.v1.ExecOutput
+	128, // 13: agent.v1.AgentMessage.verify_done:type_name -> agent.v1.VerifyDone
+	35,  // 14: agent.v1.AgentMessage.answer:type_name -> agent.v1.Answer
+	65,  // 15: agent.v1.ServerMessage.welcome:type_name -> agent.v1.Welcome
+	66,  // 16: agent.v1.ServerMessage.desired:type_name -> agent.v1.Desired
+	73,  // 17: agent.v1.ServerMessage.component:type_name -> agent.v1.Component
+	124, // 18: agent.v1.ServerMessage.exec:type_name -> agent.v1.Exec
+	125, // 19: agent.v1.ServerMessage.exec_cancel:type_name -> agent.v1.ExecCancel
+	127, // 20: agent.v1.ServerMessage.verify:type_name -> agent.v1.Verify
+	120, // 21: agent.v1.ServerMessage.report_ack:type_name -> agent.v1.ReportAck
+	26,  // 22: agent.v1.ServerMessage.trust:type_name -> agent.v1.Trust
+	34,  // 23: agent.v1.ServerMessage.ask:type_name -> agent.v1.Ask
+	67,  // 24: agent.v1.ServerMessage.update:type_name -> agent.v1.Update
+	30,  // 25: agent.v1.ServerMessage.ssh_access:type_name -> agent.v1.SshAccess
+	31,  // 26: agent.v1.SshAccess.revoked:type_name -> agent.v1.SshRevocation
+	144, // 27: agent.v1.SshRevocation.until:type_name -> google.protobuf.Timestamp
+	33,  // 28: agent.v1.SshStatus.logins:type_name -> agent.v1.SshLogin
+	41,  // 29: agent.v1.Ask.probe:type_name -> agent.v1.Probe
+	42,  // 30: agent.v1.Ask.preview:type_name -> agent.v1.Preview
+	43,  // 31: agent.v1.Ask.check_install:type_name -> agent.v1.CheckInstall
+	48,  // 32: agent.v1.Ask.list_resources:type_name -> agent.v1.ListResources
+	145, // 33: agent.v1.Ask.list_updates:type_name -> agent.v1.ListUpdates
+	146, // 34: agent.v1.Ask.resolve_packages:type_name -> agent.v1.ResolvePackages
+	147, // 35: agent.v1.Ask.list_versions:type_name -> agent.v1.ListVersions
+	118, // 36: agent.v1.Ask.take_survey:type_name -> agent.v1.TakeSurvey
+	50,  // 37: agent.v1.Ask.upgrade:type_name -> agent.v1.Upgrade
+	51,  // 38: agent.v1.Ask.reboot:type_name -> agent.v1.Reboot
+	60,  // 39: agent.v1.Ask.examine:type_name -> agent.v1.Examine
+	52,  // 40: agent.v1.Ask.task:type_name -> agent.v1.Task
+	56,  // 41: agent.v1.Ask.read_output:type_name -> agent.v1.ReadOutput
+	45,  // 42: agent.v1.Ask.enforce:type_name -> agent.v1.Enforce
+	46,  // 43: agent.v1.Ask.leave:type_name -> agent.v1.Leave
+	36,  // 44: agent.v1.Ask.measure:type_name -> agent.v1.Measure
+	30,  // 45: agent.v1.Ask.ssh_access:type_name -> agent.v1.SshAccess
+	40,  // 46: agent.v1.Answer.reached:type_name -> agent.v1.ReachList
+	44,  // 47: agent.v1.Answer.preview:type_name -> agent.v1.PreviewResult
+	49,  // 48: agent.v1.Answer.resources:type_name -> agent.v1.ResourceList
+	148, // 49: agent.v1.Answer.updates:type_name -> agent.v1.UpdateList
+	149, // 50: agent.v1.Answer.resolution:type_name -> agent.v1.Resolution
+	150, // 51: agent.v1.Answer.versions:type_name -> agent.v1.VersionList
+	119, // 52: agent.v1.Answer.survey:type_name -> agent.v1.Survey
+	61,  // 53: agent.v1.Answer.examination:type_name -> agent.v1.Examination
+	53,  // 54: agent.v1.Answer.task:type_name -> agent.v1.TaskResult
+	57,  // 55: agent.v1.Answer.output:type_name -> agent.v1.OutputPart
+	47,  // 56: agent.v1.Answer.left:type_name -> agent.v1.LeaveResult
+	37,  // 57: agent.v1.Answer.measurement:type_name -> agent.v1.Measurement
+	32,  // 58: agent.v1.Answer.ssh_status:type_name -> agent.v1.SshStatus
+	144, // 59: agent.v1.Measurement.time:type_name -> google.protobuf.Timestamp
+	39,  // 60: agent.v1.Measurement.filesystems:type_name -> agent.v1.FilesystemUsage
+	38,  // 61: agent.v1.Measurement.services:type_name -> agent.v1.UnitActivity
+	148, // 62: agent.v1.Measurement.updates:type_name -> agent.v1.UpdateList
+	144, // 63: agent.v1.UnitActivity.since:type_name -> google.protobuf.Timestamp
+	9,   // 64: agent.v1.ReachList.reached:type_name -> agent.v1.Reach
+	151, // 65: agent.v1.Probe.timeout:type_name -> google.protobuf.Duration
+	66,  // 66: agent.v1.Preview.desired:type_name -> agent.v1.Desired
+	73,  // 67: agent.v1.Preview.components:type_name -> agent.v1.Component
+	92,  // 68: agent.v1.CheckInstall.packages:type_name -> agent.v1.Package
+	122, // 69: agent.v1.PreviewResult.differences:type_name -> agent.v1.ResourceChange
+	122, // 70: agent.v1.ResourceList.resources:type_name -> agent.v1.ResourceChange
+	129, // 71: agent.v1.Task.environment:type_name -> agent.v1.Task.EnvironmentEntry
+	151, // 72: agent.v1.Task.timeout:type_name -> google.protobuf.Duration
+	151, // 73: agent.v1.Task.wait:type_name -> google.protobuf.Duration
+	130, // 74: agent.v1.Task.secrets:type_name -> agent.v1.Task.SecretsEntry
+	55,  // 75: agent.v1.Task.masks:type_name -> agent.v1.Mask
+	59,  // 76: agent.v1.TaskResult.files:type_name -> agent.v1.TaskFile
+	144, // 77: agent.v1.TaskResult.started:type_name -> google.protobuf.Timestamp
+	144, // 78: agent.v1.TaskResult.ended:type_name -> google.protobuf.Timestamp
+	54,  // 79: agent.v1.TaskResult.unmasked:type_name -> agent.v1.UnmaskedOutput
+	55,  // 80: agent.v1.UnmaskedOutput.masks:type_name -> agent.v1.Mask
+	151, // 81: agent.v1.ReadOutput.wait:type_name -> google.protobuf.Duration
+	58,  // 82: agent.v1.OutputPart.chunks:type_name -> agent.v1.OutputChunk
+	63,  // 83: agent.v1.Examine.checks:type_name -> agent.v1.Check
+	62,  // 84: agent.v1.Examination.outcomes:type_name -> agent.v1.CheckOutcome
+	151, // 85: agent.v1.Check.timeout:type_name -> google.protobuf.Duration
+	144, // 86: agent.v1.Hello.clock:type_name -> google.protobuf.Timestamp
+	27,  // 87: agent.v1.Hello.takeover:type_name -> agent.v1.Takeover
+	144, // 88: agent.v1.Welcome.server_time:type_name -> google.protobuf.Timestamp
+	26,  // 89: agent.v1.Welcome.trust:type_name -> agent.v1.Trust
+	71,  // 90: agent.v1.Desired.components:type_name -> agent.v1.ComponentRef
+	70,  // 91: agent.v1.Desired.hold:type_name -> agent.v1.Hold
+	71,  // 92: agent.v1.Update.components:type_name -> agent.v1.ComponentRef
+	70,  // 93: agent.v1.Update.hold:type_name -> agent.v1.Hold
+	68,  // 94: agent.v1.Update.members:type_name -> agent.v1.MemberUpdate
+	113, // 95: agent.v1.MemberChanges.put:type_name -> agent.v1.Member
+	144, // 96: agent.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	83,  // 97: agent.v1.MachineComponent.os:type_name -> agent.v1.OperatingSystem
+	131, // 98: agent.v1.MachineComponent.package_mirrors:type_name -> agent.v1.MachineComponent.PackageMirrorsEntry
+	78,  // 99: agent.v1.MachineComponent.vpn:type_name -> agent.v1.VpnMember
+	132, // 100: agent.v1.MachineComponent.programs:type_name -> agent.v1.MachineComponent.ProgramsEntry
+	76,  // 101: agent.v1.MachineComponent.restore:type_name -> agent.v1.Restore
+	75,  // 102: agent.v1.MachineComponent.copy:type_name -> agent.v1.Copy
+	80,  // 103: agent.v1.VpnComponent.nodes:type_name -> agent.v1.VpnNode
+	74,  // 104: agent.v1.Recipe.machine:type_name -> agent.v1.MachineComponent
+	84,  // 105: agent.v1.Recipe.pool:type_name -> agent.v1.PoolComponent
+	91,  // 106: agent.v1.PoolComponent.repositories:type_name -> agent.v1.Repository
+	92,  // 107: agent.v1.PoolComponent.packages:type_name -> agent.v1.Package
+	102, // 108: agent.v1.PoolComponent.files:type_name -> agent.v1.File
+	105, // 109: agent.v1.PoolComponent.users:type_name -> agent.v1.User
+	151, // 110: agent.v1.PoolComponent.max_clock_offset:type_name -> google.protobuf.Duration
+	106, // 111: agent.v1.PoolComponent.firewall:type_name -> agent.v1.Firewall
+	109, // 112: agent.v1.PoolComponent.services:type_name -> agent.v1.Service
+	133, // 113: agent.v1.PoolComponent.variables:type_name -> agent.v1.PoolComponent.VariablesEntry
+	93,  // 114: agent.v1.PoolComponent.downloads:type_name -> agent.v1.Download
+	94,  // 115: agent.v1.PoolComponent.groups:type_name -> agent.v1.Group
+	95,  // 116: agent.v1.PoolComponent.ssh:type_name -> agent.v1.Ssh
+	134, // 117: agent.v1.PoolComponent.sysctl:type_name -> agent.v1.PoolComponent.SysctlEntry
+	96,  // 118: agent.v1.PoolComponent.modules:type_name -> agent.v1.KernelModule
+	97,  // 119: agent.v1.PoolComponent.swap:type_name -> agent.v1.Swap
+	98,  // 120: agent.v1.PoolComponent.filesystems:type_name -> agent.v1.Filesystem
+	99,  // 121: agent.v1.PoolComponent.networking:type_name -> agent.v1.Networking
+	101, // 122: agent.v1.PoolComponent.os_policy:type_name -> agent.v1.OsPolicy
+	11,  // 123: agent.v1.PoolComponent.secrets:type_name -> agent.v1.SecretRef
+	63,  // 124: agent.v1.PoolComponent.checks:type_name -> agent.v1.Check
+	88,  // 125: agent.v1.PoolComponent.commands:type_name -> agent.v1.Command
+	89,  // 126: agent.v1.PoolComponent.timers:type_name -> agent.v1.Timer
+	90,  // 127: agent.v1.PoolComponent.certificates:type_name -> agent.v1.Certificate
+	135, // 128: agent.v1.PoolComponent.structured_variables:type_name -> agent.v1.PoolComponent.StructuredVariablesEntry
+	86,  // 129: agent.v1.PoolComponent.backups:type_name -> agent.v1.Backups
+	136, // 130: agent.v1.PoolComponent.variable_types:type_name -> agent.v1.PoolComponent.VariableTypesEntry
+	85,  // 131: agent.v1.PoolComponent.published_ports:type_name -> agent.v1.PublishedPort
+	152, // 132: agent.v1.PoolComponent.package_lock:type_name -> agent.v1.PackageLock
+	137, // 133: agent.v1.Backups.environment:type_name -> agent.v1.Backups.EnvironmentEntry
+	138, // 134: agent.v1.Backups.keep:type_name -> agent.v1.Backups.KeepEntry
+	151, // 135: agent.v1.Backups.max_age:type_name -> google.protobuf.Duration
+	151, // 136: agent.v1.Backups.timeout:type_name -> google.protobuf.Duration
+	151, // 137: agent.v1.Backups.spread:type_name -> google.protobuf.Duration
+	63,  // 138: agent.v1.Backups.drill_checks:type_name -> agent.v1.Check
+	144, // 139: agent.v1.BackupReport.time:type_name -> google.protobuf.Timestamp
+	139, // 140: agent.v1.Command.environment:type_name -> agent.v1.Command.EnvironmentEntry
+	151, // 141: agent.v1.Command.timeout:type_name -> google.protobuf.Duration
+	140, // 142: agent.v1.Timer.environment:type_name -> agent.v1.Timer.EnvironmentEntry
+	151, // 143: agent.v1.Certificate.lifetime:type_name -> google.protobuf.Duration
+	141, // 144: agent.v1.Package.debconf:type_name -> agent.v1.Package.DebconfEntry
+	142, // 145: agent.v1.Ssh.settings:type_name -> agent.v1.Ssh.SettingsEntry
+	100, // 146: agent.v1.Networking.routes:type_name -> agent.v1.Route
+	103, // 147: agent.v1.File.parts:type_name -> agent.v1.Parts
+	104, // 148: agent.v1.Parts.parts:type_name -> agent.v1.Part
+	107, // 149: agent.v1.Firewall.rules:type_name -> agent.v1.FirewallRule
+	107, // 150: agent.v1.Firewall.egress:type_name -> agent.v1.FirewallRule
+	108, // 151: agent.v1.FirewallRule.ports:type_name -> agent.v1.PortRange
+	110, // 152: agent.v1.Service.wait_for:type_name -> agent.v1.Dependency
+	111, // 153: agent.v1.Service.initialize:type_name -> agent.v1.Initializer
+	151, // 154: agent.v1.Initializer.timeout:type_name -> google.protobuf.Duration
+	113, // 155: agent.v1.MemberChunk.members:type_name -> agent.v1.Member
+	121, // 156: agent.v1.Report.proofs:type_name -> agent.v1.Proof
+	122, // 157: agent.v1.Report.changes:type_name -> agent.v1.ResourceChange
+	117, // 158: agent.v1.Report.facts:type_name -> agent.v1.Facts
+	123, // 159: agent.v1.Report.interruptions:type_name -> agent.v1.Interruption
+	116, // 160: agent.v1.Report.failure:type_name -> agent.v1.Failure
+	115, // 161: agent.v1.Report.reclaim:type_name -> agent.v1.Reclaim
+	77,  // 162: agent.v1.Report.copy:type_name -> agent.v1.CopyProgress
+	0,   // 163: agent.v1.Failure.kind:type_name -> agent.v1.FailureKind
+	39,  // 164: agent.v1.Facts.filesystems:type_name -> agent.v1.FilesystemUsage
+	87,  // 165: agent.v1.Facts.backup:type_name -> agent.v1.BackupReport
+	143, // 166: agent.v1.Survey.items:type_name -> agent.v1.Survey.ItemsEntry
+	1,   // 167: agent.v1.Proof.state:type_name -> agent.v1.ProofState
+	116, // 168: agent.v1.Proof.failure:type_name -> agent.v1.Failure
+	144, // 169: agent.v1.ResourceChange.at:type_name -> google.protobuf.Timestamp
+	116, // 170: agent.v1.ResourceChange.failure:type_name -> agent.v1.Failure
+	123, // 171: agent.v1.ResourceChange.interruptions:type_name -> agent.v1.Interruption
+	3,   // 172: agent.v1.Interruption.action:type_name -> agent.v1.Interruption.Action
+	144, // 173: agent.v1.Interruption.by:type_name -> google.protobuf.Timestamp
+	151, // 174: agent.v1.Exec.timeout:type_name -> google.protobuf.Duration
+	23,  // 175: agent.v1.AgentService.Join:input_type -> agent.v1.JoinRequest
+	24,  // 176: agent.v1.AgentService.Renew:input_type -> agent.v1.RenewRequest
+	28,  // 177: agent.v1.AgentService.Session:input_type -> agent.v1.AgentMessage
+	4,   // 178: agent.v1.AgentService.Confirm:input_type -> agent.v1.ConfirmRequest
+	6,   // 179: agent.v1.AgentService.TryPorts:input_type -> agent.v1.TryPortsRequest
+	10,  // 180: agent.v1.AgentService.Secrets:input_type -> agent.v1.SecretsRequest
+	13,  // 181: agent.v1.AgentService.OtherPasswords:input_type -> agent.v1.OtherPasswordsRequest
+	15,  // 182: agent.v1.AgentService.Initialize:input_type -> agent.v1.InitializeRequest
+	17,  // 183: agent.v1.AgentService.CertifyHost:input_type -> agent.v1.CertifyHostRequest
+	19,  // 184: agent.v1.AgentService.CertifyService:input_type -> agent.v1.CertifyServiceRequest
+	21,  // 185: agent.v1.AgentService.Fetch:input_type -> agent.v1.FetchRequest
+	25,  // 186: agent.v1.AgentService.Join:output_type -> agent.v1.JoinResponse
+	25,  // 187: agent.v1.AgentService.Renew:output_type -> agent.v1.JoinResponse
+	29,  // 188: agent.v1.AgentService.Session:output_type -> agent.v1.ServerMessage
+	5,   // 189: agent.v1.AgentService.Confirm:output_type -> agent.v1.ConfirmResponse
+	8,   // 190: agent.v1.AgentService.TryPorts:output_type -> agent.v1.TryPortsResponse
+	12,  // 191: agent.v1.AgentService.Secrets:output_type -> agent.v1.SecretsResponse
+	14,  // 192: agent.v1.AgentService.OtherPasswords:output_type -> agent.v1.OtherPasswordsResponse
+	16,  // 193: agent.v1.AgentService.Initialize:output_type -> agent.v1.InitializeResponse
+	18,  // 194: agent.v1.AgentService.CertifyHost:output_type -> agent.v1.CertifyHostResponse
+	20,  // 195: agent.v1.AgentService.CertifyService:output_type -> agent.v1.CertifyServiceResponse
+	22,  // 196: agent.v1.AgentService.Fetch:output_type -> agent.v1.FetchResponse
+	186, // [186:197] is the sub-list for method output_type
+	175, // [175:186] is the sub-list for method input_type
+	175, // [175:175] is the sub-list for extension type_name
+	175, // [175:175] is the sub-list for extension extendee
+	0,   // [0:175] is the sub-list for field type_name
 }
 
 func init() { file_agent_v1_agent_proto_init() }
@@ -12191,7 +12528,7 @@ func file_agent_v1_agent_proto_init() {
 	file_agent_v1_lock_proto_init()
 	file_agent_v1_resolve_proto_init()
 	file_agent_v1_updates_proto_init()
-	file_agent_v1_agent_proto_msgTypes[21].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[24].OneofWrappers = []any{
 		(*AgentMessage_Hello)(nil),
 		(*AgentMessage_Want)(nil),
 		(*AgentMessage_Report)(nil),
@@ -12199,7 +12536,7 @@ func file_agent_v1_agent_proto_init() {
 		(*AgentMessage_VerifyDone)(nil),
 		(*AgentMessage_Answer)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[22].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[25].OneofWrappers = []any{
 		(*ServerMessage_Welcome)(nil),
 		(*ServerMessage_Desired)(nil),
 		(*ServerMessage_Component)(nil),
@@ -12213,7 +12550,7 @@ func file_agent_v1_agent_proto_init() {
 		(*ServerMessage_Receipt)(nil),
 		(*ServerMessage_SshAccess)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[27].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[30].OneofWrappers = []any{
 		(*Ask_Probe)(nil),
 		(*Ask_Preview)(nil),
 		(*Ask_CheckInstall)(nil),
@@ -12232,7 +12569,7 @@ func file_agent_v1_agent_proto_init() {
 		(*Ask_Measure)(nil),
 		(*Ask_SshAccess)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[28].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[31].OneofWrappers = []any{
 		(*Answer_Reached)(nil),
 		(*Answer_InstallObstacle)(nil),
 		(*Answer_Preview)(nil),
@@ -12248,9 +12585,9 @@ func file_agent_v1_agent_proto_init() {
 		(*Answer_Measurement)(nil),
 		(*Answer_SshStatus)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[30].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[57].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[94].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[33].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[60].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[98].OneofWrappers = []any{
 		(*File_Content)(nil),
 		(*File_Template)(nil),
 		(*File_Absent)(nil),
@@ -12259,11 +12596,11 @@ func file_agent_v1_agent_proto_init() {
 		(*File_Secret)(nil),
 		(*File_Parts)(nil),
 	}
-	file_agent_v1_agent_proto_msgTypes[97].OneofWrappers = []any{}
 	file_agent_v1_agent_proto_msgTypes[101].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[106].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[113].OneofWrappers = []any{}
-	file_agent_v1_agent_proto_msgTypes[118].OneofWrappers = []any{
+	file_agent_v1_agent_proto_msgTypes[105].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[110].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[117].OneofWrappers = []any{}
+	file_agent_v1_agent_proto_msgTypes[122].OneofWrappers = []any{
 		(*ExecOutput_Stdout)(nil),
 		(*ExecOutput_Stderr)(nil),
 		(*ExecOutput_Exit)(nil),
@@ -12275,7 +12612,7 @@ func file_agent_v1_agent_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_v1_agent_proto_rawDesc), len(file_agent_v1_agent_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   136,
+			NumMessages:   140,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

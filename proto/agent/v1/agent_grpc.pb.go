@@ -28,6 +28,7 @@ const (
 	AgentService_Confirm_FullMethodName        = "/agent.v1.AgentService/Confirm"
 	AgentService_TryPorts_FullMethodName       = "/agent.v1.AgentService/TryPorts"
 	AgentService_Secrets_FullMethodName        = "/agent.v1.AgentService/Secrets"
+	AgentService_OtherPasswords_FullMethodName = "/agent.v1.AgentService/OtherPasswords"
 	AgentService_Initialize_FullMethodName     = "/agent.v1.AgentService/Initialize"
 	AgentService_CertifyHost_FullMethodName    = "/agent.v1.AgentService/CertifyHost"
 	AgentService_CertifyService_FullMethodName = "/agent.v1.AgentService/CertifyService"
@@ -62,6 +63,9 @@ type AgentServiceClient interface {
 	TryPorts(ctx context.Context, in *TryPortsRequest, opts ...grpc.CallOption) (*TryPortsResponse, error)
 	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(ctx context.Context, in *SecretsRequest, opts ...grpc.CallOption) (*SecretsResponse, error)
+	// OtherPasswords returns what an agent needs to change the password of its backup repository. It fails with UNIMPLEMENTED below
+	// feature level 9.
+	OtherPasswords(ctx context.Context, in *OtherPasswordsRequest, opts ...grpc.CallOption) (*OtherPasswordsResponse, error)
 	// Initialize asks for permission to initialize a service once for the machine's pool, or records that its data exists.
 	Initialize(ctx context.Context, in *InitializeRequest, opts ...grpc.CallOption) (*InitializeResponse, error)
 	// CertifyHost signs the machine's SSH host keys for its names and addresses.
@@ -137,6 +141,16 @@ func (c *agentServiceClient) Secrets(ctx context.Context, in *SecretsRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SecretsResponse)
 	err := c.cc.Invoke(ctx, AgentService_Secrets_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *agentServiceClient) OtherPasswords(ctx context.Context, in *OtherPasswordsRequest, opts ...grpc.CallOption) (*OtherPasswordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OtherPasswordsResponse)
+	err := c.cc.Invoke(ctx, AgentService_OtherPasswords_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -220,6 +234,9 @@ type AgentServiceServer interface {
 	TryPorts(context.Context, *TryPortsRequest) (*TryPortsResponse, error)
 	// Secrets returns secret values. It denies secrets that the machine's desired state does not refer to.
 	Secrets(context.Context, *SecretsRequest) (*SecretsResponse, error)
+	// OtherPasswords returns what an agent needs to change the password of its backup repository. It fails with UNIMPLEMENTED below
+	// feature level 9.
+	OtherPasswords(context.Context, *OtherPasswordsRequest) (*OtherPasswordsResponse, error)
 	// Initialize asks for permission to initialize a service once for the machine's pool, or records that its data exists.
 	Initialize(context.Context, *InitializeRequest) (*InitializeResponse, error)
 	// CertifyHost signs the machine's SSH host keys for its names and addresses.
@@ -255,6 +272,9 @@ func (UnimplementedAgentServiceServer) TryPorts(context.Context, *TryPortsReques
 }
 func (UnimplementedAgentServiceServer) Secrets(context.Context, *SecretsRequest) (*SecretsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Secrets not implemented")
+}
+func (UnimplementedAgentServiceServer) OtherPasswords(context.Context, *OtherPasswordsRequest) (*OtherPasswordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method OtherPasswords not implemented")
 }
 func (UnimplementedAgentServiceServer) Initialize(context.Context, *InitializeRequest) (*InitializeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Initialize not implemented")
@@ -386,6 +406,24 @@ func _AgentService_Secrets_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AgentService_OtherPasswords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OtherPasswordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AgentServiceServer).OtherPasswords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AgentService_OtherPasswords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AgentServiceServer).OtherPasswords(ctx, req.(*OtherPasswordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AgentService_Initialize_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(InitializeRequest)
 	if err := dec(in); err != nil {
@@ -477,6 +515,10 @@ var AgentService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Secrets",
 			Handler:    _AgentService_Secrets_Handler,
+		},
+		{
+			MethodName: "OtherPasswords",
+			Handler:    _AgentService_OtherPasswords_Handler,
 		},
 		{
 			MethodName: "Initialize",

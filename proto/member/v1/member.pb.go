@@ -3871,7 +3871,9 @@ const file_member_v1_member_proto_rawDesc = "" +
 	"\tAddServer\x12\x1b.member.v1.AddServerRequest\x1a .member.v1.ChangeServersResponse\x12P\n" +
 	"\fRemoveServer\x12\x1e.member.v1.RemoveServerRequest\x1a .member.v1.ChangeServersResponse\x12a\n" +
 	"\x12TransferLeadership\x12$.member.v1.TransferLeadershipRequest\x1a%.member.v1.TransferLeadershipResponse\x12G\n" +
-	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012\xde\f\n" +
+	"\aRestore\x12\x1c.provisionr.v1.SnapshotChunk\x1a\x1c.provisionr.v1.WriteResponse(\x012A\n" +
+	"\fFenceService\x121\n" +
+	"\aCompare\x12\x12.agent.v1.Takeover\x1a\x12.agent.v1.Takeover2\xde\f\n" +
 	"\x0fProviderService\x125\n" +
 	"\x04List\x12\x16.member.v1.ListRequest\x1a\x13.member.v1.Instance0\x01\x127\n" +
 	"\x06Launch\x12\x18.member.v1.LaunchRequest\x1a\x13.member.v1.Instance\x12F\n" +
@@ -4007,13 +4009,14 @@ var file_member_v1_member_proto_goTypes = []any{
 	(*v11.Provider)(nil),               // 89: provisionr.v1.Provider
 	(*v11.Member)(nil),                 // 90: provisionr.v1.Member
 	(*v11.SnapshotChunk)(nil),          // 91: provisionr.v1.SnapshotChunk
-	(*v11.ExecResponse)(nil),           // 92: provisionr.v1.ExecResponse
-	(*v12.Answer)(nil),                 // 93: agent.v1.Answer
-	(*v11.MemberStatus)(nil),           // 94: provisionr.v1.MemberStatus
-	(*v11.WriteResponse)(nil),          // 95: provisionr.v1.WriteResponse
-	(*v11.NetworkSpec)(nil),            // 96: provisionr.v1.NetworkSpec
-	(*v11.Offer)(nil),                  // 97: provisionr.v1.Offer
-	(*v11.BalancerReport)(nil),         // 98: provisionr.v1.BalancerReport
+	(*v12.Takeover)(nil),               // 92: agent.v1.Takeover
+	(*v11.ExecResponse)(nil),           // 93: provisionr.v1.ExecResponse
+	(*v12.Answer)(nil),                 // 94: agent.v1.Answer
+	(*v11.MemberStatus)(nil),           // 95: provisionr.v1.MemberStatus
+	(*v11.WriteResponse)(nil),          // 96: provisionr.v1.WriteResponse
+	(*v11.NetworkSpec)(nil),            // 97: provisionr.v1.NetworkSpec
+	(*v11.Offer)(nil),                  // 98: provisionr.v1.Offer
+	(*v11.BalancerReport)(nil),         // 99: provisionr.v1.BalancerReport
 }
 var file_member_v1_member_proto_depIdxs = []int32{
 	71, // 0: member.v1.ProposeRequest.requests:type_name -> raftlog.v1.Request
@@ -4062,72 +4065,74 @@ var file_member_v1_member_proto_depIdxs = []int32{
 	15, // 43: member.v1.MemberService.RemoveServer:input_type -> member.v1.RemoveServerRequest
 	17, // 44: member.v1.MemberService.TransferLeadership:input_type -> member.v1.TransferLeadershipRequest
 	91, // 45: member.v1.MemberService.Restore:input_type -> provisionr.v1.SnapshotChunk
-	19, // 46: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
-	28, // 47: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
-	29, // 48: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
-	22, // 49: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
-	24, // 50: member.v1.ProviderService.Start:input_type -> member.v1.StartRequest
-	31, // 51: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
-	33, // 52: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
-	21, // 53: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
-	26, // 54: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
-	34, // 55: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
-	34, // 56: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
-	38, // 57: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
-	40, // 58: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
-	42, // 59: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
-	44, // 60: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
-	46, // 61: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
-	56, // 62: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
-	58, // 63: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
-	48, // 64: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
-	49, // 65: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
-	51, // 66: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
-	53, // 67: member.v1.ProviderService.Targets:input_type -> member.v1.TargetsRequest
-	54, // 68: member.v1.ProviderService.ChangeTarget:input_type -> member.v1.ChangeTargetRequest
-	60, // 69: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
-	62, // 70: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
-	1,  // 71: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
-	4,  // 72: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
-	6,  // 73: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
-	92, // 74: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
-	9,  // 75: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
-	93, // 76: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
-	12, // 77: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
-	65, // 78: member.v1.MemberService.ListAuditFiles:output_type -> member.v1.ListAuditFilesResponse
-	68, // 79: member.v1.MemberService.ReadAuditFile:output_type -> member.v1.ReadAuditFileResponse
-	94, // 80: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
-	16, // 81: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
-	16, // 82: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
-	18, // 83: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
-	95, // 84: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
-	20, // 85: member.v1.ProviderService.List:output_type -> member.v1.Instance
-	20, // 86: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
-	30, // 87: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
-	23, // 88: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
-	25, // 89: member.v1.ProviderService.Start:output_type -> member.v1.StartResponse
-	32, // 90: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
-	96, // 91: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
-	97, // 92: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
-	27, // 93: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
-	36, // 94: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
-	37, // 95: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
-	39, // 96: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
-	41, // 97: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
-	43, // 98: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
-	45, // 99: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
-	47, // 100: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
-	57, // 101: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
-	59, // 102: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
-	83, // 103: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
-	50, // 104: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
-	52, // 105: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
-	98, // 106: member.v1.ProviderService.Targets:output_type -> provisionr.v1.BalancerReport
-	55, // 107: member.v1.ProviderService.ChangeTarget:output_type -> member.v1.ChangeTargetResponse
-	61, // 108: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
-	63, // 109: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
-	71, // [71:110] is the sub-list for method output_type
-	32, // [32:71] is the sub-list for method input_type
+	92, // 46: member.v1.FenceService.Compare:input_type -> agent.v1.Takeover
+	19, // 47: member.v1.ProviderService.List:input_type -> member.v1.ListRequest
+	28, // 48: member.v1.ProviderService.Launch:input_type -> member.v1.LaunchRequest
+	29, // 49: member.v1.ProviderService.Terminate:input_type -> member.v1.TerminateRequest
+	22, // 50: member.v1.ProviderService.Restart:input_type -> member.v1.RestartRequest
+	24, // 51: member.v1.ProviderService.Start:input_type -> member.v1.StartRequest
+	31, // 52: member.v1.ProviderService.Console:input_type -> member.v1.ConsoleRequest
+	33, // 53: member.v1.ProviderService.EnsureNetwork:input_type -> member.v1.EnsureNetworkRequest
+	21, // 54: member.v1.ProviderService.Resolve:input_type -> member.v1.ResolveRequest
+	26, // 55: member.v1.ProviderService.Prune:input_type -> member.v1.PruneRequest
+	34, // 56: member.v1.ProviderService.EnsureFirewall:input_type -> member.v1.FirewallRequest
+	34, // 57: member.v1.ProviderService.PlanFirewall:input_type -> member.v1.FirewallRequest
+	38, // 58: member.v1.ProviderService.Firewalls:input_type -> member.v1.FirewallsRequest
+	40, // 59: member.v1.ProviderService.DeleteFirewall:input_type -> member.v1.DeleteFirewallRequest
+	42, // 60: member.v1.ProviderService.KeptDisks:input_type -> member.v1.KeptDisksRequest
+	44, // 61: member.v1.ProviderService.GrowKeptDisk:input_type -> member.v1.GrowKeptDiskRequest
+	46, // 62: member.v1.ProviderService.DeleteKeptDisk:input_type -> member.v1.DeleteKeptDiskRequest
+	56, // 63: member.v1.ProviderService.Account:input_type -> member.v1.AccountRequest
+	58, // 64: member.v1.ProviderService.Check:input_type -> member.v1.CheckRequest
+	48, // 65: member.v1.ProviderService.Capture:input_type -> member.v1.CaptureRequest
+	49, // 66: member.v1.ProviderService.Images:input_type -> member.v1.ImagesRequest
+	51, // 67: member.v1.ProviderService.DeleteImage:input_type -> member.v1.DeleteImageRequest
+	53, // 68: member.v1.ProviderService.Targets:input_type -> member.v1.TargetsRequest
+	54, // 69: member.v1.ProviderService.ChangeTarget:input_type -> member.v1.ChangeTargetRequest
+	60, // 70: member.v1.PluginService.Open:input_type -> member.v1.OpenRequest
+	62, // 71: member.v1.JoinService.Join:input_type -> member.v1.JoinRequest
+	1,  // 72: member.v1.MemberService.Propose:output_type -> member.v1.ProposeResponse
+	4,  // 73: member.v1.MemberService.ReadIndex:output_type -> member.v1.ReadIndexResponse
+	6,  // 74: member.v1.MemberService.Sessions:output_type -> member.v1.SessionsResponse
+	93, // 75: member.v1.MemberService.Exec:output_type -> provisionr.v1.ExecResponse
+	9,  // 76: member.v1.MemberService.Verify:output_type -> member.v1.VerifyResponse
+	94, // 77: member.v1.MemberService.Ask:output_type -> agent.v1.Answer
+	12, // 78: member.v1.MemberService.ReadOutput:output_type -> member.v1.ReadOutputResponse
+	65, // 79: member.v1.MemberService.ListAuditFiles:output_type -> member.v1.ListAuditFilesResponse
+	68, // 80: member.v1.MemberService.ReadAuditFile:output_type -> member.v1.ReadAuditFileResponse
+	95, // 81: member.v1.MemberService.Status:output_type -> provisionr.v1.MemberStatus
+	16, // 82: member.v1.MemberService.AddServer:output_type -> member.v1.ChangeServersResponse
+	16, // 83: member.v1.MemberService.RemoveServer:output_type -> member.v1.ChangeServersResponse
+	18, // 84: member.v1.MemberService.TransferLeadership:output_type -> member.v1.TransferLeadershipResponse
+	96, // 85: member.v1.MemberService.Restore:output_type -> provisionr.v1.WriteResponse
+	92, // 86: member.v1.FenceService.Compare:output_type -> agent.v1.Takeover
+	20, // 87: member.v1.ProviderService.List:output_type -> member.v1.Instance
+	20, // 88: member.v1.ProviderService.Launch:output_type -> member.v1.Instance
+	30, // 89: member.v1.ProviderService.Terminate:output_type -> member.v1.TerminateResponse
+	23, // 90: member.v1.ProviderService.Restart:output_type -> member.v1.RestartResponse
+	25, // 91: member.v1.ProviderService.Start:output_type -> member.v1.StartResponse
+	32, // 92: member.v1.ProviderService.Console:output_type -> member.v1.ConsoleResponse
+	97, // 93: member.v1.ProviderService.EnsureNetwork:output_type -> provisionr.v1.NetworkSpec
+	98, // 94: member.v1.ProviderService.Resolve:output_type -> provisionr.v1.Offer
+	27, // 95: member.v1.ProviderService.Prune:output_type -> member.v1.PruneResponse
+	36, // 96: member.v1.ProviderService.EnsureFirewall:output_type -> member.v1.EnsureFirewallResponse
+	37, // 97: member.v1.ProviderService.PlanFirewall:output_type -> member.v1.PlanFirewallResponse
+	39, // 98: member.v1.ProviderService.Firewalls:output_type -> member.v1.FirewallsResponse
+	41, // 99: member.v1.ProviderService.DeleteFirewall:output_type -> member.v1.DeleteFirewallResponse
+	43, // 100: member.v1.ProviderService.KeptDisks:output_type -> member.v1.KeptDisksResponse
+	45, // 101: member.v1.ProviderService.GrowKeptDisk:output_type -> member.v1.GrowKeptDiskResponse
+	47, // 102: member.v1.ProviderService.DeleteKeptDisk:output_type -> member.v1.DeleteKeptDiskResponse
+	57, // 103: member.v1.ProviderService.Account:output_type -> member.v1.AccountResponse
+	59, // 104: member.v1.ProviderService.Check:output_type -> member.v1.CheckResponse
+	83, // 105: member.v1.ProviderService.Capture:output_type -> provisionr.v1.BakedImage
+	50, // 106: member.v1.ProviderService.Images:output_type -> member.v1.ImagesResponse
+	52, // 107: member.v1.ProviderService.DeleteImage:output_type -> member.v1.DeleteImageResponse
+	99, // 108: member.v1.ProviderService.Targets:output_type -> provisionr.v1.BalancerReport
+	55, // 109: member.v1.ProviderService.ChangeTarget:output_type -> member.v1.ChangeTargetResponse
+	61, // 110: member.v1.PluginService.Open:output_type -> member.v1.OpenResponse
+	63, // 111: member.v1.JoinService.Join:output_type -> member.v1.JoinResponse
+	72, // [72:112] is the sub-list for method output_type
+	32, // [32:72] is the sub-list for method input_type
 	32, // [32:32] is the sub-list for extension type_name
 	32, // [32:32] is the sub-list for extension extendee
 	0,  // [0:32] is the sub-list for field type_name
@@ -4146,7 +4151,7 @@ func file_member_v1_member_proto_init() {
 			NumEnums:      0,
 			NumMessages:   71,
 			NumExtensions: 0,
-			NumServices:   4,
+			NumServices:   5,
 		},
 		GoTypes:           file_member_v1_member_proto_goTypes,
 		DependencyIndexes: file_member_v1_member_proto_depIdxs,

@@ -644,6 +644,114 @@ var MemberService_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
+	FenceService_Compare_FullMethodName = "/member.v1.FenceService/Compare"
+)
+
+// FenceServiceClient is the client API for FenceService service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// FenceService lets two clusters with the same ID find out which of them has superseded the other.
+type FenceServiceClient interface {
+	// Compare exchanges the latest takeovers of two servers. It also answers a server that was removed, but ignores its takeover.
+	Compare(ctx context.Context, in *v11.Takeover, opts ...grpc.CallOption) (*v11.Takeover, error)
+}
+
+type fenceServiceClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewFenceServiceClient(cc grpc.ClientConnInterface) FenceServiceClient {
+	return &fenceServiceClient{cc}
+}
+
+func (c *fenceServiceClient) Compare(ctx context.Context, in *v11.Takeover, opts ...grpc.CallOption) (*v11.Takeover, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v11.Takeover)
+	err := c.cc.Invoke(ctx, FenceService_Compare_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// FenceServiceServer is the server API for FenceService service.
+// All implementations must embed UnimplementedFenceServiceServer
+// for forward compatibility.
+//
+// FenceService lets two clusters with the same ID find out which of them has superseded the other.
+type FenceServiceServer interface {
+	// Compare exchanges the latest takeovers of two servers. It also answers a server that was removed, but ignores its takeover.
+	Compare(context.Context, *v11.Takeover) (*v11.Takeover, error)
+	mustEmbedUnimplementedFenceServiceServer()
+}
+
+// UnimplementedFenceServiceServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedFenceServiceServer struct{}
+
+func (UnimplementedFenceServiceServer) Compare(context.Context, *v11.Takeover) (*v11.Takeover, error) {
+	return nil, status.Error(codes.Unimplemented, "method Compare not implemented")
+}
+func (UnimplementedFenceServiceServer) mustEmbedUnimplementedFenceServiceServer() {}
+func (UnimplementedFenceServiceServer) testEmbeddedByValue()                      {}
+
+// UnsafeFenceServiceServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to FenceServiceServer will
+// result in compilation errors.
+type UnsafeFenceServiceServer interface {
+	mustEmbedUnimplementedFenceServiceServer()
+}
+
+func RegisterFenceServiceServer(s grpc.ServiceRegistrar, srv FenceServiceServer) {
+	// If the following call panics, it indicates UnimplementedFenceServiceServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&FenceService_ServiceDesc, srv)
+}
+
+func _FenceService_Compare_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v11.Takeover)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FenceServiceServer).Compare(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: FenceService_Compare_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FenceServiceServer).Compare(ctx, req.(*v11.Takeover))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// FenceService_ServiceDesc is the grpc.ServiceDesc for FenceService service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var FenceService_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "member.v1.FenceService",
+	HandlerType: (*FenceServiceServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Compare",
+			Handler:    _FenceService_Compare_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "member/v1/member.proto",
+}
+
+const (
 	ProviderService_List_FullMethodName           = "/member.v1.ProviderService/List"
 	ProviderService_Launch_FullMethodName         = "/member.v1.ProviderService/Launch"
 	ProviderService_Terminate_FullMethodName      = "/member.v1.ProviderService/Terminate"

@@ -74,11 +74,14 @@ type Backups struct {
 	Timeout *durationpb.Duration `protobuf:"bytes,16,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// Either machine or pool. With pool, only the first slot is backed up, as suits a replicated service. Default: machine.
 	OncePer string `protobuf:"bytes,17,opt,name=once_per,json=oncePer,proto3" json:"once_per,omitempty"`
-	// Restore new machines automatically. The value is self or the name of another pool in the repository. A new machine that has no data
-	// in paths restores its slot's latest snapshot before its services start. If there is none, it uses the slot with the same number in
-	// the other pool. The machine starts empty only if neither the repository nor the cluster has a record of a snapshot. With oncePer:
-	// pool, all machines restore the first slot's snapshot. Default: restores are started manually.
+	// Where a slot finds data that the cluster has no record of, as in a new cluster or a pool that was created again. The value is self or
+	// the name of another pool in the repository. A new machine that has no data in paths then restores its slot's latest snapshot before
+	// its services start. If there is none, it uses the slot with the same number in the other pool. With oncePer: pool, every new machine
+	// restores the first slot's snapshot. Default: a new slot starts empty.
 	StartFrom string `protobuf:"bytes,18,opt,name=start_from,json=startFrom,proto3" json:"start_from,omitempty"`
+	// Start new machines without their slot's data, as suits a service that refills itself from its peers. A pool of several machines with
+	// oncePer: pool does so anyway, unless it has startFrom. Default: a machine starts its services only once it has that data.
+	StartEmpty bool `protobuf:"varint,20,opt,name=start_empty,json=startEmpty,proto3" json:"start_empty,omitempty"`
 	// Settings for drills, which test a backup by restoring it onto a temporary machine.
 	Drill         *Drill `protobuf:"bytes,19,opt,name=drill,proto3" json:"drill,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -239,6 +242,13 @@ func (x *Backups) GetStartFrom() string {
 		return x.StartFrom
 	}
 	return ""
+}
+
+func (x *Backups) GetStartEmpty() bool {
+	if x != nil {
+		return x.StartEmpty
+	}
+	return false
 }
 
 func (x *Backups) GetDrill() *Drill {
@@ -595,7 +605,9 @@ type BackupReport struct {
 	// Why the last snapshot is suspect. Empty if it is not. Set only in a machine's facts, as is the next field.
 	Suspect string `protobuf:"bytes,220,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	// Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved.
-	Notes         []string `protobuf:"bytes,221,rep,name=notes,proto3" json:"notes,omitempty"`
+	Notes []string `protobuf:"bytes,221,rep,name=notes,proto3" json:"notes,omitempty"`
+	// If the machine was closed when it made its last backup: since when, in nanoseconds since 1970. Set only in a machine's facts.
+	Final         int64 `protobuf:"varint,222,opt,name=final,proto3" json:"final,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -677,6 +689,13 @@ func (x *BackupReport) GetNotes() []string {
 		return x.Notes
 	}
 	return nil
+}
+
+func (x *BackupReport) GetFinal() int64 {
+	if x != nil {
+		return x.Final
+	}
+	return 0
 }
 
 // BackupStatus sums up a pool's backups.
@@ -809,7 +828,7 @@ var File_provisionr_v1_backup_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1aprovisionr/v1/backup.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd6\a\n" +
+	"\x1aprovisionr/v1/backup.proto\x12\rprovisionr.v1\x1a\x1bbuf/validate/validate.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x18provisionr/v1/meta.proto\"\xfd\a\n" +
 	"\aBackups\x12'\n" +
 	"\x05paths\x18\x01 \x03(\tB\x11\xbaH\x0e\x92\x01\v\x10\x10\x18\x01\"\x05r\x03\x18\x80\bR\x05paths\x12+\n" +
 	"\aexclude\x18\x02 \x03(\tB\x11\xbaH\x0e\x92\x01\v\x10@\"\ar\x05\x10\x01\x18\x80\bR\aexclude\x12\x1d\n" +
@@ -835,7 +854,9 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\"\x04\b\xc0\xb2\x042\x02\b\x01R\atimeout\x121\n" +
 	"\bonce_per\x18\x11 \x01(\tB\x16\xbaH\x13r\x11R\x00R\x04poolR\amachineR\aoncePer\x12&\n" +
 	"\n" +
-	"start_from\x18\x12 \x01(\tB\a\xbaH\x04r\x02\x18?R\tstartFrom\x12*\n" +
+	"start_from\x18\x12 \x01(\tB\a\xbaH\x04r\x02\x18?R\tstartFrom\x12%\n" +
+	"\vstart_empty\x18\x14 \x01(\bB\x04\xb0\xed\x18\tR\n" +
+	"startEmpty\x12*\n" +
 	"\x05drill\x18\x13 \x01(\v2\x14.provisionr.v1.DrillR\x05drill\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
@@ -866,7 +887,7 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"\tinherited\x18\x04 \x01(\bR\tinherited\x12\"\n" +
 	"\fsmaller_than\x18\xdc\x01 \x01(\tR\vsmallerThan\x12\x13\n" +
 	"\x04kept\x18\xdd\x01 \x01(\tR\x04kept\x12\x15\n" +
-	"\x05lacks\x18\xde\x01 \x03(\tR\x05lacks\"\xf4\x01\n" +
+	"\x05lacks\x18\xde\x01 \x03(\tR\x05lacks\"\x91\x02\n" +
 	"\fBackupReport\x12\x1a\n" +
 	"\bsnapshot\x18\x01 \x01(\tR\bsnapshot\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
@@ -876,7 +897,8 @@ const file_provisionr_v1_backup_proto_rawDesc = "" +
 	"repository\x18\x05 \x01(\tR\n" +
 	"repository\x12\x19\n" +
 	"\asuspect\x18\xdc\x01 \x01(\tR\asuspect\x12\x15\n" +
-	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\"\xe9\x02\n" +
+	"\x05notes\x18\xdd\x01 \x03(\tR\x05notes\x12\x1b\n" +
+	"\x05final\x18\xde\x01 \x01(\x03B\x04\xb0\xed\x18\tR\x05final\"\xe9\x02\n" +
 	"\fBackupStatus\x12\x14\n" +
 	"\x05slots\x18\x01 \x01(\rR\x05slots\x12\x18\n" +
 	"\awithout\x18\x02 \x01(\rR\awithout\x12\x1f\n" +
@@ -940,6 +962,7 @@ func file_provisionr_v1_backup_proto_init() {
 	if File_provisionr_v1_backup_proto != nil {
 		return
 	}
+	file_provisionr_v1_meta_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

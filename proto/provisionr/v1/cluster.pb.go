@@ -41,6 +41,8 @@ type Cluster struct {
 	LastRecovery *Recovery `protobuf:"bytes,201,opt,name=last_recovery,json=lastRecovery,proto3" json:"last_recovery,omitempty"`
 	// The latest restore of a snapshot, if there has been one.
 	LastRestore *LastRestore `protobuf:"bytes,210,opt,name=last_restore,json=lastRestore,proto3" json:"last_restore,omitempty"`
+	// Set if the servers were rebuilt by `server restore` or `server recover`. A restore into a running cluster leaves it as it is.
+	Takeover *Takeover `protobuf:"bytes,470,opt,name=takeover,proto3" json:"takeover,omitempty"`
 	// The version of the command set that every member supports.
 	FeatureLevel uint32 `protobuf:"varint,4,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`
 	// Added to the log index to form the SOA serial (RFC 1982). A restore increases it, so serials never go backwards.
@@ -54,8 +56,10 @@ type Cluster struct {
 	Paused string `protobuf:"bytes,9,opt,name=paused,proto3" json:"paused,omitempty"`
 	// What Provisionr has deleted without a person's command, oldest first. An entry is shown for a day after its last deletion.
 	AutomaticDeletions []*AutomaticDeletion `protobuf:"bytes,20,rep,name=automatic_deletions,json=automaticDeletions,proto3" json:"automatic_deletions,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The instances that belong to no slot any more, and are not deleted without approval. They are sorted by ID.
+	KeptInstances []*KeptInstance `protobuf:"bytes,310,rep,name=kept_instances,json=keptInstances,proto3" json:"kept_instances,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cluster) Reset() {
@@ -144,6 +148,13 @@ func (x *Cluster) GetLastRestore() *LastRestore {
 	return nil
 }
 
+func (x *Cluster) GetTakeover() *Takeover {
+	if x != nil {
+		return x.Takeover
+	}
+	return nil
+}
+
 func (x *Cluster) GetFeatureLevel() uint32 {
 	if x != nil {
 		return x.FeatureLevel
@@ -193,6 +204,104 @@ func (x *Cluster) GetAutomaticDeletions() []*AutomaticDeletion {
 	return nil
 }
 
+func (x *Cluster) GetKeptInstances() []*KeptInstance {
+	if x != nil {
+		return x.KeptInstances
+	}
+	return nil
+}
+
+// KeptInstance is an instance that no slot uses, but that may have the only copy of a pool's data, such as a machine of a lost provider
+// that has returned. It stays until a person runs `provisionr delete machine ID`.
+type KeptInstance struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The machine ID in its tags.
+	Id       string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Provider string `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
+	// The slot that it had, for example db-1. Empty if the cluster has no record of it.
+	Slot string `protobuf:"bytes,3,opt,name=slot,proto3" json:"slot,omitempty"`
+	// Its address, if that is known. No new machine gets it.
+	Address string `protobuf:"bytes,4,opt,name=address,proto3" json:"address,omitempty"`
+	// When it was found.
+	Since *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=since,proto3" json:"since,omitempty"`
+	// True once a person has approved its deletion.
+	Deleted       bool `protobuf:"varint,6,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptInstance) Reset() {
+	*x = KeptInstance{}
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptInstance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptInstance) ProtoMessage() {}
+
+func (x *KeptInstance) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptInstance.ProtoReflect.Descriptor instead.
+func (*KeptInstance) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *KeptInstance) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *KeptInstance) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *KeptInstance) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *KeptInstance) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *KeptInstance) GetSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Since
+	}
+	return nil
+}
+
+func (x *KeptInstance) GetDeleted() bool {
+	if x != nil {
+		return x.Deleted
+	}
+	return false
+}
+
 // Member is one server of the cluster. Its metadata name is the member's name.
 type Member struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -223,7 +332,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[1]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -235,7 +344,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[1]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -248,7 +357,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{1}
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *Member) GetMetadata() *Metadata {
@@ -335,6 +444,89 @@ func (x *Member) GetNameServer() string {
 	return ""
 }
 
+// Takeover records that a cluster was rebuilt on one server, in place of servers that may still exist. Of two clusters with the same ID,
+// machines obey the one with the later confirmed takeover, and the other one stops.
+type Takeover struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The time of the rebuilding in nanoseconds since 1970, or more if the server knew of a later takeover.
+	Id int64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// The server on which the cluster was rebuilt.
+	Server string `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
+	// When an admin confirmed it. Until then the cluster stops no other, and the snapshot's credentials are suspended.
+	Confirmed *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
+	// True if the cluster only tries out a backup. It serves no machine, and cannot be confirmed.
+	Trial bool `protobuf:"varint,4,opt,name=trial,proto3" json:"trial,omitempty"`
+	// The member address of each server in the snapshot, by its name.
+	FormerServers map[string]string `protobuf:"bytes,5,rep,name=former_servers,json=formerServers,proto3" json:"former_servers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Takeover) Reset() {
+	*x = Takeover{}
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Takeover) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Takeover) ProtoMessage() {}
+
+func (x *Takeover) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Takeover.ProtoReflect.Descriptor instead.
+func (*Takeover) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Takeover) GetId() int64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Takeover) GetServer() string {
+	if x != nil {
+		return x.Server
+	}
+	return ""
+}
+
+func (x *Takeover) GetConfirmed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Confirmed
+	}
+	return nil
+}
+
+func (x *Takeover) GetTrial() bool {
+	if x != nil {
+		return x.Trial
+	}
+	return false
+}
+
+func (x *Takeover) GetFormerServers() map[string]string {
+	if x != nil {
+		return x.FormerServers
+	}
+	return nil
+}
+
 // Recovery is the time after a restore in which the cluster compares the snapshot with what providers and agents report.
 type Recovery struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -349,8 +541,8 @@ type Recovery struct {
 	Omitted uint32 `protobuf:"varint,5,opt,name=omitted,proto3" json:"omitted,omitempty"`
 	// The users, tokens and keys that a running cluster had deleted or restricted, and that the restore brought back.
 	Revived []*RecoveryDifference `protobuf:"bytes,6,rep,name=revived,proto3" json:"revived,omitempty"`
-	// The users, tokens and keys to review after a restore that followed the loss of all servers. They are valid, but may have been
-	// deleted after the snapshot was taken.
+	// After a restore that followed the loss of all servers: the users, tokens and keys that resuming confirms. They may have been deleted
+	// after the snapshot was taken, so users and tokens are suspended until then.
 	Review        []*RecoveryDifference `protobuf:"bytes,7,rep,name=review,proto3" json:"review,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -358,7 +550,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +562,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[2]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +575,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{2}
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Recovery) GetStarted() *timestamppb.Timestamp {
@@ -455,7 +647,7 @@ type RecoveryDifference struct {
 
 func (x *RecoveryDifference) Reset() {
 	*x = RecoveryDifference{}
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[3]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -467,7 +659,7 @@ func (x *RecoveryDifference) String() string {
 func (*RecoveryDifference) ProtoMessage() {}
 
 func (x *RecoveryDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[3]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -480,7 +672,7 @@ func (x *RecoveryDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoveryDifference.ProtoReflect.Descriptor instead.
 func (*RecoveryDifference) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RecoveryDifference) GetKind() string {
@@ -544,7 +736,7 @@ type LastRestore struct {
 
 func (x *LastRestore) Reset() {
 	*x = LastRestore{}
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[4]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -556,7 +748,7 @@ func (x *LastRestore) String() string {
 func (*LastRestore) ProtoMessage() {}
 
 func (x *LastRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[4]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -569,7 +761,7 @@ func (x *LastRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastRestore.ProtoReflect.Descriptor instead.
 func (*LastRestore) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LastRestore) GetId() int64 {
@@ -627,7 +819,7 @@ type UnknownInstance struct {
 
 func (x *UnknownInstance) Reset() {
 	*x = UnknownInstance{}
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[5]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -639,7 +831,7 @@ func (x *UnknownInstance) String() string {
 func (*UnknownInstance) ProtoMessage() {}
 
 func (x *UnknownInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[5]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -652,7 +844,7 @@ func (x *UnknownInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnknownInstance.ProtoReflect.Descriptor instead.
 func (*UnknownInstance) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *UnknownInstance) GetId() string {
@@ -736,7 +928,7 @@ type MemberStatus struct {
 
 func (x *MemberStatus) Reset() {
 	*x = MemberStatus{}
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[6]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -748,7 +940,7 @@ func (x *MemberStatus) String() string {
 func (*MemberStatus) ProtoMessage() {}
 
 func (x *MemberStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_cluster_proto_msgTypes[6]
+	mi := &file_provisionr_v1_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -761,7 +953,7 @@ func (x *MemberStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberStatus.ProtoReflect.Descriptor instead.
 func (*MemberStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MemberStatus) GetMember() *Member {
@@ -894,7 +1086,7 @@ var File_provisionr_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xba\x05\n" +
+	"\x1bprovisionr/v1/cluster.proto\x12\rprovisionr.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1aprovisionr/v1/backup.proto\x1a\x18provisionr/v1/loss.proto\x1a\x18provisionr/v1/meta.proto\x1a\x18provisionr/v1/pool.proto\"\xc1\x06\n" +
 	"\aCluster\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12P\n" +
@@ -903,7 +1095,8 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\vincarnation\x18\x03 \x01(\x04R\vincarnation\x124\n" +
 	"\brecovery\x18\xc8\x01 \x01(\v2\x17.provisionr.v1.RecoveryR\brecovery\x12=\n" +
 	"\rlast_recovery\x18\xc9\x01 \x01(\v2\x17.provisionr.v1.RecoveryR\flastRecovery\x12>\n" +
-	"\flast_restore\x18\xd2\x01 \x01(\v2\x1a.provisionr.v1.LastRestoreR\vlastRestore\x12#\n" +
+	"\flast_restore\x18\xd2\x01 \x01(\v2\x1a.provisionr.v1.LastRestoreR\vlastRestore\x12:\n" +
+	"\btakeover\x18\xd6\x03 \x01(\v2\x17.provisionr.v1.TakeoverB\x04\xb0\xed\x18\tR\btakeover\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12\x1f\n" +
 	"\vserial_base\x18\x05 \x01(\rR\n" +
 	"serialBase\x12\x1d\n" +
@@ -912,7 +1105,15 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\acreated\x18\a \x01(\v2\x1a.google.protobuf.TimestampR\acreated\x12!\n" +
 	"\fdefault_zone\x18\b \x01(\tR\vdefaultZone\x12\x16\n" +
 	"\x06paused\x18\t \x01(\tR\x06paused\x12Q\n" +
-	"\x13automatic_deletions\x18\x14 \x03(\v2 .provisionr.v1.AutomaticDeletionR\x12automaticDeletions\"\x9f\x04\n" +
+	"\x13automatic_deletions\x18\x14 \x03(\v2 .provisionr.v1.AutomaticDeletionR\x12automaticDeletions\x12I\n" +
+	"\x0ekept_instances\x18\xb6\x02 \x03(\v2\x1b.provisionr.v1.KeptInstanceB\x04\xb0\xed\x18\tR\rkeptInstances\"\xb4\x01\n" +
+	"\fKeptInstance\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x12\n" +
+	"\x04slot\x18\x03 \x01(\tR\x04slot\x12\x18\n" +
+	"\aaddress\x18\x04 \x01(\tR\aaddress\x120\n" +
+	"\x05since\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12\x18\n" +
+	"\adeleted\x18\x06 \x01(\bR\adeleted\"\x9f\x04\n" +
 	"\x06Member\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12!\n" +
 	"\fraft_address\x18\x02 \x01(\tR\vraftAddress\x12\x1f\n" +
@@ -933,6 +1134,15 @@ const file_provisionr_v1_cluster_proto_rawDesc = "" +
 	"\vname_server\x18\f \x01(\tR\n" +
 	"nameServer\x1a?\n" +
 	"\x11NetworkHostsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x97\x02\n" +
+	"\bTakeover\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x03R\x02id\x12\x16\n" +
+	"\x06server\x18\x02 \x01(\tR\x06server\x128\n" +
+	"\tconfirmed\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tconfirmed\x12\x14\n" +
+	"\x05trial\x18\x04 \x01(\bR\x05trial\x12Q\n" +
+	"\x0eformer_servers\x18\x05 \x03(\v2*.provisionr.v1.Takeover.FormerServersEntryR\rformerServers\x1a@\n" +
+	"\x12FormerServersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe5\x02\n" +
 	"\bRecovery\x124\n" +
@@ -1001,46 +1211,54 @@ func file_provisionr_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_cluster_proto_rawDescData
 }
 
-var file_provisionr_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_provisionr_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_provisionr_v1_cluster_proto_goTypes = []any{
 	(*Cluster)(nil),               // 0: provisionr.v1.Cluster
-	(*Member)(nil),                // 1: provisionr.v1.Member
-	(*Recovery)(nil),              // 2: provisionr.v1.Recovery
-	(*RecoveryDifference)(nil),    // 3: provisionr.v1.RecoveryDifference
-	(*LastRestore)(nil),           // 4: provisionr.v1.LastRestore
-	(*UnknownInstance)(nil),       // 5: provisionr.v1.UnknownInstance
-	(*MemberStatus)(nil),          // 6: provisionr.v1.MemberStatus
-	nil,                           // 7: provisionr.v1.Member.NetworkHostsEntry
-	(*DefaultRepository)(nil),     // 8: provisionr.v1.DefaultRepository
-	(*Pool)(nil),                  // 9: provisionr.v1.Pool
-	(*timestamppb.Timestamp)(nil), // 10: google.protobuf.Timestamp
-	(*AutomaticDeletion)(nil),     // 11: provisionr.v1.AutomaticDeletion
-	(*Metadata)(nil),              // 12: provisionr.v1.Metadata
+	(*KeptInstance)(nil),          // 1: provisionr.v1.KeptInstance
+	(*Member)(nil),                // 2: provisionr.v1.Member
+	(*Takeover)(nil),              // 3: provisionr.v1.Takeover
+	(*Recovery)(nil),              // 4: provisionr.v1.Recovery
+	(*RecoveryDifference)(nil),    // 5: provisionr.v1.RecoveryDifference
+	(*LastRestore)(nil),           // 6: provisionr.v1.LastRestore
+	(*UnknownInstance)(nil),       // 7: provisionr.v1.UnknownInstance
+	(*MemberStatus)(nil),          // 8: provisionr.v1.MemberStatus
+	nil,                           // 9: provisionr.v1.Member.NetworkHostsEntry
+	nil,                           // 10: provisionr.v1.Takeover.FormerServersEntry
+	(*DefaultRepository)(nil),     // 11: provisionr.v1.DefaultRepository
+	(*Pool)(nil),                  // 12: provisionr.v1.Pool
+	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
+	(*AutomaticDeletion)(nil),     // 14: provisionr.v1.AutomaticDeletion
+	(*Metadata)(nil),              // 15: provisionr.v1.Metadata
 }
 var file_provisionr_v1_cluster_proto_depIdxs = []int32{
-	8,  // 0: provisionr.v1.Cluster.default_repository:type_name -> provisionr.v1.DefaultRepository
-	9,  // 1: provisionr.v1.Cluster.deleted_pools:type_name -> provisionr.v1.Pool
-	2,  // 2: provisionr.v1.Cluster.recovery:type_name -> provisionr.v1.Recovery
-	2,  // 3: provisionr.v1.Cluster.last_recovery:type_name -> provisionr.v1.Recovery
-	4,  // 4: provisionr.v1.Cluster.last_restore:type_name -> provisionr.v1.LastRestore
-	10, // 5: provisionr.v1.Cluster.created:type_name -> google.protobuf.Timestamp
-	11, // 6: provisionr.v1.Cluster.automatic_deletions:type_name -> provisionr.v1.AutomaticDeletion
-	12, // 7: provisionr.v1.Member.metadata:type_name -> provisionr.v1.Metadata
-	7,  // 8: provisionr.v1.Member.network_hosts:type_name -> provisionr.v1.Member.NetworkHostsEntry
-	10, // 9: provisionr.v1.Recovery.started:type_name -> google.protobuf.Timestamp
-	10, // 10: provisionr.v1.Recovery.ended:type_name -> google.protobuf.Timestamp
-	3,  // 11: provisionr.v1.Recovery.differences:type_name -> provisionr.v1.RecoveryDifference
-	3,  // 12: provisionr.v1.Recovery.revived:type_name -> provisionr.v1.RecoveryDifference
-	3,  // 13: provisionr.v1.Recovery.review:type_name -> provisionr.v1.RecoveryDifference
-	5,  // 14: provisionr.v1.LastRestore.unknown:type_name -> provisionr.v1.UnknownInstance
-	1,  // 15: provisionr.v1.MemberStatus.member:type_name -> provisionr.v1.Member
-	10, // 16: provisionr.v1.MemberStatus.certificate_expires:type_name -> google.protobuf.Timestamp
-	10, // 17: provisionr.v1.MemberStatus.last_backup:type_name -> google.protobuf.Timestamp
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	11, // 0: provisionr.v1.Cluster.default_repository:type_name -> provisionr.v1.DefaultRepository
+	12, // 1: provisionr.v1.Cluster.deleted_pools:type_name -> provisionr.v1.Pool
+	4,  // 2: provisionr.v1.Cluster.recovery:type_name -> provisionr.v1.Recovery
+	4,  // 3: provisionr.v1.Cluster.last_recovery:type_name -> provisionr.v1.Recovery
+	6,  // 4: provisionr.v1.Cluster.last_restore:type_name -> provisionr.v1.LastRestore
+	3,  // 5: provisionr.v1.Cluster.takeover:type_name -> provisionr.v1.Takeover
+	13, // 6: provisionr.v1.Cluster.created:type_name -> google.protobuf.Timestamp
+	14, // 7: provisionr.v1.Cluster.automatic_deletions:type_name -> provisionr.v1.AutomaticDeletion
+	1,  // 8: provisionr.v1.Cluster.kept_instances:type_name -> provisionr.v1.KeptInstance
+	13, // 9: provisionr.v1.KeptInstance.since:type_name -> google.protobuf.Timestamp
+	15, // 10: provisionr.v1.Member.metadata:type_name -> provisionr.v1.Metadata
+	9,  // 11: provisionr.v1.Member.network_hosts:type_name -> provisionr.v1.Member.NetworkHostsEntry
+	13, // 12: provisionr.v1.Takeover.confirmed:type_name -> google.protobuf.Timestamp
+	10, // 13: provisionr.v1.Takeover.former_servers:type_name -> provisionr.v1.Takeover.FormerServersEntry
+	13, // 14: provisionr.v1.Recovery.started:type_name -> google.protobuf.Timestamp
+	13, // 15: provisionr.v1.Recovery.ended:type_name -> google.protobuf.Timestamp
+	5,  // 16: provisionr.v1.Recovery.differences:type_name -> provisionr.v1.RecoveryDifference
+	5,  // 17: provisionr.v1.Recovery.revived:type_name -> provisionr.v1.RecoveryDifference
+	5,  // 18: provisionr.v1.Recovery.review:type_name -> provisionr.v1.RecoveryDifference
+	7,  // 19: provisionr.v1.LastRestore.unknown:type_name -> provisionr.v1.UnknownInstance
+	2,  // 20: provisionr.v1.MemberStatus.member:type_name -> provisionr.v1.Member
+	13, // 21: provisionr.v1.MemberStatus.certificate_expires:type_name -> google.protobuf.Timestamp
+	13, // 22: provisionr.v1.MemberStatus.last_backup:type_name -> google.protobuf.Timestamp
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_cluster_proto_init() }
@@ -1058,7 +1276,7 @@ func file_provisionr_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_cluster_proto_rawDesc), len(file_provisionr_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2310,7 +2310,9 @@ type ZoneKey struct {
 	// The version of the data key that encrypted the private key.
 	KeyVersion uint64 `protobuf:"varint,8,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`
 	// When the zone's signatures were last refreshed. Their validity starts one hour earlier.
-	Signed        *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=signed,proto3" json:"signed,omitempty"`
+	Signed *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=signed,proto3" json:"signed,omitempty"`
+	// Until when resolvers may have a DS record of the zone, so that it must stay signed. Unset if the parent zone was never seen to have one.
+	DsUntil       *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=ds_until,json=dsUntil,proto3" json:"ds_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2404,6 +2406,13 @@ func (x *ZoneKey) GetKeyVersion() uint64 {
 func (x *ZoneKey) GetSigned() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Signed
+	}
+	return nil
+}
+
+func (x *ZoneKey) GetDsUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DsUntil
 	}
 	return nil
 }
@@ -2686,7 +2695,7 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"\bpriority\x18\x01 \x01(\rB\t\xbaH\x06*\x04\x18\xff\xff\x03R\bpriority\x12!\n" +
 	"\x06weight\x18\x02 \x01(\rB\t\xbaH\x06*\x04\x18\xff\xff\x03R\x06weight\x12\x1f\n" +
 	"\x04port\x18\x03 \x01(\rB\v\xbaH\b*\x06\x18\xff\xff\x03(\x01R\x04port\x12G\n" +
-	"\x06target\x18\x04 \x01(\tB/\xbaH,r*\x10\x01\x18\xfd\x012#^[a-z0-9_]([-a-z0-9_.]*[a-z0-9.])?$R\x06target\"\xc4\x02\n" +
+	"\x06target\x18\x04 \x01(\tB/\xbaH,r*\x10\x01\x18\xfd\x012#^[a-z0-9_]([-a-z0-9_.]*[a-z0-9.])?$R\x06target\"\x81\x03\n" +
 	"\aZoneKey\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x16\n" +
 	"\x06origin\x18\x02 \x01(\tR\x06origin\x12\x10\n" +
@@ -2700,7 +2709,9 @@ const file_provisionr_v1_infra_proto_rawDesc = "" +
 	"ciphertext\x12\x1f\n" +
 	"\vkey_version\x18\b \x01(\x04R\n" +
 	"keyVersion\x122\n" +
-	"\x06signed\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06signed\"\xad\x01\n" +
+	"\x06signed\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\x06signed\x12;\n" +
+	"\bds_until\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\tR\adsUntil\"\xad\x01\n" +
 	"\fAddressClaim\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x18\n" +
 	"\anetwork\x18\x02 \x01(\tR\anetwork\x12\x18\n" +
@@ -2805,12 +2816,13 @@ var file_provisionr_v1_infra_proto_depIdxs = []int32{
 	32, // 42: provisionr.v1.ZoneKey.metadata:type_name -> provisionr.v1.Metadata
 	33, // 43: provisionr.v1.ZoneKey.since:type_name -> google.protobuf.Timestamp
 	33, // 44: provisionr.v1.ZoneKey.signed:type_name -> google.protobuf.Timestamp
-	32, // 45: provisionr.v1.AddressClaim.metadata:type_name -> provisionr.v1.Metadata
-	46, // [46:46] is the sub-list for method output_type
-	46, // [46:46] is the sub-list for method input_type
-	46, // [46:46] is the sub-list for extension type_name
-	46, // [46:46] is the sub-list for extension extendee
-	0,  // [0:46] is the sub-list for field type_name
+	33, // 45: provisionr.v1.ZoneKey.ds_until:type_name -> google.protobuf.Timestamp
+	32, // 46: provisionr.v1.AddressClaim.metadata:type_name -> provisionr.v1.Metadata
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_infra_proto_init() }

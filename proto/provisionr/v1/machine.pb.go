@@ -219,7 +219,7 @@ func (x Turn_Stage) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Turn_Stage.Descriptor instead.
 func (Turn_Stage) EnumDescriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6, 0}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7, 0}
 }
 
 // Cause is what the provider says about the machine.
@@ -275,7 +275,7 @@ func (x Repair_Cause) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Repair_Cause.Descriptor instead.
 func (Repair_Cause) EnumDescriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10, 0}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11, 0}
 }
 
 // Step is what happens next, unless the agent returns.
@@ -336,7 +336,7 @@ func (x Repair_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Repair_Step.Descriptor instead.
 func (Repair_Step) EnumDescriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10, 1}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11, 1}
 }
 
 // Machine is one machine of a pool. Its metadata name is its ID, which is never reused.
@@ -568,7 +568,10 @@ type Slot struct {
 	// there.
 	DisksWith *MachineSpec `protobuf:"bytes,20,opt,name=disks_with,json=disksWith,proto3" json:"disks_with,omitempty"`
 	// The slot's latest backup, made by any of its machines.
-	Backup        *BackupReport `protobuf:"bytes,21,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup *BackupReport `protobuf:"bytes,21,opt,name=backup,proto3" json:"backup,omitempty"`
+	// Where the data that the pool backs up is, from when a machine that had it gives up the slot until the next is ready. At other times,
+	// the data is on the holder.
+	Data          *SlotData `protobuf:"bytes,22,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,6 +676,104 @@ func (x *Slot) GetBackup() *BackupReport {
 	return nil
 }
 
+func (x *Slot) GetData() *SlotData {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// SlotData says where the newest data of a slot is while no ready machine has it.
+type SlotData struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The machine that has received the data, and may have added to it. The other fields then do not apply.
+	Machine string `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
+	// The paths that outlive a machine, as on kept disks. They are restored only if they are missing.
+	KeptPaths []string `protobuf:"bytes,2,rep,name=kept_paths,json=keptPaths,proto3" json:"kept_paths,omitempty"`
+	// The newest snapshot that the servers know of, if any.
+	Snapshot string `protobuf:"bytes,3,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// When that snapshot was made.
+	Time *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=time,proto3" json:"time,omitempty"`
+	// True if the snapshot has every write that the previous machine acknowledged.
+	Complete bool `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
+	// True if there is nothing to restore, because the previous machine had no data or a person has given it up.
+	Empty         bool `protobuf:"varint,6,opt,name=empty,proto3" json:"empty,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SlotData) Reset() {
+	*x = SlotData{}
+	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SlotData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SlotData) ProtoMessage() {}
+
+func (x *SlotData) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SlotData.ProtoReflect.Descriptor instead.
+func (*SlotData) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SlotData) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *SlotData) GetKeptPaths() []string {
+	if x != nil {
+		return x.KeptPaths
+	}
+	return nil
+}
+
+func (x *SlotData) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *SlotData) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *SlotData) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *SlotData) GetEmpty() bool {
+	if x != nil {
+		return x.Empty
+	}
+	return false
+}
+
 // MachineStatus is the observed state of a machine.
 type MachineStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -752,6 +853,8 @@ type MachineStatus struct {
 	FailsGate bool `protobuf:"varint,131,opt,name=fails_gate,json=failsGate,proto3" json:"fails_gate,omitempty"`
 	// What is done about the silent agent, and when. Set only while the machine is unreachable.
 	Repair *Repair `protobuf:"bytes,310,opt,name=repair,proto3" json:"repair,omitempty"`
+	// True once the machine has run its pool's services under its slot's name. It may then have taken writes, even if it was never ready.
+	RanServices bool `protobuf:"varint,311,opt,name=ran_services,json=ranServices,proto3" json:"ran_services,omitempty"`
 	// The latest attempt to restart the machine through its provider. Set only while the machine is unreachable.
 	Restart *Restart `protobuf:"bytes,45,opt,name=restart,proto3" json:"restart,omitempty"`
 	// The latest attempt to start the machine after it had stopped. It stays set when the machine is back.
@@ -765,6 +868,10 @@ type MachineStatus struct {
 	GrownDisks []uint32 `protobuf:"varint,70,rep,packed,name=grown_disks,json=grownDisks,proto3" json:"grown_disks,omitempty"`
 	// When the machine began to keep its pool's services stopped. During a move, only one machine of a slot may run them.
 	Standby *timestamppb.Timestamp `protobuf:"bytes,60,opt,name=standby,proto3" json:"standby,omitempty"`
+	// When the machine began to reject its clients, so that its last backup has every write that it has acknowledged.
+	Closed *timestamppb.Timestamp `protobuf:"bytes,62,opt,name=closed,proto3" json:"closed,omitempty"`
+	// True if the operator who asked to replace the machine has given up its data.
+	Abandoned bool `protobuf:"varint,63,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	// The public IPv4 address that the provider lists for the machine, if any. It has no DNS records.
 	PublicAddress string `protobuf:"bytes,61,opt,name=public_address,json=publicAddress,proto3" json:"public_address,omitempty"`
 	// How many times `provisionr rollout resume` has asked the machine to retry files that one of its services rejected.
@@ -781,7 +888,7 @@ type MachineStatus struct {
 
 func (x *MachineStatus) Reset() {
 	*x = MachineStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +900,7 @@ func (x *MachineStatus) String() string {
 func (*MachineStatus) ProtoMessage() {}
 
 func (x *MachineStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[3]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +913,7 @@ func (x *MachineStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineStatus.ProtoReflect.Descriptor instead.
 func (*MachineStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{3}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *MachineStatus) GetPhase() Phase {
@@ -1075,6 +1182,13 @@ func (x *MachineStatus) GetRepair() *Repair {
 	return nil
 }
 
+func (x *MachineStatus) GetRanServices() bool {
+	if x != nil {
+		return x.RanServices
+	}
+	return false
+}
+
 func (x *MachineStatus) GetRestart() *Restart {
 	if x != nil {
 		return x.Restart
@@ -1115,6 +1229,20 @@ func (x *MachineStatus) GetStandby() *timestamppb.Timestamp {
 		return x.Standby
 	}
 	return nil
+}
+
+func (x *MachineStatus) GetClosed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Closed
+	}
+	return nil
+}
+
+func (x *MachineStatus) GetAbandoned() bool {
+	if x != nil {
+		return x.Abandoned
+	}
+	return false
 }
 
 func (x *MachineStatus) GetPublicAddress() string {
@@ -1168,7 +1296,7 @@ type Comparison struct {
 
 func (x *Comparison) Reset() {
 	*x = Comparison{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1308,7 @@ func (x *Comparison) String() string {
 func (*Comparison) ProtoMessage() {}
 
 func (x *Comparison) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[4]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1321,7 @@ func (x *Comparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Comparison.ProtoReflect.Descriptor instead.
 func (*Comparison) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{4}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Comparison) GetRestore() int64 {
@@ -1233,7 +1361,7 @@ type Hold struct {
 
 func (x *Hold) Reset() {
 	*x = Hold{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1245,7 +1373,7 @@ func (x *Hold) String() string {
 func (*Hold) ProtoMessage() {}
 
 func (x *Hold) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[5]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1258,7 +1386,7 @@ func (x *Hold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hold.ProtoReflect.Descriptor instead.
 func (*Hold) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{5}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Hold) GetReason() string {
@@ -1313,7 +1441,7 @@ type Turn struct {
 
 func (x *Turn) Reset() {
 	*x = Turn{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1453,7 @@ func (x *Turn) String() string {
 func (*Turn) ProtoMessage() {}
 
 func (x *Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[6]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1466,7 @@ func (x *Turn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Turn.ProtoReflect.Descriptor instead.
 func (*Turn) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Turn) GetReason() string {
@@ -1392,7 +1520,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1532,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[7]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1545,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Reboot) GetBootId() string {
@@ -1488,7 +1616,7 @@ type Facts struct {
 
 func (x *Facts) Reset() {
 	*x = Facts{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1628,7 @@ func (x *Facts) String() string {
 func (*Facts) ProtoMessage() {}
 
 func (x *Facts) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[8]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1641,7 @@ func (x *Facts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Facts.ProtoReflect.Descriptor instead.
 func (*Facts) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Facts) GetOsRelease() string {
@@ -1624,7 +1752,7 @@ type DiskUsage struct {
 
 func (x *DiskUsage) Reset() {
 	*x = DiskUsage{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1636,7 +1764,7 @@ func (x *DiskUsage) String() string {
 func (*DiskUsage) ProtoMessage() {}
 
 func (x *DiskUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[9]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1649,7 +1777,7 @@ func (x *DiskUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskUsage.ProtoReflect.Descriptor instead.
 func (*DiskUsage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DiskUsage) GetPath() string {
@@ -1703,14 +1831,18 @@ type Repair struct {
 	// What a replacement does with the machine's kept disks, as clauses of a sentence. Empty if it has none.
 	KeptDisks string `protobuf:"bytes,7,opt,name=kept_disks,json=keptDisks,proto3" json:"kept_disks,omitempty"`
 	// True if the machine was expected to stop, like a spot machine that is reclaimed.
-	Expected      bool `protobuf:"varint,8,opt,name=expected,proto3" json:"expected,omitempty"`
+	Expected bool `protobuf:"varint,8,opt,name=expected,proto3" json:"expected,omitempty"`
+	// True if a port of the machine takes connections. It is then neither restarted nor replaced until a person decides.
+	Answers bool `protobuf:"varint,9,opt,name=answers,proto3" json:"answers,omitempty"`
+	// True if the machine may have the only copy of data that its pool declares. It is then not replaced until a person approves.
+	HasOnlyCopy   bool `protobuf:"varint,10,opt,name=has_only_copy,json=hasOnlyCopy,proto3" json:"has_only_copy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Repair) Reset() {
 	*x = Repair{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1854,7 @@ func (x *Repair) String() string {
 func (*Repair) ProtoMessage() {}
 
 func (x *Repair) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[10]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1867,7 @@ func (x *Repair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Repair.ProtoReflect.Descriptor instead.
 func (*Repair) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Repair) GetCause() Repair_Cause {
@@ -1794,6 +1926,20 @@ func (x *Repair) GetExpected() bool {
 	return false
 }
 
+func (x *Repair) GetAnswers() bool {
+	if x != nil {
+		return x.Answers
+	}
+	return false
+}
+
+func (x *Repair) GetHasOnlyCopy() bool {
+	if x != nil {
+		return x.HasOnlyCopy
+	}
+	return false
+}
+
 // Restart is an attempt to bring a silent agent back by restarting its machine through the provider.
 type Restart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1809,7 +1955,7 @@ type Restart struct {
 
 func (x *Restart) Reset() {
 	*x = Restart{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +1967,7 @@ func (x *Restart) String() string {
 func (*Restart) ProtoMessage() {}
 
 func (x *Restart) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[11]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +1980,7 @@ func (x *Restart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restart.ProtoReflect.Descriptor instead.
 func (*Restart) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Restart) GetSince() *timestamppb.Timestamp {
@@ -1877,7 +2023,7 @@ type StartAttempt struct {
 
 func (x *StartAttempt) Reset() {
 	*x = StartAttempt{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1889,7 +2035,7 @@ func (x *StartAttempt) String() string {
 func (*StartAttempt) ProtoMessage() {}
 
 func (x *StartAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[12]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1902,7 +2048,7 @@ func (x *StartAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartAttempt.ProtoReflect.Descriptor instead.
 func (*StartAttempt) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StartAttempt) GetSince() *timestamppb.Timestamp {
@@ -1959,7 +2105,7 @@ type LastBackup struct {
 
 func (x *LastBackup) Reset() {
 	*x = LastBackup{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2117,7 @@ func (x *LastBackup) String() string {
 func (*LastBackup) ProtoMessage() {}
 
 func (x *LastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[13]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2130,7 @@ func (x *LastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastBackup.ProtoReflect.Descriptor instead.
 func (*LastBackup) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LastBackup) GetStarted() *timestamppb.Timestamp {
@@ -2039,7 +2185,7 @@ type Notice struct {
 
 func (x *Notice) Reset() {
 	*x = Notice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2051,7 +2197,7 @@ func (x *Notice) String() string {
 func (*Notice) ProtoMessage() {}
 
 func (x *Notice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[14]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2064,7 +2210,7 @@ func (x *Notice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Notice.ProtoReflect.Descriptor instead.
 func (*Notice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Notice) GetKind() string {
@@ -2136,7 +2282,7 @@ type AgentStatus struct {
 
 func (x *AgentStatus) Reset() {
 	*x = AgentStatus{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2294,7 @@ func (x *AgentStatus) String() string {
 func (*AgentStatus) ProtoMessage() {}
 
 func (x *AgentStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[15]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2307,7 @@ func (x *AgentStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AgentStatus.ProtoReflect.Descriptor instead.
 func (*AgentStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AgentStatus) GetVersion() string {
@@ -2304,7 +2450,7 @@ type CopyProgress struct {
 
 func (x *CopyProgress) Reset() {
 	*x = CopyProgress{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2316,7 +2462,7 @@ func (x *CopyProgress) String() string {
 func (*CopyProgress) ProtoMessage() {}
 
 func (x *CopyProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[16]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2329,7 +2475,7 @@ func (x *CopyProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopyProgress.ProtoReflect.Descriptor instead.
 func (*CopyProgress) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CopyProgress) GetFinal() int64 {
@@ -2386,7 +2532,7 @@ type BootEvidence struct {
 
 func (x *BootEvidence) Reset() {
 	*x = BootEvidence{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2398,7 +2544,7 @@ func (x *BootEvidence) String() string {
 func (*BootEvidence) ProtoMessage() {}
 
 func (x *BootEvidence) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[17]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2411,7 +2557,7 @@ func (x *BootEvidence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootEvidence.ProtoReflect.Descriptor instead.
 func (*BootEvidence) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BootEvidence) GetConsole() string {
@@ -2473,7 +2619,7 @@ type LaunchRequest struct {
 
 func (x *LaunchRequest) Reset() {
 	*x = LaunchRequest{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2485,7 +2631,7 @@ func (x *LaunchRequest) String() string {
 func (*LaunchRequest) ProtoMessage() {}
 
 func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[18]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2498,7 +2644,7 @@ func (x *LaunchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaunchRequest.ProtoReflect.Descriptor instead.
 func (*LaunchRequest) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LaunchRequest) GetMachineId() string {
@@ -2703,7 +2849,7 @@ type BakedImage struct {
 
 func (x *BakedImage) Reset() {
 	*x = BakedImage{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2715,7 +2861,7 @@ func (x *BakedImage) String() string {
 func (*BakedImage) ProtoMessage() {}
 
 func (x *BakedImage) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[19]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2728,7 +2874,7 @@ func (x *BakedImage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BakedImage.ProtoReflect.Descriptor instead.
 func (*BakedImage) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BakedImage) GetId() string {
@@ -2798,7 +2944,7 @@ type KeptDisk struct {
 
 func (x *KeptDisk) Reset() {
 	*x = KeptDisk{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +2956,7 @@ func (x *KeptDisk) String() string {
 func (*KeptDisk) ProtoMessage() {}
 
 func (x *KeptDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[20]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +2969,7 @@ func (x *KeptDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptDisk.ProtoReflect.Descriptor instead.
 func (*KeptDisk) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *KeptDisk) GetId() string {
@@ -2918,7 +3064,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +3076,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[21]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3089,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Choice) GetImage() string {
@@ -3081,7 +3227,7 @@ type Wish struct {
 
 func (x *Wish) Reset() {
 	*x = Wish{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3239,7 @@ func (x *Wish) String() string {
 func (*Wish) ProtoMessage() {}
 
 func (x *Wish) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[22]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3252,7 @@ func (x *Wish) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wish.ProtoReflect.Descriptor instead.
 func (*Wish) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Wish) GetClusterId() string {
@@ -3203,7 +3349,7 @@ type Offer struct {
 
 func (x *Offer) Reset() {
 	*x = Offer{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3215,7 +3361,7 @@ func (x *Offer) String() string {
 func (*Offer) ProtoMessage() {}
 
 func (x *Offer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[23]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3228,7 +3374,7 @@ func (x *Offer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offer.ProtoReflect.Descriptor instead.
 func (*Offer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Offer) GetChoices() []*Choice {
@@ -3272,7 +3418,7 @@ type Misfit struct {
 
 func (x *Misfit) Reset() {
 	*x = Misfit{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3430,7 @@ func (x *Misfit) String() string {
 func (*Misfit) ProtoMessage() {}
 
 func (x *Misfit) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[24]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3443,7 @@ func (x *Misfit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Misfit.ProtoReflect.Descriptor instead.
 func (*Misfit) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Misfit) GetType() string {
@@ -3331,7 +3477,7 @@ type Seed struct {
 
 func (x *Seed) Reset() {
 	*x = Seed{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3343,7 +3489,7 @@ func (x *Seed) String() string {
 func (*Seed) ProtoMessage() {}
 
 func (x *Seed) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[25]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3356,7 +3502,7 @@ func (x *Seed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Seed.ProtoReflect.Descriptor instead.
 func (*Seed) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{25}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Seed) GetCaPins() []string {
@@ -3427,7 +3573,7 @@ type Proof struct {
 
 func (x *Proof) Reset() {
 	*x = Proof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3585,7 @@ func (x *Proof) String() string {
 func (*Proof) ProtoMessage() {}
 
 func (x *Proof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[26]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3598,7 @@ func (x *Proof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Proof.ProtoReflect.Descriptor instead.
 func (*Proof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{26}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Proof) GetMachine() string {
@@ -3561,7 +3707,7 @@ type MissingProof struct {
 
 func (x *MissingProof) Reset() {
 	*x = MissingProof{}
-	mi := &file_provisionr_v1_machine_proto_msgTypes[27]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3573,7 +3719,7 @@ func (x *MissingProof) String() string {
 func (*MissingProof) ProtoMessage() {}
 
 func (x *MissingProof) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_machine_proto_msgTypes[27]
+	mi := &file_provisionr_v1_machine_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3586,7 +3732,7 @@ func (x *MissingProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingProof.ProtoReflect.Descriptor instead.
 func (*MissingProof) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{27}
+	return file_provisionr_v1_machine_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MissingProof) GetReason() string {
@@ -3633,7 +3779,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	" \x01(\v2\x17.provisionr.v1.HardwareR\bhardware\x12*\n" +
 	"\x05image\x18\v \x01(\v2\x14.provisionr.v1.ImageR\x05image\x126\n" +
 	"\tplacement\x18\f \x01(\v2\x18.provisionr.v1.PlacementR\tplacement\x12'\n" +
-	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xc9\x02\n" +
+	"\x04spot\x18\r \x01(\v2\x13.provisionr.v1.SpotR\x04spot\"\xfc\x02\n" +
 	"\x04Slot\x123\n" +
 	"\bmetadata\x18\x01 \x01(\v2\x17.provisionr.v1.MetadataR\bmetadata\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x14\n" +
@@ -3645,7 +3791,16 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\bfallback\x18\x0f \x01(\tR\bfallback\x129\n" +
 	"\n" +
 	"disks_with\x18\x14 \x01(\v2\x1a.provisionr.v1.MachineSpecR\tdisksWith\x123\n" +
-	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\"\xf0\x10\n" +
+	"\x06backup\x18\x15 \x01(\v2\x1b.provisionr.v1.BackupReportR\x06backup\x121\n" +
+	"\x04data\x18\x16 \x01(\v2\x17.provisionr.v1.SlotDataB\x04\xb0\xed\x18\tR\x04data\"\xc1\x01\n" +
+	"\bSlotData\x12\x18\n" +
+	"\amachine\x18\x01 \x01(\tR\amachine\x12\x1d\n" +
+	"\n" +
+	"kept_paths\x18\x02 \x03(\tR\tkeptPaths\x12\x1a\n" +
+	"\bsnapshot\x18\x03 \x01(\tR\bsnapshot\x12.\n" +
+	"\x04time\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1a\n" +
+	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12\x14\n" +
+	"\x05empty\x18\x06 \x01(\bR\x05empty\"\xf8\x11\n" +
 	"\rMachineStatus\x12*\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x14.provisionr.v1.PhaseR\x05phase\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -3692,7 +3847,8 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"lastResort\x12$\n" +
 	"\n" +
 	"fails_gate\x18\x83\x01 \x01(\bB\x04\xb0\xed\x18\tR\tfailsGate\x124\n" +
-	"\x06repair\x18\xb6\x02 \x01(\v2\x15.provisionr.v1.RepairB\x04\xb0\xed\x18\tR\x06repair\x120\n" +
+	"\x06repair\x18\xb6\x02 \x01(\v2\x15.provisionr.v1.RepairB\x04\xb0\xed\x18\tR\x06repair\x12(\n" +
+	"\fran_services\x18\xb7\x02 \x01(\bB\x04\xb0\xed\x18\tR\vranServices\x120\n" +
 	"\arestart\x18- \x01(\v2\x16.provisionr.v1.RestartR\arestart\x121\n" +
 	"\x05start\x18Z \x01(\v2\x1b.provisionr.v1.StartAttemptR\x05start\x12;\n" +
 	"\vlast_backup\x18\x84\x02 \x01(\v2\x19.provisionr.v1.LastBackupR\n" +
@@ -3700,7 +3856,9 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\x04hold\x18. \x01(\v2\x13.provisionr.v1.HoldR\x04hold\x12\x1f\n" +
 	"\vgrown_disks\x18F \x03(\rR\n" +
 	"grownDisks\x124\n" +
-	"\astandby\x18< \x01(\v2\x1a.google.protobuf.TimestampR\astandby\x12%\n" +
+	"\astandby\x18< \x01(\v2\x1a.google.protobuf.TimestampR\astandby\x128\n" +
+	"\x06closed\x18> \x01(\v2\x1a.google.protobuf.TimestampB\x04\xb0\xed\x18\tR\x06closed\x12\"\n" +
+	"\tabandoned\x18? \x01(\bB\x04\xb0\xed\x18\tR\tabandoned\x12%\n" +
 	"\x0epublic_address\x18= \x01(\tR\rpublicAddress\x12\x18\n" +
 	"\aretries\x18G \x01(\rR\aretries\x12@\n" +
 	"\x0eload_balancers\x18H \x03(\v2\x19.provisionr.v1.MembershipR\rloadBalancers\x128\n" +
@@ -3760,7 +3918,7 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"size_bytes\x18\x02 \x01(\x04R\tsizeBytes\x12'\n" +
 	"\x0favailable_bytes\x18\x03 \x01(\x04R\x0eavailableBytes\x12\x16\n" +
 	"\x06inodes\x18\x04 \x01(\x04R\x06inodes\x12)\n" +
-	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"\xa6\x04\n" +
+	"\x10available_inodes\x18\x05 \x01(\x04R\x0favailableInodes\"\xe4\x04\n" +
 	"\x06Repair\x121\n" +
 	"\x05cause\x18\x01 \x01(\x0e2\x1b.provisionr.v1.Repair.CauseR\x05cause\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x12.\n" +
@@ -3771,7 +3929,10 @@ const file_provisionr_v1_machine_proto_rawDesc = "" +
 	"\rreplace_after\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\freplaceAfter\x12\x1d\n" +
 	"\n" +
 	"kept_disks\x18\a \x01(\tR\tkeptDisks\x12\x1a\n" +
-	"\bexpected\x18\b \x01(\bR\bexpected\"W\n" +
+	"\bexpected\x18\b \x01(\bR\bexpected\x12\x18\n" +
+	"\aanswers\x18\t \x01(\bR\aanswers\x12\"\n" +
+	"\rhas_only_copy\x18\n" +
+	" \x01(\bR\vhasOnlyCopy\"W\n" +
 	"\x05Cause\x12\x15\n" +
 	"\x11CAUSE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fCAUSE_SILENT\x10\x01\x12\x11\n" +
@@ -4010,7 +4171,7 @@ func file_provisionr_v1_machine_proto_rawDescGZIP() []byte {
 }
 
 var file_provisionr_v1_machine_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_provisionr_v1_machine_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_provisionr_v1_machine_proto_goTypes = []any{
 	(Phase)(0),                    // 0: provisionr.v1.Phase
 	(ProofState)(0),               // 1: provisionr.v1.ProofState
@@ -4020,146 +4181,150 @@ var file_provisionr_v1_machine_proto_goTypes = []any{
 	(*Machine)(nil),               // 5: provisionr.v1.Machine
 	(*MachineSpec)(nil),           // 6: provisionr.v1.MachineSpec
 	(*Slot)(nil),                  // 7: provisionr.v1.Slot
-	(*MachineStatus)(nil),         // 8: provisionr.v1.MachineStatus
-	(*Comparison)(nil),            // 9: provisionr.v1.Comparison
-	(*Hold)(nil),                  // 10: provisionr.v1.Hold
-	(*Turn)(nil),                  // 11: provisionr.v1.Turn
-	(*Reboot)(nil),                // 12: provisionr.v1.Reboot
-	(*Facts)(nil),                 // 13: provisionr.v1.Facts
-	(*DiskUsage)(nil),             // 14: provisionr.v1.DiskUsage
-	(*Repair)(nil),                // 15: provisionr.v1.Repair
-	(*Restart)(nil),               // 16: provisionr.v1.Restart
-	(*StartAttempt)(nil),          // 17: provisionr.v1.StartAttempt
-	(*LastBackup)(nil),            // 18: provisionr.v1.LastBackup
-	(*Notice)(nil),                // 19: provisionr.v1.Notice
-	(*AgentStatus)(nil),           // 20: provisionr.v1.AgentStatus
-	(*CopyProgress)(nil),          // 21: provisionr.v1.CopyProgress
-	(*BootEvidence)(nil),          // 22: provisionr.v1.BootEvidence
-	(*LaunchRequest)(nil),         // 23: provisionr.v1.LaunchRequest
-	(*BakedImage)(nil),            // 24: provisionr.v1.BakedImage
-	(*KeptDisk)(nil),              // 25: provisionr.v1.KeptDisk
-	(*Choice)(nil),                // 26: provisionr.v1.Choice
-	(*Wish)(nil),                  // 27: provisionr.v1.Wish
-	(*Offer)(nil),                 // 28: provisionr.v1.Offer
-	(*Misfit)(nil),                // 29: provisionr.v1.Misfit
-	(*Seed)(nil),                  // 30: provisionr.v1.Seed
-	(*Proof)(nil),                 // 31: provisionr.v1.Proof
-	(*MissingProof)(nil),          // 32: provisionr.v1.MissingProof
-	nil,                           // 33: provisionr.v1.LaunchRequest.LabelsEntry
-	nil,                           // 34: provisionr.v1.Choice.ExtraEntry
-	nil,                           // 35: provisionr.v1.Seed.AgentSha256Entry
-	(*Metadata)(nil),              // 36: provisionr.v1.Metadata
-	(*OperatingSystem)(nil),       // 37: provisionr.v1.OperatingSystem
-	(*Hardware)(nil),              // 38: provisionr.v1.Hardware
-	(*Image)(nil),                 // 39: provisionr.v1.Image
-	(*Placement)(nil),             // 40: provisionr.v1.Placement
-	(*Spot)(nil),                  // 41: provisionr.v1.Spot
-	(*BackupReport)(nil),          // 42: provisionr.v1.BackupReport
-	(*timestamppb.Timestamp)(nil), // 43: google.protobuf.Timestamp
-	(*JobStatus)(nil),             // 44: provisionr.v1.JobStatus
-	(*Failure)(nil),               // 45: provisionr.v1.Failure
-	(*Membership)(nil),            // 46: provisionr.v1.Membership
-	(Permission)(0),               // 47: provisionr.v1.Permission
-	(*durationpb.Duration)(nil),   // 48: google.protobuf.Duration
-	(*Network)(nil),               // 49: provisionr.v1.Network
-	(*LoadBalancer)(nil),          // 50: provisionr.v1.LoadBalancer
+	(*SlotData)(nil),              // 8: provisionr.v1.SlotData
+	(*MachineStatus)(nil),         // 9: provisionr.v1.MachineStatus
+	(*Comparison)(nil),            // 10: provisionr.v1.Comparison
+	(*Hold)(nil),                  // 11: provisionr.v1.Hold
+	(*Turn)(nil),                  // 12: provisionr.v1.Turn
+	(*Reboot)(nil),                // 13: provisionr.v1.Reboot
+	(*Facts)(nil),                 // 14: provisionr.v1.Facts
+	(*DiskUsage)(nil),             // 15: provisionr.v1.DiskUsage
+	(*Repair)(nil),                // 16: provisionr.v1.Repair
+	(*Restart)(nil),               // 17: provisionr.v1.Restart
+	(*StartAttempt)(nil),          // 18: provisionr.v1.StartAttempt
+	(*LastBackup)(nil),            // 19: provisionr.v1.LastBackup
+	(*Notice)(nil),                // 20: provisionr.v1.Notice
+	(*AgentStatus)(nil),           // 21: provisionr.v1.AgentStatus
+	(*CopyProgress)(nil),          // 22: provisionr.v1.CopyProgress
+	(*BootEvidence)(nil),          // 23: provisionr.v1.BootEvidence
+	(*LaunchRequest)(nil),         // 24: provisionr.v1.LaunchRequest
+	(*BakedImage)(nil),            // 25: provisionr.v1.BakedImage
+	(*KeptDisk)(nil),              // 26: provisionr.v1.KeptDisk
+	(*Choice)(nil),                // 27: provisionr.v1.Choice
+	(*Wish)(nil),                  // 28: provisionr.v1.Wish
+	(*Offer)(nil),                 // 29: provisionr.v1.Offer
+	(*Misfit)(nil),                // 30: provisionr.v1.Misfit
+	(*Seed)(nil),                  // 31: provisionr.v1.Seed
+	(*Proof)(nil),                 // 32: provisionr.v1.Proof
+	(*MissingProof)(nil),          // 33: provisionr.v1.MissingProof
+	nil,                           // 34: provisionr.v1.LaunchRequest.LabelsEntry
+	nil,                           // 35: provisionr.v1.Choice.ExtraEntry
+	nil,                           // 36: provisionr.v1.Seed.AgentSha256Entry
+	(*Metadata)(nil),              // 37: provisionr.v1.Metadata
+	(*OperatingSystem)(nil),       // 38: provisionr.v1.OperatingSystem
+	(*Hardware)(nil),              // 39: provisionr.v1.Hardware
+	(*Image)(nil),                 // 40: provisionr.v1.Image
+	(*Placement)(nil),             // 41: provisionr.v1.Placement
+	(*Spot)(nil),                  // 42: provisionr.v1.Spot
+	(*BackupReport)(nil),          // 43: provisionr.v1.BackupReport
+	(*timestamppb.Timestamp)(nil), // 44: google.protobuf.Timestamp
+	(*JobStatus)(nil),             // 45: provisionr.v1.JobStatus
+	(*Failure)(nil),               // 46: provisionr.v1.Failure
+	(*Membership)(nil),            // 47: provisionr.v1.Membership
+	(Permission)(0),               // 48: provisionr.v1.Permission
+	(*durationpb.Duration)(nil),   // 49: google.protobuf.Duration
+	(*Network)(nil),               // 50: provisionr.v1.Network
+	(*LoadBalancer)(nil),          // 51: provisionr.v1.LoadBalancer
 }
 var file_provisionr_v1_machine_proto_depIdxs = []int32{
-	36, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
+	37, // 0: provisionr.v1.Machine.metadata:type_name -> provisionr.v1.Metadata
 	6,  // 1: provisionr.v1.Machine.spec:type_name -> provisionr.v1.MachineSpec
-	8,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
-	37, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
-	38, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
-	39, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
-	40, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
-	41, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
-	36, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
+	9,  // 2: provisionr.v1.Machine.status:type_name -> provisionr.v1.MachineStatus
+	38, // 3: provisionr.v1.MachineSpec.os:type_name -> provisionr.v1.OperatingSystem
+	39, // 4: provisionr.v1.MachineSpec.hardware:type_name -> provisionr.v1.Hardware
+	40, // 5: provisionr.v1.MachineSpec.image:type_name -> provisionr.v1.Image
+	41, // 6: provisionr.v1.MachineSpec.placement:type_name -> provisionr.v1.Placement
+	42, // 7: provisionr.v1.MachineSpec.spot:type_name -> provisionr.v1.Spot
+	37, // 8: provisionr.v1.Slot.metadata:type_name -> provisionr.v1.Metadata
 	6,  // 9: provisionr.v1.Slot.disks_with:type_name -> provisionr.v1.MachineSpec
-	42, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
-	0,  // 11: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
-	43, // 12: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
-	43, // 13: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
-	23, // 14: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
-	43, // 15: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
-	20, // 16: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
-	22, // 17: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
-	43, // 18: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
-	19, // 19: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
-	13, // 20: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
-	12, // 21: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
-	12, // 22: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
-	12, // 23: provisionr.v1.MachineStatus.requested_reboot:type_name -> provisionr.v1.Reboot
-	11, // 24: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
-	43, // 25: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
-	44, // 26: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
-	45, // 27: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
-	45, // 28: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
-	15, // 29: provisionr.v1.MachineStatus.repair:type_name -> provisionr.v1.Repair
-	16, // 30: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
-	17, // 31: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
-	18, // 32: provisionr.v1.MachineStatus.last_backup:type_name -> provisionr.v1.LastBackup
-	10, // 33: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
-	43, // 34: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
-	46, // 35: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
-	47, // 36: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
-	9,  // 37: provisionr.v1.MachineStatus.comparison:type_name -> provisionr.v1.Comparison
-	43, // 38: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
-	43, // 39: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
-	43, // 40: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
-	43, // 41: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
-	2,  // 42: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
-	43, // 43: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
-	43, // 44: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
-	14, // 45: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
-	42, // 46: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
-	3,  // 47: provisionr.v1.Repair.cause:type_name -> provisionr.v1.Repair.Cause
-	43, // 48: provisionr.v1.Repair.since:type_name -> google.protobuf.Timestamp
-	4,  // 49: provisionr.v1.Repair.step:type_name -> provisionr.v1.Repair.Step
-	43, // 50: provisionr.v1.Repair.due:type_name -> google.protobuf.Timestamp
-	48, // 51: provisionr.v1.Repair.replace_after:type_name -> google.protobuf.Duration
-	43, // 52: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
-	43, // 53: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
-	43, // 54: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
-	43, // 55: provisionr.v1.LastBackup.started:type_name -> google.protobuf.Timestamp
-	43, // 56: provisionr.v1.LastBackup.deadline:type_name -> google.protobuf.Timestamp
-	43, // 57: provisionr.v1.LastBackup.ended:type_name -> google.protobuf.Timestamp
-	43, // 58: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
-	43, // 59: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
-	45, // 60: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
-	43, // 61: provisionr.v1.AgentStatus.interrupts_by:type_name -> google.protobuf.Timestamp
-	21, // 62: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
-	43, // 63: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
-	37, // 64: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
-	38, // 65: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
-	30, // 66: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
-	26, // 67: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
-	39, // 68: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
-	40, // 69: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
-	41, // 70: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
-	33, // 71: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
-	43, // 72: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
-	34, // 73: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
-	37, // 74: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
-	38, // 75: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
-	39, // 76: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
-	40, // 77: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
-	41, // 78: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
-	49, // 79: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
-	50, // 80: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
-	26, // 81: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
-	29, // 82: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
-	35, // 83: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
-	1,  // 84: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
-	43, // 85: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
-	45, // 86: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
-	32, // 87: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
-	43, // 88: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
-	1,  // 89: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
-	90, // [90:90] is the sub-list for method output_type
-	90, // [90:90] is the sub-list for method input_type
-	90, // [90:90] is the sub-list for extension type_name
-	90, // [90:90] is the sub-list for extension extendee
-	0,  // [0:90] is the sub-list for field type_name
+	43, // 10: provisionr.v1.Slot.backup:type_name -> provisionr.v1.BackupReport
+	8,  // 11: provisionr.v1.Slot.data:type_name -> provisionr.v1.SlotData
+	44, // 12: provisionr.v1.SlotData.time:type_name -> google.protobuf.Timestamp
+	0,  // 13: provisionr.v1.MachineStatus.phase:type_name -> provisionr.v1.Phase
+	44, // 14: provisionr.v1.MachineStatus.since:type_name -> google.protobuf.Timestamp
+	44, // 15: provisionr.v1.MachineStatus.deadline:type_name -> google.protobuf.Timestamp
+	24, // 16: provisionr.v1.MachineStatus.launch:type_name -> provisionr.v1.LaunchRequest
+	44, // 17: provisionr.v1.MachineStatus.launched_at:type_name -> google.protobuf.Timestamp
+	21, // 18: provisionr.v1.MachineStatus.agent:type_name -> provisionr.v1.AgentStatus
+	23, // 19: provisionr.v1.MachineStatus.evidence:type_name -> provisionr.v1.BootEvidence
+	44, // 20: provisionr.v1.MachineStatus.absent_since:type_name -> google.protobuf.Timestamp
+	20, // 21: provisionr.v1.MachineStatus.notice:type_name -> provisionr.v1.Notice
+	14, // 22: provisionr.v1.MachineStatus.facts:type_name -> provisionr.v1.Facts
+	13, // 23: provisionr.v1.MachineStatus.reboot:type_name -> provisionr.v1.Reboot
+	13, // 24: provisionr.v1.MachineStatus.last_reboot:type_name -> provisionr.v1.Reboot
+	13, // 25: provisionr.v1.MachineStatus.requested_reboot:type_name -> provisionr.v1.Reboot
+	12, // 26: provisionr.v1.MachineStatus.turn:type_name -> provisionr.v1.Turn
+	44, // 27: provisionr.v1.MachineStatus.proven_at:type_name -> google.protobuf.Timestamp
+	45, // 28: provisionr.v1.MachineStatus.job:type_name -> provisionr.v1.JobStatus
+	46, // 29: provisionr.v1.MachineStatus.failure:type_name -> provisionr.v1.Failure
+	46, // 30: provisionr.v1.MachineStatus.warnings:type_name -> provisionr.v1.Failure
+	16, // 31: provisionr.v1.MachineStatus.repair:type_name -> provisionr.v1.Repair
+	17, // 32: provisionr.v1.MachineStatus.restart:type_name -> provisionr.v1.Restart
+	18, // 33: provisionr.v1.MachineStatus.start:type_name -> provisionr.v1.StartAttempt
+	19, // 34: provisionr.v1.MachineStatus.last_backup:type_name -> provisionr.v1.LastBackup
+	11, // 35: provisionr.v1.MachineStatus.hold:type_name -> provisionr.v1.Hold
+	44, // 36: provisionr.v1.MachineStatus.standby:type_name -> google.protobuf.Timestamp
+	44, // 37: provisionr.v1.MachineStatus.closed:type_name -> google.protobuf.Timestamp
+	47, // 38: provisionr.v1.MachineStatus.load_balancers:type_name -> provisionr.v1.Membership
+	48, // 39: provisionr.v1.MachineStatus.deleted_by:type_name -> provisionr.v1.Permission
+	10, // 40: provisionr.v1.MachineStatus.comparison:type_name -> provisionr.v1.Comparison
+	44, // 41: provisionr.v1.Hold.since:type_name -> google.protobuf.Timestamp
+	44, // 42: provisionr.v1.Hold.until:type_name -> google.protobuf.Timestamp
+	44, // 43: provisionr.v1.Turn.since:type_name -> google.protobuf.Timestamp
+	44, // 44: provisionr.v1.Turn.deadline:type_name -> google.protobuf.Timestamp
+	2,  // 45: provisionr.v1.Turn.stage:type_name -> provisionr.v1.Turn.Stage
+	44, // 46: provisionr.v1.Reboot.since:type_name -> google.protobuf.Timestamp
+	44, // 47: provisionr.v1.Reboot.deadline:type_name -> google.protobuf.Timestamp
+	15, // 48: provisionr.v1.Facts.filesystems:type_name -> provisionr.v1.DiskUsage
+	43, // 49: provisionr.v1.Facts.backup:type_name -> provisionr.v1.BackupReport
+	3,  // 50: provisionr.v1.Repair.cause:type_name -> provisionr.v1.Repair.Cause
+	44, // 51: provisionr.v1.Repair.since:type_name -> google.protobuf.Timestamp
+	4,  // 52: provisionr.v1.Repair.step:type_name -> provisionr.v1.Repair.Step
+	44, // 53: provisionr.v1.Repair.due:type_name -> google.protobuf.Timestamp
+	49, // 54: provisionr.v1.Repair.replace_after:type_name -> google.protobuf.Duration
+	44, // 55: provisionr.v1.Restart.since:type_name -> google.protobuf.Timestamp
+	44, // 56: provisionr.v1.StartAttempt.since:type_name -> google.protobuf.Timestamp
+	44, // 57: provisionr.v1.StartAttempt.trying_since:type_name -> google.protobuf.Timestamp
+	44, // 58: provisionr.v1.LastBackup.started:type_name -> google.protobuf.Timestamp
+	44, // 59: provisionr.v1.LastBackup.deadline:type_name -> google.protobuf.Timestamp
+	44, // 60: provisionr.v1.LastBackup.ended:type_name -> google.protobuf.Timestamp
+	44, // 61: provisionr.v1.Notice.at:type_name -> google.protobuf.Timestamp
+	44, // 62: provisionr.v1.AgentStatus.reported:type_name -> google.protobuf.Timestamp
+	46, // 63: provisionr.v1.AgentStatus.failure:type_name -> provisionr.v1.Failure
+	44, // 64: provisionr.v1.AgentStatus.interrupts_by:type_name -> google.protobuf.Timestamp
+	22, // 65: provisionr.v1.AgentStatus.copy:type_name -> provisionr.v1.CopyProgress
+	44, // 66: provisionr.v1.BootEvidence.taken:type_name -> google.protobuf.Timestamp
+	38, // 67: provisionr.v1.LaunchRequest.os:type_name -> provisionr.v1.OperatingSystem
+	39, // 68: provisionr.v1.LaunchRequest.hardware:type_name -> provisionr.v1.Hardware
+	31, // 69: provisionr.v1.LaunchRequest.seed:type_name -> provisionr.v1.Seed
+	27, // 70: provisionr.v1.LaunchRequest.choice:type_name -> provisionr.v1.Choice
+	40, // 71: provisionr.v1.LaunchRequest.image:type_name -> provisionr.v1.Image
+	41, // 72: provisionr.v1.LaunchRequest.placement:type_name -> provisionr.v1.Placement
+	42, // 73: provisionr.v1.LaunchRequest.spot:type_name -> provisionr.v1.Spot
+	34, // 74: provisionr.v1.LaunchRequest.labels:type_name -> provisionr.v1.LaunchRequest.LabelsEntry
+	44, // 75: provisionr.v1.BakedImage.created:type_name -> google.protobuf.Timestamp
+	35, // 76: provisionr.v1.Choice.extra:type_name -> provisionr.v1.Choice.ExtraEntry
+	38, // 77: provisionr.v1.Wish.os:type_name -> provisionr.v1.OperatingSystem
+	39, // 78: provisionr.v1.Wish.hardware:type_name -> provisionr.v1.Hardware
+	40, // 79: provisionr.v1.Wish.image:type_name -> provisionr.v1.Image
+	41, // 80: provisionr.v1.Wish.placement:type_name -> provisionr.v1.Placement
+	42, // 81: provisionr.v1.Wish.spot:type_name -> provisionr.v1.Spot
+	50, // 82: provisionr.v1.Wish.network:type_name -> provisionr.v1.Network
+	51, // 83: provisionr.v1.Wish.load_balancers:type_name -> provisionr.v1.LoadBalancer
+	27, // 84: provisionr.v1.Offer.choices:type_name -> provisionr.v1.Choice
+	30, // 85: provisionr.v1.Offer.misfits:type_name -> provisionr.v1.Misfit
+	36, // 86: provisionr.v1.Seed.agent_sha256:type_name -> provisionr.v1.Seed.AgentSha256Entry
+	1,  // 87: provisionr.v1.Proof.state:type_name -> provisionr.v1.ProofState
+	44, // 88: provisionr.v1.Proof.at:type_name -> google.protobuf.Timestamp
+	46, // 89: provisionr.v1.Proof.failure:type_name -> provisionr.v1.Failure
+	33, // 90: provisionr.v1.Proof.missing:type_name -> provisionr.v1.MissingProof
+	44, // 91: provisionr.v1.MissingProof.observed:type_name -> google.protobuf.Timestamp
+	1,  // 92: provisionr.v1.MissingProof.last:type_name -> provisionr.v1.ProofState
+	93, // [93:93] is the sub-list for method output_type
+	93, // [93:93] is the sub-list for method input_type
+	93, // [93:93] is the sub-list for extension type_name
+	93, // [93:93] is the sub-list for extension extendee
+	0,  // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_machine_proto_init() }
@@ -4175,15 +4340,15 @@ func file_provisionr_v1_machine_proto_init() {
 	file_provisionr_v1_loss_proto_init()
 	file_provisionr_v1_meta_proto_init()
 	file_provisionr_v1_pool_proto_init()
-	file_provisionr_v1_machine_proto_msgTypes[15].OneofWrappers = []any{}
-	file_provisionr_v1_machine_proto_msgTypes[26].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[16].OneofWrappers = []any{}
+	file_provisionr_v1_machine_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_machine_proto_rawDesc), len(file_provisionr_v1_machine_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4026,8 +4026,10 @@ type ReplaceMachineRequest struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Withdraw the request, provided that the replacement has not started.
-	Cancel        bool   `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
-	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Cancel    bool   `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// Let the next machine start without the data that would be copied to it or restored. Kept disks at its provider still pass to it.
+	Abandon       bool `protobuf:"varint,5,opt,name=abandon,proto3" json:"abandon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4088,6 +4090,13 @@ func (x *ReplaceMachineRequest) GetRequestId() string {
 		return x.RequestId
 	}
 	return ""
+}
+
+func (x *ReplaceMachineRequest) GetAbandon() bool {
+	if x != nil {
+		return x.Abandon
+	}
+	return false
 }
 
 type ListSnapshotsResponse struct {
@@ -10997,9 +11006,11 @@ type RevealRepositoryResponse struct {
 	// The server on whose host the repository is a directory. Empty if it is elsewhere.
 	Server string `protobuf:"bytes,2,opt,name=server,proto3" json:"server,omitempty"`
 	// The UID of the pool, with which its own snapshots are tagged. Empty if the pool does not exist.
-	Uid           string `protobuf:"bytes,3,opt,name=uid,proto3" json:"uid,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Uid string `protobuf:"bytes,3,opt,name=uid,proto3" json:"uid,omitempty"`
+	// The pool's earlier passwords, newest first. One of them opens the repository if no machine has added a key for the present one.
+	EarlierPasswords []string `protobuf:"bytes,4,rep,name=earlier_passwords,json=earlierPasswords,proto3" json:"earlier_passwords,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RevealRepositoryResponse) Reset() {
@@ -11051,6 +11062,13 @@ func (x *RevealRepositoryResponse) GetUid() string {
 		return x.Uid
 	}
 	return ""
+}
+
+func (x *RevealRepositoryResponse) GetEarlierPasswords() []string {
+	if x != nil {
+		return x.EarlierPasswords
+	}
+	return nil
 }
 
 type CreateJoinTokenRequest struct {
@@ -13566,13 +13584,14 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\x12\x17\n" +
 	"\aat_once\x18\x04 \x01(\bR\x06atOnce\x12\x16\n" +
-	"\x06cancel\x18\x05 \x01(\bR\x06cancel\"\x84\x01\n" +
+	"\x06cancel\x18\x05 \x01(\bR\x06cancel\"\x9e\x01\n" +
 	"\x15ReplaceMachineRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\x06reason\x18\x02 \x01(\tB\b\xbaH\x05r\x03\x18\xff\x01R\x06reason\x12\x16\n" +
 	"\x06cancel\x18\x03 \x01(\bR\x06cancel\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"f\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12\x18\n" +
+	"\aabandon\x18\x05 \x01(\bR\aabandon\"f\n" +
 	"\x15ListSnapshotsResponse\x125\n" +
 	"\tsnapshots\x18\x01 \x03(\v2\x17.provisionr.v1.SnapshotR\tsnapshots\x12\x16\n" +
 	"\x06latest\x18\x02 \x01(\tR\x06latest\"\x85\x02\n" +
@@ -14104,11 +14123,12 @@ const file_provisionr_v1_services_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x03 \x01(\tR\trequestId\"W\n" +
 	"\x17RevealRepositoryRequest\x12<\n" +
-	"\x04pool\x18\x01 \x01(\tB(\xbaH%r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04pool\"\xe0\x01\n" +
+	"\x04pool\x18\x01 \x01(\tB(\xbaH%r#\x18?2\x1f^[a-z0-9]([-a-z0-9]*[a-z0-9])?$R\x04pool\"\x8d\x02\n" +
 	"\x18RevealRepositoryResponse\x12Z\n" +
 	"\venvironment\x18\x01 \x03(\v28.provisionr.v1.RevealRepositoryResponse.EnvironmentEntryR\venvironment\x12\x16\n" +
 	"\x06server\x18\x02 \x01(\tR\x06server\x12\x10\n" +
-	"\x03uid\x18\x03 \x01(\tR\x03uid\x1a>\n" +
+	"\x03uid\x18\x03 \x01(\tR\x03uid\x12+\n" +
+	"\x11earlier_passwords\x18\x04 \x03(\tR\x10earlierPasswords\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x18\n" +

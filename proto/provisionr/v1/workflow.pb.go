@@ -618,7 +618,7 @@ func (x *MachineWork) GetNonDisruptive() bool {
 	return false
 }
 
-// MachineStep is one step on a machine. Exactly one of run, script, wait and action is required.
+// MachineStep is one step on a machine. Exactly one of run, script, wait, action and backup is required.
 type MachineStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A command and its arguments, each a template. Runs without a shell.
@@ -638,7 +638,9 @@ type MachineStep struct {
 	// Default: 5m, or 20m for an action.
 	Timeout *durationpb.Duration `protobuf:"bytes,7,opt,name=timeout,proto3" json:"timeout,omitempty"`
 	// How many times to retry the step after a failure. Default: 0.
-	Retries       uint32 `protobuf:"varint,8,opt,name=retries,proto3" json:"retries,omitempty"`
+	Retries uint32 `protobuf:"varint,8,opt,name=retries,proto3" json:"retries,omitempty"`
+	// An operation on the machine's backups. The pool must have backups.
+	Backup        *BackupStep `protobuf:"bytes,9,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -729,6 +731,80 @@ func (x *MachineStep) GetRetries() uint32 {
 	return 0
 }
 
+func (x *MachineStep) GetBackup() *BackupStep {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// BackupStep is one operation on a machine's backups, as in the workflows that `provisionr backup` starts. To make or restore a backup
+// within your own workflow, run one of those with a workflow step.
+type BackupStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What to do. run makes a backup and removes expired snapshots, which save and prune do apart. A restore consists of fetch, stop and
+	// restore, and is undone by put-back and discard. The undo of a step with restore runs only if the run is cancelled. drill tests a
+	// snapshot on a drill's machine.
+	Action string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
+	// The snapshot for fetch, stop, restore and drill: an ID, or latest. A template. Default: latest.
+	Snapshot string `protobuf:"bytes,2,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	// Makes fetch fail on a machine that is not in this pool.
+	Pool          string `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStep) Reset() {
+	*x = BackupStep{}
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStep) ProtoMessage() {}
+
+func (x *BackupStep) ProtoReflect() protoreflect.Message {
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStep.ProtoReflect.Descriptor instead.
+func (*BackupStep) Descriptor() ([]byte, []int) {
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *BackupStep) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *BackupStep) GetSnapshot() string {
+	if x != nil {
+		return x.Snapshot
+	}
+	return ""
+}
+
+func (x *BackupStep) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
 // Wait is a condition. Exactly one of ready, check and for is required.
 type Wait struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -747,7 +823,7 @@ type Wait struct {
 
 func (x *Wait) Reset() {
 	*x = Wait{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[6]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +835,7 @@ func (x *Wait) String() string {
 func (*Wait) ProtoMessage() {}
 
 func (x *Wait) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[6]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +848,7 @@ func (x *Wait) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wait.ProtoReflect.Descriptor instead.
 func (*Wait) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{6}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Wait) GetReady() *durationpb.Duration {
@@ -824,7 +900,7 @@ type Approval struct {
 
 func (x *Approval) Reset() {
 	*x = Approval{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[7]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -836,7 +912,7 @@ func (x *Approval) String() string {
 func (*Approval) ProtoMessage() {}
 
 func (x *Approval) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[7]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -849,7 +925,7 @@ func (x *Approval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Approval.ProtoReflect.Descriptor instead.
 func (*Approval) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{7}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Approval) GetMessage() string {
@@ -913,7 +989,7 @@ type HttpCall struct {
 
 func (x *HttpCall) Reset() {
 	*x = HttpCall{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[8]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -925,7 +1001,7 @@ func (x *HttpCall) String() string {
 func (*HttpCall) ProtoMessage() {}
 
 func (x *HttpCall) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[8]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -938,7 +1014,7 @@ func (x *HttpCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HttpCall.ProtoReflect.Descriptor instead.
 func (*HttpCall) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{8}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *HttpCall) GetUrl() string {
@@ -989,7 +1065,7 @@ type ScaleTo struct {
 
 func (x *ScaleTo) Reset() {
 	*x = ScaleTo{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[9]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1077,7 @@ func (x *ScaleTo) String() string {
 func (*ScaleTo) ProtoMessage() {}
 
 func (x *ScaleTo) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[9]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1090,7 @@ func (x *ScaleTo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScaleTo.ProtoReflect.Descriptor instead.
 func (*ScaleTo) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{9}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScaleTo) GetPool() string {
@@ -1044,7 +1120,7 @@ type Subflow struct {
 
 func (x *Subflow) Reset() {
 	*x = Subflow{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[10]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1056,7 +1132,7 @@ func (x *Subflow) String() string {
 func (*Subflow) ProtoMessage() {}
 
 func (x *Subflow) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[10]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1069,7 +1145,7 @@ func (x *Subflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subflow.ProtoReflect.Descriptor instead.
 func (*Subflow) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{10}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Subflow) GetName() string {
@@ -1103,7 +1179,7 @@ type RundeckJob struct {
 
 func (x *RundeckJob) Reset() {
 	*x = RundeckJob{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[11]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1115,7 +1191,7 @@ func (x *RundeckJob) String() string {
 func (*RundeckJob) ProtoMessage() {}
 
 func (x *RundeckJob) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[11]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1128,7 +1204,7 @@ func (x *RundeckJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RundeckJob.ProtoReflect.Descriptor instead.
 func (*RundeckJob) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{11}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RundeckJob) GetUrl() string {
@@ -1180,7 +1256,7 @@ type WorkflowTrigger struct {
 
 func (x *WorkflowTrigger) Reset() {
 	*x = WorkflowTrigger{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[12]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1268,7 @@ func (x *WorkflowTrigger) String() string {
 func (*WorkflowTrigger) ProtoMessage() {}
 
 func (x *WorkflowTrigger) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[12]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1281,7 @@ func (x *WorkflowTrigger) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowTrigger.ProtoReflect.Descriptor instead.
 func (*WorkflowTrigger) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{12}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WorkflowTrigger) GetSchedule() string {
@@ -1266,7 +1342,7 @@ type WorkflowStatus struct {
 
 func (x *WorkflowStatus) Reset() {
 	*x = WorkflowStatus{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[13]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1354,7 @@ func (x *WorkflowStatus) String() string {
 func (*WorkflowStatus) ProtoMessage() {}
 
 func (x *WorkflowStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[13]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1367,7 @@ func (x *WorkflowStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowStatus.ProtoReflect.Descriptor instead.
 func (*WorkflowStatus) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{13}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WorkflowStatus) GetRuns() uint64 {
@@ -1357,7 +1433,7 @@ type Suspension struct {
 
 func (x *Suspension) Reset() {
 	*x = Suspension{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1369,7 +1445,7 @@ func (x *Suspension) String() string {
 func (*Suspension) ProtoMessage() {}
 
 func (x *Suspension) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[14]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1382,7 +1458,7 @@ func (x *Suspension) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Suspension.ProtoReflect.Descriptor instead.
 func (*Suspension) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{14}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Suspension) GetReason() string {
@@ -1432,7 +1508,7 @@ type TriggerFailure struct {
 
 func (x *TriggerFailure) Reset() {
 	*x = TriggerFailure{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1520,7 @@ func (x *TriggerFailure) String() string {
 func (*TriggerFailure) ProtoMessage() {}
 
 func (x *TriggerFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[15]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1533,7 @@ func (x *TriggerFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerFailure.ProtoReflect.Descriptor instead.
 func (*TriggerFailure) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{15}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TriggerFailure) GetRun() string {
@@ -1515,7 +1591,7 @@ type TriggerFiring struct {
 
 func (x *TriggerFiring) Reset() {
 	*x = TriggerFiring{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1603,7 @@ func (x *TriggerFiring) String() string {
 func (*TriggerFiring) ProtoMessage() {}
 
 func (x *TriggerFiring) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[16]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1616,7 @@ func (x *TriggerFiring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerFiring.ProtoReflect.Descriptor instead.
 func (*TriggerFiring) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{16}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TriggerFiring) GetTrigger() uint32 {
@@ -1615,7 +1691,7 @@ type WorkflowRun struct {
 
 func (x *WorkflowRun) Reset() {
 	*x = WorkflowRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1627,7 +1703,7 @@ func (x *WorkflowRun) String() string {
 func (*WorkflowRun) ProtoMessage() {}
 
 func (x *WorkflowRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[17]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1640,7 +1716,7 @@ func (x *WorkflowRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkflowRun.ProtoReflect.Descriptor instead.
 func (*WorkflowRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{17}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WorkflowRun) GetMetadata() *Metadata {
@@ -1815,7 +1891,7 @@ type StepMachines struct {
 
 func (x *StepMachines) Reset() {
 	*x = StepMachines{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1827,7 +1903,7 @@ func (x *StepMachines) String() string {
 func (*StepMachines) ProtoMessage() {}
 
 func (x *StepMachines) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[18]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1840,7 +1916,7 @@ func (x *StepMachines) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepMachines.ProtoReflect.Descriptor instead.
 func (*StepMachines) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{18}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StepMachines) GetStep() uint32 {
@@ -1892,7 +1968,7 @@ type StepRun struct {
 
 func (x *StepRun) Reset() {
 	*x = StepRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +1980,7 @@ func (x *StepRun) String() string {
 func (*StepRun) ProtoMessage() {}
 
 func (x *StepRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[19]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +1993,7 @@ func (x *StepRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepRun.ProtoReflect.Descriptor instead.
 func (*StepRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{19}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StepRun) GetStep() uint32 {
@@ -2064,7 +2140,7 @@ type MachineRun struct {
 
 func (x *MachineRun) Reset() {
 	*x = MachineRun{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2152,7 @@ func (x *MachineRun) String() string {
 func (*MachineRun) ProtoMessage() {}
 
 func (x *MachineRun) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[20]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2165,7 @@ func (x *MachineRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRun.ProtoReflect.Descriptor instead.
 func (*MachineRun) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{20}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *MachineRun) GetId() string {
@@ -2196,7 +2272,7 @@ type CommandResult struct {
 
 func (x *CommandResult) Reset() {
 	*x = CommandResult{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2208,7 +2284,7 @@ func (x *CommandResult) String() string {
 func (*CommandResult) ProtoMessage() {}
 
 func (x *CommandResult) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[21]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2221,7 +2297,7 @@ func (x *CommandResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandResult.ProtoReflect.Descriptor instead.
 func (*CommandResult) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{21}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CommandResult) GetCommand() string {
@@ -2322,7 +2398,7 @@ type CollectedFile struct {
 
 func (x *CollectedFile) Reset() {
 	*x = CollectedFile{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2410,7 @@ func (x *CollectedFile) String() string {
 func (*CollectedFile) ProtoMessage() {}
 
 func (x *CollectedFile) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[22]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2423,7 @@ func (x *CollectedFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectedFile.ProtoReflect.Descriptor instead.
 func (*CollectedFile) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{22}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CollectedFile) GetPath() string {
@@ -2399,7 +2475,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[23]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2487,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[23]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2500,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{23}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Gate) GetApproval() *Approval {
@@ -2496,7 +2572,7 @@ type PassedGate struct {
 
 func (x *PassedGate) Reset() {
 	*x = PassedGate{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[24]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2584,7 @@ func (x *PassedGate) String() string {
 func (*PassedGate) ProtoMessage() {}
 
 func (x *PassedGate) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[24]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2597,7 @@ func (x *PassedGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PassedGate.ProtoReflect.Descriptor instead.
 func (*PassedGate) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{24}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PassedGate) GetApproval() *Approval {
@@ -2576,7 +2652,7 @@ type StepPlan struct {
 
 func (x *StepPlan) Reset() {
 	*x = StepPlan{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[25]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2664,7 @@ func (x *StepPlan) String() string {
 func (*StepPlan) ProtoMessage() {}
 
 func (x *StepPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[25]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2677,7 @@ func (x *StepPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StepPlan.ProtoReflect.Descriptor instead.
 func (*StepPlan) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{25}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *StepPlan) GetStep() uint32 {
@@ -2691,7 +2767,7 @@ type PlannedWave struct {
 
 func (x *PlannedWave) Reset() {
 	*x = PlannedWave{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[26]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2703,7 +2779,7 @@ func (x *PlannedWave) String() string {
 func (*PlannedWave) ProtoMessage() {}
 
 func (x *PlannedWave) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[26]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2716,7 +2792,7 @@ func (x *PlannedWave) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedWave.ProtoReflect.Descriptor instead.
 func (*PlannedWave) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{26}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PlannedWave) GetMachines() []string {
@@ -2745,7 +2821,7 @@ type PlannedAction struct {
 
 func (x *PlannedAction) Reset() {
 	*x = PlannedAction{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[27]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2757,7 +2833,7 @@ func (x *PlannedAction) String() string {
 func (*PlannedAction) ProtoMessage() {}
 
 func (x *PlannedAction) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[27]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2770,7 +2846,7 @@ func (x *PlannedAction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedAction.ProtoReflect.Descriptor instead.
 func (*PlannedAction) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{27}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PlannedAction) GetKind() string {
@@ -2823,7 +2899,7 @@ type ApprovalAnswer struct {
 
 func (x *ApprovalAnswer) Reset() {
 	*x = ApprovalAnswer{}
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[28]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +2911,7 @@ func (x *ApprovalAnswer) String() string {
 func (*ApprovalAnswer) ProtoMessage() {}
 
 func (x *ApprovalAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_provisionr_v1_workflow_proto_msgTypes[28]
+	mi := &file_provisionr_v1_workflow_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +2924,7 @@ func (x *ApprovalAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApprovalAnswer.ProtoReflect.Descriptor instead.
 func (*ApprovalAnswer) Descriptor() ([]byte, []int) {
-	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{28}
+	return file_provisionr_v1_workflow_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ApprovalAnswer) GetCaller() *Caller {
@@ -2954,7 +3030,7 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\x0enon_disruptive\x18\f \x01(\bB\x04\xb0\xed\x18\tR\rnonDisruptive\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x96\x04\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xcf\x04\n" +
 	"\vMachineStep\x12#\n" +
 	"\x03run\x18\x01 \x03(\tB\x11\xbaH\x0e\x92\x01\v\x10\x80\x02\"\x06r\x04(\x80\x80\x04R\x03run\x12!\n" +
 	"\x06script\x18\x02 \x01(\tB\t\xbaH\x06r\x04(\x80\x80\x04R\x06script\x12'\n" +
@@ -2964,10 +3040,16 @@ const file_provisionr_v1_workflow_proto_rawDesc = "" +
 	"\acollect\x18\x06 \x03(\tB\x13\xbaH\x10\x92\x01\r\x10\x10\"\tr\a(\x80 2\x02^/R\acollect\x12E\n" +
 	"\atimeout\x18\a \x01(\v2\x19.google.protobuf.DurationB\x10\xbaH\r\xaa\x01\n" +
 	"\"\x04\b\x80\xa3\x052\x02\b\x01R\atimeout\x12!\n" +
-	"\aretries\x18\b \x01(\rB\a\xbaH\x04*\x02\x18dR\aretries\x1a:\n" +
+	"\aretries\x18\b \x01(\rB\a\xbaH\x04*\x02\x18dR\aretries\x127\n" +
+	"\x06backup\x18\t \x01(\v2\x19.provisionr.v1.BackupStepB\x04\xb0\xed\x18\tR\x06backup\x1a:\n" +
 	"\fSecretsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xb0\x01\n" +
+	"\n" +
+	"BackupStep\x12_\n" +
+	"\x06action\x18\x01 \x01(\tBG\xbaHDrBR\x03runR\x04saveR\x05pruneR\x05fetchR\x04stopR\arestoreR\bput-backR\adiscardR\x05drillR\x06action\x12$\n" +
+	"\bsnapshot\x18\x02 \x01(\tB\b\xbaH\x05r\x03(\xff\x01R\bsnapshot\x12\x1b\n" +
+	"\x04pool\x18\x03 \x01(\tB\a\xbaH\x04r\x02\x18?R\x04pool\"\xd1\x01\n" +
 	"\x04Wait\x12?\n" +
 	"\x05ready\x18\x01 \x01(\v2\x19.google.protobuf.DurationB\x0e\xbaH\v\xaa\x01\b\"\x04\b\x80\xa3\x052\x00R\x05ready\x12*\n" +
 	"\x05check\x18\x02 \x01(\v2\x14.provisionr.v1.CheckR\x05check\x12\x1c\n" +
@@ -3197,7 +3279,7 @@ func file_provisionr_v1_workflow_proto_rawDescGZIP() []byte {
 	return file_provisionr_v1_workflow_proto_rawDescData
 }
 
-var file_provisionr_v1_workflow_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_provisionr_v1_workflow_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_provisionr_v1_workflow_proto_goTypes = []any{
 	(*Workflow)(nil),              // 0: provisionr.v1.Workflow
 	(*WorkflowSpec)(nil),          // 1: provisionr.v1.WorkflowSpec
@@ -3205,130 +3287,132 @@ var file_provisionr_v1_workflow_proto_goTypes = []any{
 	(*WorkflowStep)(nil),          // 3: provisionr.v1.WorkflowStep
 	(*MachineWork)(nil),           // 4: provisionr.v1.MachineWork
 	(*MachineStep)(nil),           // 5: provisionr.v1.MachineStep
-	(*Wait)(nil),                  // 6: provisionr.v1.Wait
-	(*Approval)(nil),              // 7: provisionr.v1.Approval
-	(*HttpCall)(nil),              // 8: provisionr.v1.HttpCall
-	(*ScaleTo)(nil),               // 9: provisionr.v1.ScaleTo
-	(*Subflow)(nil),               // 10: provisionr.v1.Subflow
-	(*RundeckJob)(nil),            // 11: provisionr.v1.RundeckJob
-	(*WorkflowTrigger)(nil),       // 12: provisionr.v1.WorkflowTrigger
-	(*WorkflowStatus)(nil),        // 13: provisionr.v1.WorkflowStatus
-	(*Suspension)(nil),            // 14: provisionr.v1.Suspension
-	(*TriggerFailure)(nil),        // 15: provisionr.v1.TriggerFailure
-	(*TriggerFiring)(nil),         // 16: provisionr.v1.TriggerFiring
-	(*WorkflowRun)(nil),           // 17: provisionr.v1.WorkflowRun
-	(*StepMachines)(nil),          // 18: provisionr.v1.StepMachines
-	(*StepRun)(nil),               // 19: provisionr.v1.StepRun
-	(*MachineRun)(nil),            // 20: provisionr.v1.MachineRun
-	(*CommandResult)(nil),         // 21: provisionr.v1.CommandResult
-	(*CollectedFile)(nil),         // 22: provisionr.v1.CollectedFile
-	(*Gate)(nil),                  // 23: provisionr.v1.Gate
-	(*PassedGate)(nil),            // 24: provisionr.v1.PassedGate
-	(*StepPlan)(nil),              // 25: provisionr.v1.StepPlan
-	(*PlannedWave)(nil),           // 26: provisionr.v1.PlannedWave
-	(*PlannedAction)(nil),         // 27: provisionr.v1.PlannedAction
-	(*ApprovalAnswer)(nil),        // 28: provisionr.v1.ApprovalAnswer
-	nil,                           // 29: provisionr.v1.MachineWork.LabelsEntry
-	nil,                           // 30: provisionr.v1.MachineStep.SecretsEntry
-	nil,                           // 31: provisionr.v1.HttpCall.HeadersEntry
-	nil,                           // 32: provisionr.v1.Subflow.ParametersEntry
-	nil,                           // 33: provisionr.v1.RundeckJob.OptionsEntry
-	nil,                           // 34: provisionr.v1.WorkflowTrigger.ParametersEntry
-	nil,                           // 35: provisionr.v1.WorkflowRun.ParametersEntry
-	(*Metadata)(nil),              // 36: provisionr.v1.Metadata
-	(Role)(0),                     // 37: provisionr.v1.Role
-	(*WorkflowScope)(nil),         // 38: provisionr.v1.WorkflowScope
-	(*durationpb.Duration)(nil),   // 39: google.protobuf.Duration
-	(*Check)(nil),                 // 40: provisionr.v1.Check
-	(*timestamppb.Timestamp)(nil), // 41: google.protobuf.Timestamp
-	(*Caller)(nil),                // 42: provisionr.v1.Caller
-	(*Change)(nil),                // 43: provisionr.v1.Change
+	(*BackupStep)(nil),            // 6: provisionr.v1.BackupStep
+	(*Wait)(nil),                  // 7: provisionr.v1.Wait
+	(*Approval)(nil),              // 8: provisionr.v1.Approval
+	(*HttpCall)(nil),              // 9: provisionr.v1.HttpCall
+	(*ScaleTo)(nil),               // 10: provisionr.v1.ScaleTo
+	(*Subflow)(nil),               // 11: provisionr.v1.Subflow
+	(*RundeckJob)(nil),            // 12: provisionr.v1.RundeckJob
+	(*WorkflowTrigger)(nil),       // 13: provisionr.v1.WorkflowTrigger
+	(*WorkflowStatus)(nil),        // 14: provisionr.v1.WorkflowStatus
+	(*Suspension)(nil),            // 15: provisionr.v1.Suspension
+	(*TriggerFailure)(nil),        // 16: provisionr.v1.TriggerFailure
+	(*TriggerFiring)(nil),         // 17: provisionr.v1.TriggerFiring
+	(*WorkflowRun)(nil),           // 18: provisionr.v1.WorkflowRun
+	(*StepMachines)(nil),          // 19: provisionr.v1.StepMachines
+	(*StepRun)(nil),               // 20: provisionr.v1.StepRun
+	(*MachineRun)(nil),            // 21: provisionr.v1.MachineRun
+	(*CommandResult)(nil),         // 22: provisionr.v1.CommandResult
+	(*CollectedFile)(nil),         // 23: provisionr.v1.CollectedFile
+	(*Gate)(nil),                  // 24: provisionr.v1.Gate
+	(*PassedGate)(nil),            // 25: provisionr.v1.PassedGate
+	(*StepPlan)(nil),              // 26: provisionr.v1.StepPlan
+	(*PlannedWave)(nil),           // 27: provisionr.v1.PlannedWave
+	(*PlannedAction)(nil),         // 28: provisionr.v1.PlannedAction
+	(*ApprovalAnswer)(nil),        // 29: provisionr.v1.ApprovalAnswer
+	nil,                           // 30: provisionr.v1.MachineWork.LabelsEntry
+	nil,                           // 31: provisionr.v1.MachineStep.SecretsEntry
+	nil,                           // 32: provisionr.v1.HttpCall.HeadersEntry
+	nil,                           // 33: provisionr.v1.Subflow.ParametersEntry
+	nil,                           // 34: provisionr.v1.RundeckJob.OptionsEntry
+	nil,                           // 35: provisionr.v1.WorkflowTrigger.ParametersEntry
+	nil,                           // 36: provisionr.v1.WorkflowRun.ParametersEntry
+	(*Metadata)(nil),              // 37: provisionr.v1.Metadata
+	(Role)(0),                     // 38: provisionr.v1.Role
+	(*WorkflowScope)(nil),         // 39: provisionr.v1.WorkflowScope
+	(*durationpb.Duration)(nil),   // 40: google.protobuf.Duration
+	(*Check)(nil),                 // 41: provisionr.v1.Check
+	(*timestamppb.Timestamp)(nil), // 42: google.protobuf.Timestamp
+	(*Caller)(nil),                // 43: provisionr.v1.Caller
+	(*Change)(nil),                // 44: provisionr.v1.Change
 }
 var file_provisionr_v1_workflow_proto_depIdxs = []int32{
-	36, // 0: provisionr.v1.Workflow.metadata:type_name -> provisionr.v1.Metadata
+	37, // 0: provisionr.v1.Workflow.metadata:type_name -> provisionr.v1.Metadata
 	1,  // 1: provisionr.v1.Workflow.spec:type_name -> provisionr.v1.WorkflowSpec
-	13, // 2: provisionr.v1.Workflow.status:type_name -> provisionr.v1.WorkflowStatus
+	14, // 2: provisionr.v1.Workflow.status:type_name -> provisionr.v1.WorkflowStatus
 	2,  // 3: provisionr.v1.WorkflowSpec.parameters:type_name -> provisionr.v1.WorkflowParameter
 	3,  // 4: provisionr.v1.WorkflowSpec.steps:type_name -> provisionr.v1.WorkflowStep
-	12, // 5: provisionr.v1.WorkflowSpec.triggers:type_name -> provisionr.v1.WorkflowTrigger
-	37, // 6: provisionr.v1.WorkflowSpec.role:type_name -> provisionr.v1.Role
-	38, // 7: provisionr.v1.WorkflowSpec.scope:type_name -> provisionr.v1.WorkflowScope
+	13, // 5: provisionr.v1.WorkflowSpec.triggers:type_name -> provisionr.v1.WorkflowTrigger
+	38, // 6: provisionr.v1.WorkflowSpec.role:type_name -> provisionr.v1.Role
+	39, // 7: provisionr.v1.WorkflowSpec.scope:type_name -> provisionr.v1.WorkflowScope
 	4,  // 8: provisionr.v1.WorkflowStep.machines:type_name -> provisionr.v1.MachineWork
-	6,  // 9: provisionr.v1.WorkflowStep.wait:type_name -> provisionr.v1.Wait
-	7,  // 10: provisionr.v1.WorkflowStep.approve:type_name -> provisionr.v1.Approval
-	8,  // 11: provisionr.v1.WorkflowStep.call:type_name -> provisionr.v1.HttpCall
-	9,  // 12: provisionr.v1.WorkflowStep.scale:type_name -> provisionr.v1.ScaleTo
-	10, // 13: provisionr.v1.WorkflowStep.workflow:type_name -> provisionr.v1.Subflow
-	11, // 14: provisionr.v1.WorkflowStep.rundeck:type_name -> provisionr.v1.RundeckJob
-	39, // 15: provisionr.v1.WorkflowStep.timeout:type_name -> google.protobuf.Duration
-	29, // 16: provisionr.v1.MachineWork.labels:type_name -> provisionr.v1.MachineWork.LabelsEntry
-	7,  // 17: provisionr.v1.MachineWork.approve:type_name -> provisionr.v1.Approval
+	7,  // 9: provisionr.v1.WorkflowStep.wait:type_name -> provisionr.v1.Wait
+	8,  // 10: provisionr.v1.WorkflowStep.approve:type_name -> provisionr.v1.Approval
+	9,  // 11: provisionr.v1.WorkflowStep.call:type_name -> provisionr.v1.HttpCall
+	10, // 12: provisionr.v1.WorkflowStep.scale:type_name -> provisionr.v1.ScaleTo
+	11, // 13: provisionr.v1.WorkflowStep.workflow:type_name -> provisionr.v1.Subflow
+	12, // 14: provisionr.v1.WorkflowStep.rundeck:type_name -> provisionr.v1.RundeckJob
+	40, // 15: provisionr.v1.WorkflowStep.timeout:type_name -> google.protobuf.Duration
+	30, // 16: provisionr.v1.MachineWork.labels:type_name -> provisionr.v1.MachineWork.LabelsEntry
+	8,  // 17: provisionr.v1.MachineWork.approve:type_name -> provisionr.v1.Approval
 	5,  // 18: provisionr.v1.MachineWork.steps:type_name -> provisionr.v1.MachineStep
 	5,  // 19: provisionr.v1.MachineWork.undo:type_name -> provisionr.v1.MachineStep
-	6,  // 20: provisionr.v1.MachineStep.wait:type_name -> provisionr.v1.Wait
-	30, // 21: provisionr.v1.MachineStep.secrets:type_name -> provisionr.v1.MachineStep.SecretsEntry
-	39, // 22: provisionr.v1.MachineStep.timeout:type_name -> google.protobuf.Duration
-	39, // 23: provisionr.v1.Wait.ready:type_name -> google.protobuf.Duration
-	40, // 24: provisionr.v1.Wait.check:type_name -> provisionr.v1.Check
-	39, // 25: provisionr.v1.Wait.for:type_name -> google.protobuf.Duration
-	37, // 26: provisionr.v1.Approval.role:type_name -> provisionr.v1.Role
-	39, // 27: provisionr.v1.Approval.expires:type_name -> google.protobuf.Duration
-	31, // 28: provisionr.v1.HttpCall.headers:type_name -> provisionr.v1.HttpCall.HeadersEntry
-	32, // 29: provisionr.v1.Subflow.parameters:type_name -> provisionr.v1.Subflow.ParametersEntry
-	33, // 30: provisionr.v1.RundeckJob.options:type_name -> provisionr.v1.RundeckJob.OptionsEntry
-	34, // 31: provisionr.v1.WorkflowTrigger.parameters:type_name -> provisionr.v1.WorkflowTrigger.ParametersEntry
-	41, // 32: provisionr.v1.WorkflowStatus.seen_time:type_name -> google.protobuf.Timestamp
-	16, // 33: provisionr.v1.WorkflowStatus.firings:type_name -> provisionr.v1.TriggerFiring
-	14, // 34: provisionr.v1.WorkflowStatus.suspension:type_name -> provisionr.v1.Suspension
-	15, // 35: provisionr.v1.WorkflowStatus.failure:type_name -> provisionr.v1.TriggerFailure
-	41, // 36: provisionr.v1.Suspension.since:type_name -> google.protobuf.Timestamp
-	41, // 37: provisionr.v1.Suspension.until:type_name -> google.protobuf.Timestamp
-	41, // 38: provisionr.v1.TriggerFailure.since:type_name -> google.protobuf.Timestamp
-	41, // 39: provisionr.v1.TriggerFailure.last_time:type_name -> google.protobuf.Timestamp
-	41, // 40: provisionr.v1.TriggerFiring.time:type_name -> google.protobuf.Timestamp
-	36, // 41: provisionr.v1.WorkflowRun.metadata:type_name -> provisionr.v1.Metadata
-	1,  // 42: provisionr.v1.WorkflowRun.spec:type_name -> provisionr.v1.WorkflowSpec
-	35, // 43: provisionr.v1.WorkflowRun.parameters:type_name -> provisionr.v1.WorkflowRun.ParametersEntry
-	42, // 44: provisionr.v1.WorkflowRun.starter:type_name -> provisionr.v1.Caller
-	41, // 45: provisionr.v1.WorkflowRun.started:type_name -> google.protobuf.Timestamp
-	41, // 46: provisionr.v1.WorkflowRun.ended:type_name -> google.protobuf.Timestamp
-	19, // 47: provisionr.v1.WorkflowRun.steps:type_name -> provisionr.v1.StepRun
-	41, // 48: provisionr.v1.WorkflowRun.since:type_name -> google.protobuf.Timestamp
-	18, // 49: provisionr.v1.WorkflowRun.selected:type_name -> provisionr.v1.StepMachines
-	38, // 50: provisionr.v1.WorkflowRun.scope:type_name -> provisionr.v1.WorkflowScope
-	41, // 51: provisionr.v1.WorkflowRun.taken_over:type_name -> google.protobuf.Timestamp
-	41, // 52: provisionr.v1.StepRun.started:type_name -> google.protobuf.Timestamp
-	41, // 53: provisionr.v1.StepRun.ended:type_name -> google.protobuf.Timestamp
-	41, // 54: provisionr.v1.StepRun.deadline:type_name -> google.protobuf.Timestamp
-	20, // 55: provisionr.v1.StepRun.machines:type_name -> provisionr.v1.MachineRun
-	23, // 56: provisionr.v1.StepRun.gate:type_name -> provisionr.v1.Gate
-	41, // 57: provisionr.v1.MachineRun.started:type_name -> google.protobuf.Timestamp
-	41, // 58: provisionr.v1.MachineRun.ended:type_name -> google.protobuf.Timestamp
-	41, // 59: provisionr.v1.MachineRun.deadline:type_name -> google.protobuf.Timestamp
-	21, // 60: provisionr.v1.MachineRun.results:type_name -> provisionr.v1.CommandResult
-	22, // 61: provisionr.v1.CommandResult.files:type_name -> provisionr.v1.CollectedFile
-	41, // 62: provisionr.v1.CommandResult.started:type_name -> google.protobuf.Timestamp
-	41, // 63: provisionr.v1.CommandResult.ended:type_name -> google.protobuf.Timestamp
-	7,  // 64: provisionr.v1.Gate.approval:type_name -> provisionr.v1.Approval
-	41, // 65: provisionr.v1.Gate.asked:type_name -> google.protobuf.Timestamp
-	41, // 66: provisionr.v1.Gate.expires:type_name -> google.protobuf.Timestamp
-	28, // 67: provisionr.v1.Gate.answers:type_name -> provisionr.v1.ApprovalAnswer
-	25, // 68: provisionr.v1.Gate.plan:type_name -> provisionr.v1.StepPlan
-	24, // 69: provisionr.v1.Gate.earlier:type_name -> provisionr.v1.PassedGate
-	7,  // 70: provisionr.v1.PassedGate.approval:type_name -> provisionr.v1.Approval
-	28, // 71: provisionr.v1.PassedGate.answers:type_name -> provisionr.v1.ApprovalAnswer
-	26, // 72: provisionr.v1.StepPlan.waves:type_name -> provisionr.v1.PlannedWave
-	27, // 73: provisionr.v1.StepPlan.actions:type_name -> provisionr.v1.PlannedAction
-	27, // 74: provisionr.v1.StepPlan.undo:type_name -> provisionr.v1.PlannedAction
-	43, // 75: provisionr.v1.StepPlan.changes:type_name -> provisionr.v1.Change
-	25, // 76: provisionr.v1.StepPlan.steps:type_name -> provisionr.v1.StepPlan
-	42, // 77: provisionr.v1.ApprovalAnswer.caller:type_name -> provisionr.v1.Caller
-	41, // 78: provisionr.v1.ApprovalAnswer.time:type_name -> google.protobuf.Timestamp
-	79, // [79:79] is the sub-list for method output_type
-	79, // [79:79] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	7,  // 20: provisionr.v1.MachineStep.wait:type_name -> provisionr.v1.Wait
+	31, // 21: provisionr.v1.MachineStep.secrets:type_name -> provisionr.v1.MachineStep.SecretsEntry
+	40, // 22: provisionr.v1.MachineStep.timeout:type_name -> google.protobuf.Duration
+	6,  // 23: provisionr.v1.MachineStep.backup:type_name -> provisionr.v1.BackupStep
+	40, // 24: provisionr.v1.Wait.ready:type_name -> google.protobuf.Duration
+	41, // 25: provisionr.v1.Wait.check:type_name -> provisionr.v1.Check
+	40, // 26: provisionr.v1.Wait.for:type_name -> google.protobuf.Duration
+	38, // 27: provisionr.v1.Approval.role:type_name -> provisionr.v1.Role
+	40, // 28: provisionr.v1.Approval.expires:type_name -> google.protobuf.Duration
+	32, // 29: provisionr.v1.HttpCall.headers:type_name -> provisionr.v1.HttpCall.HeadersEntry
+	33, // 30: provisionr.v1.Subflow.parameters:type_name -> provisionr.v1.Subflow.ParametersEntry
+	34, // 31: provisionr.v1.RundeckJob.options:type_name -> provisionr.v1.RundeckJob.OptionsEntry
+	35, // 32: provisionr.v1.WorkflowTrigger.parameters:type_name -> provisionr.v1.WorkflowTrigger.ParametersEntry
+	42, // 33: provisionr.v1.WorkflowStatus.seen_time:type_name -> google.protobuf.Timestamp
+	17, // 34: provisionr.v1.WorkflowStatus.firings:type_name -> provisionr.v1.TriggerFiring
+	15, // 35: provisionr.v1.WorkflowStatus.suspension:type_name -> provisionr.v1.Suspension
+	16, // 36: provisionr.v1.WorkflowStatus.failure:type_name -> provisionr.v1.TriggerFailure
+	42, // 37: provisionr.v1.Suspension.since:type_name -> google.protobuf.Timestamp
+	42, // 38: provisionr.v1.Suspension.until:type_name -> google.protobuf.Timestamp
+	42, // 39: provisionr.v1.TriggerFailure.since:type_name -> google.protobuf.Timestamp
+	42, // 40: provisionr.v1.TriggerFailure.last_time:type_name -> google.protobuf.Timestamp
+	42, // 41: provisionr.v1.TriggerFiring.time:type_name -> google.protobuf.Timestamp
+	37, // 42: provisionr.v1.WorkflowRun.metadata:type_name -> provisionr.v1.Metadata
+	1,  // 43: provisionr.v1.WorkflowRun.spec:type_name -> provisionr.v1.WorkflowSpec
+	36, // 44: provisionr.v1.WorkflowRun.parameters:type_name -> provisionr.v1.WorkflowRun.ParametersEntry
+	43, // 45: provisionr.v1.WorkflowRun.starter:type_name -> provisionr.v1.Caller
+	42, // 46: provisionr.v1.WorkflowRun.started:type_name -> google.protobuf.Timestamp
+	42, // 47: provisionr.v1.WorkflowRun.ended:type_name -> google.protobuf.Timestamp
+	20, // 48: provisionr.v1.WorkflowRun.steps:type_name -> provisionr.v1.StepRun
+	42, // 49: provisionr.v1.WorkflowRun.since:type_name -> google.protobuf.Timestamp
+	19, // 50: provisionr.v1.WorkflowRun.selected:type_name -> provisionr.v1.StepMachines
+	39, // 51: provisionr.v1.WorkflowRun.scope:type_name -> provisionr.v1.WorkflowScope
+	42, // 52: provisionr.v1.WorkflowRun.taken_over:type_name -> google.protobuf.Timestamp
+	42, // 53: provisionr.v1.StepRun.started:type_name -> google.protobuf.Timestamp
+	42, // 54: provisionr.v1.StepRun.ended:type_name -> google.protobuf.Timestamp
+	42, // 55: provisionr.v1.StepRun.deadline:type_name -> google.protobuf.Timestamp
+	21, // 56: provisionr.v1.StepRun.machines:type_name -> provisionr.v1.MachineRun
+	24, // 57: provisionr.v1.StepRun.gate:type_name -> provisionr.v1.Gate
+	42, // 58: provisionr.v1.MachineRun.started:type_name -> google.protobuf.Timestamp
+	42, // 59: provisionr.v1.MachineRun.ended:type_name -> google.protobuf.Timestamp
+	42, // 60: provisionr.v1.MachineRun.deadline:type_name -> google.protobuf.Timestamp
+	22, // 61: provisionr.v1.MachineRun.results:type_name -> provisionr.v1.CommandResult
+	23, // 62: provisionr.v1.CommandResult.files:type_name -> provisionr.v1.CollectedFile
+	42, // 63: provisionr.v1.CommandResult.started:type_name -> google.protobuf.Timestamp
+	42, // 64: provisionr.v1.CommandResult.ended:type_name -> google.protobuf.Timestamp
+	8,  // 65: provisionr.v1.Gate.approval:type_name -> provisionr.v1.Approval
+	42, // 66: provisionr.v1.Gate.asked:type_name -> google.protobuf.Timestamp
+	42, // 67: provisionr.v1.Gate.expires:type_name -> google.protobuf.Timestamp
+	29, // 68: provisionr.v1.Gate.answers:type_name -> provisionr.v1.ApprovalAnswer
+	26, // 69: provisionr.v1.Gate.plan:type_name -> provisionr.v1.StepPlan
+	25, // 70: provisionr.v1.Gate.earlier:type_name -> provisionr.v1.PassedGate
+	8,  // 71: provisionr.v1.PassedGate.approval:type_name -> provisionr.v1.Approval
+	29, // 72: provisionr.v1.PassedGate.answers:type_name -> provisionr.v1.ApprovalAnswer
+	27, // 73: provisionr.v1.StepPlan.waves:type_name -> provisionr.v1.PlannedWave
+	28, // 74: provisionr.v1.StepPlan.actions:type_name -> provisionr.v1.PlannedAction
+	28, // 75: provisionr.v1.StepPlan.undo:type_name -> provisionr.v1.PlannedAction
+	44, // 76: provisionr.v1.StepPlan.changes:type_name -> provisionr.v1.Change
+	26, // 77: provisionr.v1.StepPlan.steps:type_name -> provisionr.v1.StepPlan
+	43, // 78: provisionr.v1.ApprovalAnswer.caller:type_name -> provisionr.v1.Caller
+	42, // 79: provisionr.v1.ApprovalAnswer.time:type_name -> google.protobuf.Timestamp
+	80, // [80:80] is the sub-list for method output_type
+	80, // [80:80] is the sub-list for method input_type
+	80, // [80:80] is the sub-list for extension type_name
+	80, // [80:80] is the sub-list for extension extendee
+	0,  // [0:80] is the sub-list for field type_name
 }
 
 func init() { file_provisionr_v1_workflow_proto_init() }
@@ -3347,7 +3431,7 @@ func file_provisionr_v1_workflow_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_provisionr_v1_workflow_proto_rawDesc), len(file_provisionr_v1_workflow_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

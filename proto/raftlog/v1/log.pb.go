@@ -88,7 +88,7 @@ func (x Bake_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Bake_Phase.Descriptor instead.
 func (Bake_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{84, 0}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{87, 0}
 }
 
 // Entry is the payload of one Raft log entry: a batch of requests, each of which is applied atomically.
@@ -247,6 +247,7 @@ type Command struct {
 	//	*Command_BeginRecovery
 	//	*Command_RecordRecovery
 	//	*Command_EndRecovery
+	//	*Command_RecallData
 	//	*Command_ForgetMachine
 	//	*Command_BootStage
 	//	*Command_HandOver
@@ -268,6 +269,7 @@ type Command struct {
 	//	*Command_TakeBack
 	//	*Command_RecordComparison
 	//	*Command_RecordListing
+	//	*Command_KeepInstances
 	//	*Command_ReplaceMachine
 	//	*Command_RemoveMachine
 	//	*Command_InitializeService
@@ -585,6 +587,15 @@ func (x *Command) GetEndRecovery() *EndRecovery {
 	return nil
 }
 
+func (x *Command) GetRecallData() *RecallData {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecallData); ok {
+			return x.RecallData
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetForgetMachine() *ForgetMachine {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ForgetMachine); ok {
@@ -769,6 +780,15 @@ func (x *Command) GetRecordListing() *RecordListing {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_RecordListing); ok {
 			return x.RecordListing
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetKeepInstances() *KeepInstances {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_KeepInstances); ok {
+			return x.KeepInstances
 		}
 	}
 	return nil
@@ -1207,6 +1227,10 @@ type Command_EndRecovery struct {
 	EndRecovery *EndRecovery `protobuf:"bytes,207,opt,name=end_recovery,json=endRecovery,proto3,oneof"`
 }
 
+type Command_RecallData struct {
+	RecallData *RecallData `protobuf:"bytes,470,opt,name=recall_data,json=recallData,proto3,oneof"`
+}
+
 type Command_ForgetMachine struct {
 	ForgetMachine *ForgetMachine `protobuf:"bytes,21,opt,name=forget_machine,json=forgetMachine,proto3,oneof"`
 }
@@ -1289,6 +1313,10 @@ type Command_RecordComparison struct {
 
 type Command_RecordListing struct {
 	RecordListing *RecordListing `protobuf:"bytes,212,opt,name=record_listing,json=recordListing,proto3,oneof"`
+}
+
+type Command_KeepInstances struct {
+	KeepInstances *KeepInstances `protobuf:"bytes,316,opt,name=keep_instances,json=keepInstances,proto3,oneof"`
 }
 
 type Command_ReplaceMachine struct {
@@ -1475,6 +1503,8 @@ func (*Command_RecordRecovery) isCommand_Kind() {}
 
 func (*Command_EndRecovery) isCommand_Kind() {}
 
+func (*Command_RecallData) isCommand_Kind() {}
+
 func (*Command_ForgetMachine) isCommand_Kind() {}
 
 func (*Command_BootStage) isCommand_Kind() {}
@@ -1516,6 +1546,8 @@ func (*Command_TakeBack) isCommand_Kind() {}
 func (*Command_RecordComparison) isCommand_Kind() {}
 
 func (*Command_RecordListing) isCommand_Kind() {}
+
+func (*Command_KeepInstances) isCommand_Kind() {}
 
 func (*Command_ReplaceMachine) isCommand_Kind() {}
 
@@ -2668,9 +2700,11 @@ func (x *AbortCopy) GetReason() string {
 
 // ReleaseDisks records that a person has given up the data on a slot's kept disks at a provider.
 type ReleaseDisks struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slot          string                 `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
-	Provider      string                 `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Slot     string                 `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	Provider string                 `protobuf:"bytes,2,opt,name=provider,proto3" json:"provider,omitempty"`
+	// If set, the slot goes on with this set of disks, which a restored snapshot did not know to be current.
+	Instead       *DiskHome `protobuf:"bytes,3,opt,name=instead,proto3" json:"instead,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2717,6 +2751,13 @@ func (x *ReleaseDisks) GetProvider() string {
 		return x.Provider
 	}
 	return ""
+}
+
+func (x *ReleaseDisks) GetInstead() *DiskHome {
+	if x != nil {
+		return x.Instead
+	}
+	return nil
 }
 
 // DeleteDisk permits the deletion of a kept disk, unless its slot needs it. It is committed before the provider is called.
@@ -2906,6 +2947,67 @@ func (x *DiskHome) GetLastBackup() *timestamppb.Timestamp {
 	return nil
 }
 
+// RemovedSlot keeps the record of a slot's data while its pool is too small to have the slot.
+type RemovedSlot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slot          string                 `protobuf:"bytes,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	Pool          string                 `protobuf:"bytes,2,opt,name=pool,proto3" json:"pool,omitempty"`
+	Data          *v1.SlotData           `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovedSlot) Reset() {
+	*x = RemovedSlot{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovedSlot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovedSlot) ProtoMessage() {}
+
+func (x *RemovedSlot) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovedSlot.ProtoReflect.Descriptor instead.
+func (*RemovedSlot) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *RemovedSlot) GetSlot() string {
+	if x != nil {
+		return x.Slot
+	}
+	return ""
+}
+
+func (x *RemovedSlot) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *RemovedSlot) GetData() *v1.SlotData {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
 // CopiedDisk is a kept disk that a move has copied and verified.
 type CopiedDisk struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2920,7 +3022,7 @@ type CopiedDisk struct {
 
 func (x *CopiedDisk) Reset() {
 	*x = CopiedDisk{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3034,7 @@ func (x *CopiedDisk) String() string {
 func (*CopiedDisk) ProtoMessage() {}
 
 func (x *CopiedDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[23]
+	mi := &file_raftlog_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3047,7 @@ func (x *CopiedDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CopiedDisk.ProtoReflect.Descriptor instead.
 func (*CopiedDisk) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CopiedDisk) GetProvider() string {
@@ -2995,7 +3097,7 @@ type Mount struct {
 
 func (x *Mount) Reset() {
 	*x = Mount{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3109,7 @@ func (x *Mount) String() string {
 func (*Mount) ProtoMessage() {}
 
 func (x *Mount) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[24]
+	mi := &file_raftlog_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3122,7 @@ func (x *Mount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mount.ProtoReflect.Descriptor instead.
 func (*Mount) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Mount) GetNumber() uint32 {
@@ -3071,7 +3173,7 @@ type BegunSet struct {
 
 func (x *BegunSet) Reset() {
 	*x = BegunSet{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3185,7 @@ func (x *BegunSet) String() string {
 func (*BegunSet) ProtoMessage() {}
 
 func (x *BegunSet) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[25]
+	mi := &file_raftlog_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +3198,7 @@ func (x *BegunSet) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BegunSet.ProtoReflect.Descriptor instead.
 func (*BegunSet) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BegunSet) GetSet() uint32 {
@@ -3133,13 +3235,14 @@ type Receipt struct {
 	Disks  *DiskHome `protobuf:"bytes,5,opt,name=disks,proto3" json:"disks,omitempty"`
 	// A digest of each part of the configuration that the agent was sent, by the part's name.
 	Configuration map[string][]byte `protobuf:"bytes,6,rep,name=configuration,proto3" json:"configuration,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Data          *DataFacts        `protobuf:"bytes,470,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Receipt) Reset() {
 	*x = Receipt{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3151,7 +3254,7 @@ func (x *Receipt) String() string {
 func (*Receipt) ProtoMessage() {}
 
 func (x *Receipt) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[26]
+	mi := &file_raftlog_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3164,7 +3267,7 @@ func (x *Receipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipt.ProtoReflect.Descriptor instead.
 func (*Receipt) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Receipt) GetRestore() int64 {
@@ -3209,6 +3312,121 @@ func (x *Receipt) GetConfiguration() map[string][]byte {
 	return nil
 }
 
+func (x *Receipt) GetData() *DataFacts {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+// DataFacts is what a cluster must not forget about the data of a pool. Each of the pool's machines keeps a copy in its receipt.
+type DataFacts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The completed initializations.
+	Initializations []*v1.Initialization `protobuf:"bytes,1,rep,name=initializations,proto3" json:"initializations,omitempty"`
+	// The pool's safety.protect.
+	Protected     bool `protobuf:"varint,2,opt,name=protected,proto3" json:"protected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataFacts) Reset() {
+	*x = DataFacts{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataFacts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataFacts) ProtoMessage() {}
+
+func (x *DataFacts) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataFacts.ProtoReflect.Descriptor instead.
+func (*DataFacts) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *DataFacts) GetInitializations() []*v1.Initialization {
+	if x != nil {
+		return x.Initializations
+	}
+	return nil
+}
+
+func (x *DataFacts) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+// RecallData records the facts in a machine's receipt that the state has lost.
+type RecallData struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Lost          *DataFacts             `protobuf:"bytes,2,opt,name=lost,proto3" json:"lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecallData) Reset() {
+	*x = RecallData{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecallData) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecallData) ProtoMessage() {}
+
+func (x *RecallData) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecallData.ProtoReflect.Descriptor instead.
+func (*RecallData) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *RecallData) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *RecallData) GetLost() *DataFacts {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
 // TakeBack records a machine that is newer than the restored snapshot. If it cannot have its slot, it becomes an unknown instance.
 type TakeBack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3219,7 +3437,7 @@ type TakeBack struct {
 
 func (x *TakeBack) Reset() {
 	*x = TakeBack{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3231,7 +3449,7 @@ func (x *TakeBack) String() string {
 func (*TakeBack) ProtoMessage() {}
 
 func (x *TakeBack) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[27]
+	mi := &file_raftlog_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3244,7 +3462,7 @@ func (x *TakeBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeBack.ProtoReflect.Descriptor instead.
 func (*TakeBack) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TakeBack) GetReceipt() *Receipt {
@@ -3267,7 +3485,7 @@ type RecordComparison struct {
 
 func (x *RecordComparison) Reset() {
 	*x = RecordComparison{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3279,7 +3497,7 @@ func (x *RecordComparison) String() string {
 func (*RecordComparison) ProtoMessage() {}
 
 func (x *RecordComparison) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[28]
+	mi := &file_raftlog_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3292,7 +3510,7 @@ func (x *RecordComparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordComparison.ProtoReflect.Descriptor instead.
 func (*RecordComparison) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RecordComparison) GetId() string {
@@ -3332,7 +3550,7 @@ type RecordListing struct {
 
 func (x *RecordListing) Reset() {
 	*x = RecordListing{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3562,7 @@ func (x *RecordListing) String() string {
 func (*RecordListing) ProtoMessage() {}
 
 func (x *RecordListing) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[29]
+	mi := &file_raftlog_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +3575,7 @@ func (x *RecordListing) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordListing.ProtoReflect.Descriptor instead.
 func (*RecordListing) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RecordListing) GetRestore() int64 {
@@ -3399,7 +3617,7 @@ type RecordNotice struct {
 
 func (x *RecordNotice) Reset() {
 	*x = RecordNotice{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3411,7 +3629,7 @@ func (x *RecordNotice) String() string {
 func (*RecordNotice) ProtoMessage() {}
 
 func (x *RecordNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[30]
+	mi := &file_raftlog_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3424,7 +3642,7 @@ func (x *RecordNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordNotice.ProtoReflect.Descriptor instead.
 func (*RecordNotice) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RecordNotice) GetId() string {
@@ -3454,7 +3672,7 @@ type RecordRestart struct {
 
 func (x *RecordRestart) Reset() {
 	*x = RecordRestart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3684,7 @@ func (x *RecordRestart) String() string {
 func (*RecordRestart) ProtoMessage() {}
 
 func (x *RecordRestart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[31]
+	mi := &file_raftlog_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3697,7 @@ func (x *RecordRestart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRestart.ProtoReflect.Descriptor instead.
 func (*RecordRestart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *RecordRestart) GetId() string {
@@ -3516,7 +3734,7 @@ type RecordStart struct {
 
 func (x *RecordStart) Reset() {
 	*x = RecordStart{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3528,7 +3746,7 @@ func (x *RecordStart) String() string {
 func (*RecordStart) ProtoMessage() {}
 
 func (x *RecordStart) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[32]
+	mi := &file_raftlog_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3541,7 +3759,7 @@ func (x *RecordStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordStart.ProtoReflect.Descriptor instead.
 func (*RecordStart) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RecordStart) GetId() string {
@@ -3578,7 +3796,7 @@ type RecordGrowth struct {
 
 func (x *RecordGrowth) Reset() {
 	*x = RecordGrowth{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3590,7 +3808,7 @@ func (x *RecordGrowth) String() string {
 func (*RecordGrowth) ProtoMessage() {}
 
 func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[33]
+	mi := &file_raftlog_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3603,7 +3821,7 @@ func (x *RecordGrowth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordGrowth.ProtoReflect.Descriptor instead.
 func (*RecordGrowth) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RecordGrowth) GetId() string {
@@ -3638,7 +3856,7 @@ type AdoptMachine struct {
 
 func (x *AdoptMachine) Reset() {
 	*x = AdoptMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3868,7 @@ func (x *AdoptMachine) String() string {
 func (*AdoptMachine) ProtoMessage() {}
 
 func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[34]
+	mi := &file_raftlog_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3881,7 @@ func (x *AdoptMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptMachine.ProtoReflect.Descriptor instead.
 func (*AdoptMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AdoptMachine) GetId() string {
@@ -3694,7 +3912,7 @@ type ReleaseGeneration struct {
 
 func (x *ReleaseGeneration) Reset() {
 	*x = ReleaseGeneration{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +3924,7 @@ func (x *ReleaseGeneration) String() string {
 func (*ReleaseGeneration) ProtoMessage() {}
 
 func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[35]
+	mi := &file_raftlog_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +3937,7 @@ func (x *ReleaseGeneration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseGeneration.ProtoReflect.Descriptor instead.
 func (*ReleaseGeneration) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReleaseGeneration) GetPool() string {
@@ -3757,7 +3975,7 @@ type BeginTurn struct {
 
 func (x *BeginTurn) Reset() {
 	*x = BeginTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3769,7 +3987,7 @@ func (x *BeginTurn) String() string {
 func (*BeginTurn) ProtoMessage() {}
 
 func (x *BeginTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[36]
+	mi := &file_raftlog_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3782,7 +4000,7 @@ func (x *BeginTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginTurn.ProtoReflect.Descriptor instead.
 func (*BeginTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *BeginTurn) GetId() string {
@@ -3825,7 +4043,7 @@ type EndTurn struct {
 
 func (x *EndTurn) Reset() {
 	*x = EndTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3837,7 +4055,7 @@ func (x *EndTurn) String() string {
 func (*EndTurn) ProtoMessage() {}
 
 func (x *EndTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[37]
+	mi := &file_raftlog_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3850,7 +4068,7 @@ func (x *EndTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndTurn.ProtoReflect.Descriptor instead.
 func (*EndTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *EndTurn) GetId() string {
@@ -3902,7 +4120,7 @@ type SteerRollout struct {
 
 func (x *SteerRollout) Reset() {
 	*x = SteerRollout{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3914,7 +4132,7 @@ func (x *SteerRollout) String() string {
 func (*SteerRollout) ProtoMessage() {}
 
 func (x *SteerRollout) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[38]
+	mi := &file_raftlog_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3927,7 +4145,7 @@ func (x *SteerRollout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRollout.ProtoReflect.Descriptor instead.
 func (*SteerRollout) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SteerRollout) GetPool() string {
@@ -4019,14 +4237,16 @@ type ReplaceMachine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// An empty reason cancels the request.
-	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// Give up the data that would be copied to the next machine or restored.
+	Abandon       bool `protobuf:"varint,3,opt,name=abandon,proto3" json:"abandon,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplaceMachine) Reset() {
 	*x = ReplaceMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4038,7 +4258,7 @@ func (x *ReplaceMachine) String() string {
 func (*ReplaceMachine) ProtoMessage() {}
 
 func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[39]
+	mi := &file_raftlog_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4051,7 +4271,7 @@ func (x *ReplaceMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceMachine.ProtoReflect.Descriptor instead.
 func (*ReplaceMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ReplaceMachine) GetId() string {
@@ -4066,6 +4286,13 @@ func (x *ReplaceMachine) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ReplaceMachine) GetAbandon() bool {
+	if x != nil {
+		return x.Abandon
+	}
+	return false
 }
 
 // HoldMachine begins, extends or ends the maintenance hold of a machine.
@@ -4087,7 +4314,7 @@ type HoldMachine struct {
 
 func (x *HoldMachine) Reset() {
 	*x = HoldMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4099,7 +4326,7 @@ func (x *HoldMachine) String() string {
 func (*HoldMachine) ProtoMessage() {}
 
 func (x *HoldMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[40]
+	mi := &file_raftlog_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4112,7 +4339,7 @@ func (x *HoldMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldMachine.ProtoReflect.Descriptor instead.
 func (*HoldMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HoldMachine) GetId() string {
@@ -4167,7 +4394,7 @@ type RemoveMachine struct {
 
 func (x *RemoveMachine) Reset() {
 	*x = RemoveMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4179,7 +4406,7 @@ func (x *RemoveMachine) String() string {
 func (*RemoveMachine) ProtoMessage() {}
 
 func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[41]
+	mi := &file_raftlog_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4192,7 +4419,7 @@ func (x *RemoveMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMachine.ProtoReflect.Descriptor instead.
 func (*RemoveMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RemoveMachine) GetId() string {
@@ -4213,7 +4440,7 @@ type RecordJobs struct {
 
 func (x *RecordJobs) Reset() {
 	*x = RecordJobs{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4452,7 @@ func (x *RecordJobs) String() string {
 func (*RecordJobs) ProtoMessage() {}
 
 func (x *RecordJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[42]
+	mi := &file_raftlog_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4465,7 @@ func (x *RecordJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordJobs.ProtoReflect.Descriptor instead.
 func (*RecordJobs) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RecordJobs) GetMachines() map[string]*v1.JobStatus {
@@ -4263,7 +4490,7 @@ type Autoscale struct {
 
 func (x *Autoscale) Reset() {
 	*x = Autoscale{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4275,7 +4502,7 @@ func (x *Autoscale) String() string {
 func (*Autoscale) ProtoMessage() {}
 
 func (x *Autoscale) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[43]
+	mi := &file_raftlog_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4288,7 +4515,7 @@ func (x *Autoscale) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Autoscale.ProtoReflect.Descriptor instead.
 func (*Autoscale) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Autoscale) GetPool() string {
@@ -4336,7 +4563,7 @@ type ExpirePool struct {
 
 func (x *ExpirePool) Reset() {
 	*x = ExpirePool{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4575,7 @@ func (x *ExpirePool) String() string {
 func (*ExpirePool) ProtoMessage() {}
 
 func (x *ExpirePool) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[44]
+	mi := &file_raftlog_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4588,7 @@ func (x *ExpirePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpirePool.ProtoReflect.Descriptor instead.
 func (*ExpirePool) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ExpirePool) GetPool() string {
@@ -4386,7 +4613,7 @@ type StartRun struct {
 
 func (x *StartRun) Reset() {
 	*x = StartRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4625,7 @@ func (x *StartRun) String() string {
 func (*StartRun) ProtoMessage() {}
 
 func (x *StartRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[45]
+	mi := &file_raftlog_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4638,7 @@ func (x *StartRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartRun.ProtoReflect.Descriptor instead.
 func (*StartRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StartRun) GetRun() *v1.WorkflowRun {
@@ -4456,7 +4683,7 @@ type SteerWorkflow struct {
 
 func (x *SteerWorkflow) Reset() {
 	*x = SteerWorkflow{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4468,7 +4695,7 @@ func (x *SteerWorkflow) String() string {
 func (*SteerWorkflow) ProtoMessage() {}
 
 func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[46]
+	mi := &file_raftlog_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4481,7 +4708,7 @@ func (x *SteerWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerWorkflow.ProtoReflect.Descriptor instead.
 func (*SteerWorkflow) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SteerWorkflow) GetWorkflow() string {
@@ -4526,7 +4753,7 @@ type SeeTriggers struct {
 
 func (x *SeeTriggers) Reset() {
 	*x = SeeTriggers{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4538,7 +4765,7 @@ func (x *SeeTriggers) String() string {
 func (*SeeTriggers) ProtoMessage() {}
 
 func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[47]
+	mi := &file_raftlog_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4551,7 +4778,7 @@ func (x *SeeTriggers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeeTriggers.ProtoReflect.Descriptor instead.
 func (*SeeTriggers) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SeeTriggers) GetWorkflow() string {
@@ -4604,7 +4831,7 @@ type AdvanceRun struct {
 
 func (x *AdvanceRun) Reset() {
 	*x = AdvanceRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4843,7 @@ func (x *AdvanceRun) String() string {
 func (*AdvanceRun) ProtoMessage() {}
 
 func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[48]
+	mi := &file_raftlog_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4856,7 @@ func (x *AdvanceRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRun.ProtoReflect.Descriptor instead.
 func (*AdvanceRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AdvanceRun) GetRun() string {
@@ -4708,7 +4935,7 @@ type AnswerGate struct {
 
 func (x *AnswerGate) Reset() {
 	*x = AnswerGate{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4947,7 @@ func (x *AnswerGate) String() string {
 func (*AnswerGate) ProtoMessage() {}
 
 func (x *AnswerGate) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[49]
+	mi := &file_raftlog_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4960,7 @@ func (x *AnswerGate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswerGate.ProtoReflect.Descriptor instead.
 func (*AnswerGate) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AnswerGate) GetRun() string {
@@ -4771,7 +4998,7 @@ type SteerRun struct {
 
 func (x *SteerRun) Reset() {
 	*x = SteerRun{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4783,7 +5010,7 @@ func (x *SteerRun) String() string {
 func (*SteerRun) ProtoMessage() {}
 
 func (x *SteerRun) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[50]
+	mi := &file_raftlog_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4796,7 +5023,7 @@ func (x *SteerRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerRun.ProtoReflect.Descriptor instead.
 func (*SteerRun) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SteerRun) GetRun() string {
@@ -4838,7 +5065,7 @@ type BeginLaunch struct {
 
 func (x *BeginLaunch) Reset() {
 	*x = BeginLaunch{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4850,7 +5077,7 @@ func (x *BeginLaunch) String() string {
 func (*BeginLaunch) ProtoMessage() {}
 
 func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[51]
+	mi := &file_raftlog_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4863,7 +5090,7 @@ func (x *BeginLaunch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginLaunch.ProtoReflect.Descriptor instead.
 func (*BeginLaunch) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BeginLaunch) GetLaunch() *v1.LaunchRequest {
@@ -4912,13 +5139,15 @@ type SetPhase struct {
 	StandBy bool `protobuf:"varint,30,opt,name=stand_by,json=standBy,proto3" json:"stand_by,omitempty"`
 	// Updated only if not empty.
 	PublicAddress string `protobuf:"bytes,31,opt,name=public_address,json=publicAddress,proto3" json:"public_address,omitempty"`
+	// Make the machine reject its clients for its last backup.
+	Close         bool `protobuf:"varint,62,opt,name=close,proto3" json:"close,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetPhase) Reset() {
 	*x = SetPhase{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4930,7 +5159,7 @@ func (x *SetPhase) String() string {
 func (*SetPhase) ProtoMessage() {}
 
 func (x *SetPhase) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[52]
+	mi := &file_raftlog_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4943,7 +5172,7 @@ func (x *SetPhase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPhase.ProtoReflect.Descriptor instead.
 func (*SetPhase) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *SetPhase) GetId() string {
@@ -5093,6 +5322,13 @@ func (x *SetPhase) GetPublicAddress() string {
 	return ""
 }
 
+func (x *SetPhase) GetClose() bool {
+	if x != nil {
+		return x.Close
+	}
+	return false
+}
+
 // RecordLastBackup begins or ends an attempt to back a machine up before it leaves.
 type RecordLastBackup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5109,7 +5345,7 @@ type RecordLastBackup struct {
 
 func (x *RecordLastBackup) Reset() {
 	*x = RecordLastBackup{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5121,7 +5357,7 @@ func (x *RecordLastBackup) String() string {
 func (*RecordLastBackup) ProtoMessage() {}
 
 func (x *RecordLastBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[53]
+	mi := &file_raftlog_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5134,7 +5370,7 @@ func (x *RecordLastBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLastBackup.ProtoReflect.Descriptor instead.
 func (*RecordLastBackup) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *RecordLastBackup) GetId() string {
@@ -5185,7 +5421,7 @@ type RecordProven struct {
 
 func (x *RecordProven) Reset() {
 	*x = RecordProven{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5197,7 +5433,7 @@ func (x *RecordProven) String() string {
 func (*RecordProven) ProtoMessage() {}
 
 func (x *RecordProven) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[54]
+	mi := &file_raftlog_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5210,7 +5446,7 @@ func (x *RecordProven) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordProven.ProtoReflect.Descriptor instead.
 func (*RecordProven) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *RecordProven) GetPool() string {
@@ -5268,7 +5504,7 @@ type BindKey struct {
 
 func (x *BindKey) Reset() {
 	*x = BindKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5280,7 +5516,7 @@ func (x *BindKey) String() string {
 func (*BindKey) ProtoMessage() {}
 
 func (x *BindKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[55]
+	mi := &file_raftlog_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5529,7 @@ func (x *BindKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BindKey.ProtoReflect.Descriptor instead.
 func (*BindKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *BindKey) GetId() string {
@@ -5334,7 +5570,7 @@ type Quarantine struct {
 
 func (x *Quarantine) Reset() {
 	*x = Quarantine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5582,7 @@ func (x *Quarantine) String() string {
 func (*Quarantine) ProtoMessage() {}
 
 func (x *Quarantine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[56]
+	mi := &file_raftlog_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5595,7 @@ func (x *Quarantine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quarantine.ProtoReflect.Descriptor instead.
 func (*Quarantine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Quarantine) GetId() string {
@@ -5386,7 +5622,7 @@ type SessionSeen struct {
 
 func (x *SessionSeen) Reset() {
 	*x = SessionSeen{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5398,7 +5634,7 @@ func (x *SessionSeen) String() string {
 func (*SessionSeen) ProtoMessage() {}
 
 func (x *SessionSeen) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[57]
+	mi := &file_raftlog_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5411,7 +5647,7 @@ func (x *SessionSeen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionSeen.ProtoReflect.Descriptor instead.
 func (*SessionSeen) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SessionSeen) GetId() string {
@@ -5445,7 +5681,7 @@ type ReportMachine struct {
 
 func (x *ReportMachine) Reset() {
 	*x = ReportMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5457,7 +5693,7 @@ func (x *ReportMachine) String() string {
 func (*ReportMachine) ProtoMessage() {}
 
 func (x *ReportMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[58]
+	mi := &file_raftlog_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5470,7 +5706,7 @@ func (x *ReportMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportMachine.ProtoReflect.Descriptor instead.
 func (*ReportMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReportMachine) GetId() string {
@@ -5524,7 +5760,7 @@ type RecordEvent struct {
 
 func (x *RecordEvent) Reset() {
 	*x = RecordEvent{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5536,7 +5772,7 @@ func (x *RecordEvent) String() string {
 func (*RecordEvent) ProtoMessage() {}
 
 func (x *RecordEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[59]
+	mi := &file_raftlog_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5549,7 +5785,7 @@ func (x *RecordEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordEvent.ProtoReflect.Descriptor instead.
 func (*RecordEvent) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RecordEvent) GetEvent() *v1.Event {
@@ -5580,7 +5816,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5592,7 +5828,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[60]
+	mi := &file_raftlog_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5605,7 +5841,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Authority) GetId() string {
@@ -5659,7 +5895,7 @@ type PutAuthority struct {
 
 func (x *PutAuthority) Reset() {
 	*x = PutAuthority{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5671,7 +5907,7 @@ func (x *PutAuthority) String() string {
 func (*PutAuthority) ProtoMessage() {}
 
 func (x *PutAuthority) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[61]
+	mi := &file_raftlog_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5684,7 +5920,7 @@ func (x *PutAuthority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutAuthority.ProtoReflect.Descriptor instead.
 func (*PutAuthority) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PutAuthority) GetAuthority() *Authority {
@@ -5714,7 +5950,7 @@ type SealedKey struct {
 
 func (x *SealedKey) Reset() {
 	*x = SealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5726,7 +5962,7 @@ func (x *SealedKey) String() string {
 func (*SealedKey) ProtoMessage() {}
 
 func (x *SealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[62]
+	mi := &file_raftlog_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5739,7 +5975,7 @@ func (x *SealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedKey.ProtoReflect.Descriptor instead.
 func (*SealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SealedKey) GetVersion() uint64 {
@@ -5797,7 +6033,7 @@ type PutSealedKey struct {
 
 func (x *PutSealedKey) Reset() {
 	*x = PutSealedKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5809,7 +6045,7 @@ func (x *PutSealedKey) String() string {
 func (*PutSealedKey) ProtoMessage() {}
 
 func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[63]
+	mi := &file_raftlog_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5822,7 +6058,7 @@ func (x *PutSealedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSealedKey.ProtoReflect.Descriptor instead.
 func (*PutSealedKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PutSealedKey) GetKey() *SealedKey {
@@ -5856,7 +6092,7 @@ type PutZoneKey struct {
 
 func (x *PutZoneKey) Reset() {
 	*x = PutZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5868,7 +6104,7 @@ func (x *PutZoneKey) String() string {
 func (*PutZoneKey) ProtoMessage() {}
 
 func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[64]
+	mi := &file_raftlog_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5881,7 +6117,7 @@ func (x *PutZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutZoneKey.ProtoReflect.Descriptor instead.
 func (*PutZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PutZoneKey) GetKey() *v1.ZoneKey {
@@ -5902,7 +6138,7 @@ type RemoveZoneKey struct {
 
 func (x *RemoveZoneKey) Reset() {
 	*x = RemoveZoneKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5914,7 +6150,7 @@ func (x *RemoveZoneKey) String() string {
 func (*RemoveZoneKey) ProtoMessage() {}
 
 func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[65]
+	mi := &file_raftlog_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5927,7 +6163,7 @@ func (x *RemoveZoneKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveZoneKey.ProtoReflect.Descriptor instead.
 func (*RemoveZoneKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RemoveZoneKey) GetName() string {
@@ -5950,7 +6186,7 @@ type PutSecret struct {
 
 func (x *PutSecret) Reset() {
 	*x = PutSecret{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5962,7 +6198,7 @@ func (x *PutSecret) String() string {
 func (*PutSecret) ProtoMessage() {}
 
 func (x *PutSecret) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[66]
+	mi := &file_raftlog_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5975,7 +6211,7 @@ func (x *PutSecret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecret.ProtoReflect.Descriptor instead.
 func (*PutSecret) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *PutSecret) GetSecret() *v1.Secret {
@@ -6010,7 +6246,7 @@ type SetDefaultRepository struct {
 
 func (x *SetDefaultRepository) Reset() {
 	*x = SetDefaultRepository{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6022,7 +6258,7 @@ func (x *SetDefaultRepository) String() string {
 func (*SetDefaultRepository) ProtoMessage() {}
 
 func (x *SetDefaultRepository) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[67]
+	mi := &file_raftlog_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6035,7 +6271,7 @@ func (x *SetDefaultRepository) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDefaultRepository.ProtoReflect.Descriptor instead.
 func (*SetDefaultRepository) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetDefaultRepository) GetRepository() *v1.DefaultRepository {
@@ -6068,7 +6304,7 @@ type BeginReboot struct {
 
 func (x *BeginReboot) Reset() {
 	*x = BeginReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6316,7 @@ func (x *BeginReboot) String() string {
 func (*BeginReboot) ProtoMessage() {}
 
 func (x *BeginReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[68]
+	mi := &file_raftlog_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +6329,7 @@ func (x *BeginReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginReboot.ProtoReflect.Descriptor instead.
 func (*BeginReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BeginReboot) GetId() string {
@@ -6145,7 +6381,7 @@ type RequestReboot struct {
 
 func (x *RequestReboot) Reset() {
 	*x = RequestReboot{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6157,7 +6393,7 @@ func (x *RequestReboot) String() string {
 func (*RequestReboot) ProtoMessage() {}
 
 func (x *RequestReboot) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[69]
+	mi := &file_raftlog_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6170,7 +6406,7 @@ func (x *RequestReboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequestReboot.ProtoReflect.Descriptor instead.
 func (*RequestReboot) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RequestReboot) GetId() string {
@@ -6216,7 +6452,7 @@ type JoinToken struct {
 
 func (x *JoinToken) Reset() {
 	*x = JoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6228,7 +6464,7 @@ func (x *JoinToken) String() string {
 func (*JoinToken) ProtoMessage() {}
 
 func (x *JoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[70]
+	mi := &file_raftlog_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6241,7 +6477,7 @@ func (x *JoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinToken.ProtoReflect.Descriptor instead.
 func (*JoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *JoinToken) GetId() string {
@@ -6310,7 +6546,7 @@ type DeleteJoinToken struct {
 
 func (x *DeleteJoinToken) Reset() {
 	*x = DeleteJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6322,7 +6558,7 @@ func (x *DeleteJoinToken) String() string {
 func (*DeleteJoinToken) ProtoMessage() {}
 
 func (x *DeleteJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[71]
+	mi := &file_raftlog_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6335,7 +6571,7 @@ func (x *DeleteJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteJoinToken.ProtoReflect.Descriptor instead.
 func (*DeleteJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DeleteJoinToken) GetId() string {
@@ -6357,7 +6593,7 @@ type IssueAdoptionToken struct {
 
 func (x *IssueAdoptionToken) Reset() {
 	*x = IssueAdoptionToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6369,7 +6605,7 @@ func (x *IssueAdoptionToken) String() string {
 func (*IssueAdoptionToken) ProtoMessage() {}
 
 func (x *IssueAdoptionToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[72]
+	mi := &file_raftlog_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6382,7 +6618,7 @@ func (x *IssueAdoptionToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IssueAdoptionToken.ProtoReflect.Descriptor instead.
 func (*IssueAdoptionToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *IssueAdoptionToken) GetId() string {
@@ -6410,7 +6646,7 @@ type RotateJoinKey struct {
 
 func (x *RotateJoinKey) Reset() {
 	*x = RotateJoinKey{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6422,7 +6658,7 @@ func (x *RotateJoinKey) String() string {
 func (*RotateJoinKey) ProtoMessage() {}
 
 func (x *RotateJoinKey) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[73]
+	mi := &file_raftlog_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6435,7 +6671,7 @@ func (x *RotateJoinKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateJoinKey.ProtoReflect.Descriptor instead.
 func (*RotateJoinKey) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *RotateJoinKey) GetSalt() []byte {
@@ -6454,7 +6690,7 @@ type PutJoinToken struct {
 
 func (x *PutJoinToken) Reset() {
 	*x = PutJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6466,7 +6702,7 @@ func (x *PutJoinToken) String() string {
 func (*PutJoinToken) ProtoMessage() {}
 
 func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[74]
+	mi := &file_raftlog_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6479,7 +6715,7 @@ func (x *PutJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutJoinToken.ProtoReflect.Descriptor instead.
 func (*PutJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *PutJoinToken) GetToken() *JoinToken {
@@ -6500,7 +6736,7 @@ type UseJoinToken struct {
 
 func (x *UseJoinToken) Reset() {
 	*x = UseJoinToken{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6512,7 +6748,7 @@ func (x *UseJoinToken) String() string {
 func (*UseJoinToken) ProtoMessage() {}
 
 func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[75]
+	mi := &file_raftlog_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6525,7 +6761,7 @@ func (x *UseJoinToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseJoinToken.ProtoReflect.Descriptor instead.
 func (*UseJoinToken) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *UseJoinToken) GetId() string {
@@ -6558,7 +6794,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6570,7 +6806,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[76]
+	mi := &file_raftlog_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6583,7 +6819,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -6608,7 +6844,7 @@ type Revocation struct {
 
 func (x *Revocation) Reset() {
 	*x = Revocation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6620,7 +6856,7 @@ func (x *Revocation) String() string {
 func (*Revocation) ProtoMessage() {}
 
 func (x *Revocation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[77]
+	mi := &file_raftlog_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6633,7 +6869,7 @@ func (x *Revocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revocation.ProtoReflect.Descriptor instead.
 func (*Revocation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Revocation) GetId() string {
@@ -6666,7 +6902,7 @@ type Revoke struct {
 
 func (x *Revoke) Reset() {
 	*x = Revoke{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6678,7 +6914,7 @@ func (x *Revoke) String() string {
 func (*Revoke) ProtoMessage() {}
 
 func (x *Revoke) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[78]
+	mi := &file_raftlog_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6691,7 +6927,7 @@ func (x *Revoke) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revoke.ProtoReflect.Descriptor instead.
 func (*Revoke) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Revoke) GetRevocation() *Revocation {
@@ -6712,7 +6948,7 @@ type BeginIncarnation struct {
 
 func (x *BeginIncarnation) Reset() {
 	*x = BeginIncarnation{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6724,7 +6960,7 @@ func (x *BeginIncarnation) String() string {
 func (*BeginIncarnation) ProtoMessage() {}
 
 func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[79]
+	mi := &file_raftlog_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6737,7 +6973,7 @@ func (x *BeginIncarnation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginIncarnation.ProtoReflect.Descriptor instead.
 func (*BeginIncarnation) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *BeginIncarnation) GetIncarnation() uint64 {
@@ -6765,7 +7001,7 @@ type BeginRecovery struct {
 
 func (x *BeginRecovery) Reset() {
 	*x = BeginRecovery{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6777,7 +7013,7 @@ func (x *BeginRecovery) String() string {
 func (*BeginRecovery) ProtoMessage() {}
 
 func (x *BeginRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[80]
+	mi := &file_raftlog_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6790,7 +7026,7 @@ func (x *BeginRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRecovery.ProtoReflect.Descriptor instead.
 func (*BeginRecovery) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *BeginRecovery) GetRevived() []*v1.RecoveryDifference {
@@ -6820,7 +7056,7 @@ type RecordRecovery struct {
 
 func (x *RecordRecovery) Reset() {
 	*x = RecordRecovery{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	mi := &file_raftlog_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6832,7 +7068,7 @@ func (x *RecordRecovery) String() string {
 func (*RecordRecovery) ProtoMessage() {}
 
 func (x *RecordRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[81]
+	mi := &file_raftlog_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6845,7 +7081,7 @@ func (x *RecordRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordRecovery.ProtoReflect.Descriptor instead.
 func (*RecordRecovery) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RecordRecovery) GetIncarnation() uint64 {
@@ -6887,7 +7123,7 @@ type EndRecovery struct {
 
 func (x *EndRecovery) Reset() {
 	*x = EndRecovery{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	mi := &file_raftlog_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6899,7 +7135,7 @@ func (x *EndRecovery) String() string {
 func (*EndRecovery) ProtoMessage() {}
 
 func (x *EndRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[82]
+	mi := &file_raftlog_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6912,7 +7148,7 @@ func (x *EndRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRecovery.ProtoReflect.Descriptor instead.
 func (*EndRecovery) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *EndRecovery) GetFingerprint() string {
@@ -6932,7 +7168,7 @@ type ForgetMachine struct {
 
 func (x *ForgetMachine) Reset() {
 	*x = ForgetMachine{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	mi := &file_raftlog_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6944,7 +7180,7 @@ func (x *ForgetMachine) String() string {
 func (*ForgetMachine) ProtoMessage() {}
 
 func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[83]
+	mi := &file_raftlog_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6957,7 +7193,7 @@ func (x *ForgetMachine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetMachine.ProtoReflect.Descriptor instead.
 func (*ForgetMachine) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *ForgetMachine) GetId() string {
@@ -7003,7 +7239,7 @@ type Bake struct {
 
 func (x *Bake) Reset() {
 	*x = Bake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[84]
+	mi := &file_raftlog_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7015,7 +7251,7 @@ func (x *Bake) String() string {
 func (*Bake) ProtoMessage() {}
 
 func (x *Bake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[84]
+	mi := &file_raftlog_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7028,7 +7264,7 @@ func (x *Bake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bake.ProtoReflect.Descriptor instead.
 func (*Bake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Bake) GetId() string {
@@ -7148,7 +7384,7 @@ type RecordBake struct {
 
 func (x *RecordBake) Reset() {
 	*x = RecordBake{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[85]
+	mi := &file_raftlog_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7160,7 +7396,7 @@ func (x *RecordBake) String() string {
 func (*RecordBake) ProtoMessage() {}
 
 func (x *RecordBake) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[85]
+	mi := &file_raftlog_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7173,7 +7409,7 @@ func (x *RecordBake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordBake.ProtoReflect.Descriptor instead.
 func (*RecordBake) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RecordBake) GetBake() *Bake {
@@ -7201,7 +7437,7 @@ type BootStage struct {
 
 func (x *BootStage) Reset() {
 	*x = BootStage{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[86]
+	mi := &file_raftlog_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7213,7 +7449,7 @@ func (x *BootStage) String() string {
 func (*BootStage) ProtoMessage() {}
 
 func (x *BootStage) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[86]
+	mi := &file_raftlog_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7226,7 +7462,7 @@ func (x *BootStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BootStage.ProtoReflect.Descriptor instead.
 func (*BootStage) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *BootStage) GetId() string {
@@ -7259,6 +7495,7 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Revocation
 	//	*SnapshotRecord_Attribution
 	//	*SnapshotRecord_DiskHome
+	//	*SnapshotRecord_RemovedSlot
 	//	*SnapshotRecord_Bake
 	//	*SnapshotRecord_PackageLock
 	//	*SnapshotRecord_End
@@ -7269,7 +7506,7 @@ type SnapshotRecord struct {
 
 func (x *SnapshotRecord) Reset() {
 	*x = SnapshotRecord{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[87]
+	mi := &file_raftlog_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7281,7 +7518,7 @@ func (x *SnapshotRecord) String() string {
 func (*SnapshotRecord) ProtoMessage() {}
 
 func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[87]
+	mi := &file_raftlog_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7294,7 +7531,7 @@ func (x *SnapshotRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRecord.ProtoReflect.Descriptor instead.
 func (*SnapshotRecord) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SnapshotRecord) GetRow() isSnapshotRecord_Row {
@@ -7403,6 +7640,15 @@ func (x *SnapshotRecord) GetDiskHome() *DiskHome {
 	return nil
 }
 
+func (x *SnapshotRecord) GetRemovedSlot() *RemovedSlot {
+	if x != nil {
+		if x, ok := x.Row.(*SnapshotRecord_RemovedSlot); ok {
+			return x.RemovedSlot
+		}
+	}
+	return nil
+}
+
 func (x *SnapshotRecord) GetBake() *Bake {
 	if x != nil {
 		if x, ok := x.Row.(*SnapshotRecord_Bake); ok {
@@ -7478,6 +7724,10 @@ type SnapshotRecord_DiskHome struct {
 	DiskHome *DiskHome `protobuf:"bytes,20,opt,name=disk_home,json=diskHome,proto3,oneof"`
 }
 
+type SnapshotRecord_RemovedSlot struct {
+	RemovedSlot *RemovedSlot `protobuf:"bytes,46,opt,name=removed_slot,json=removedSlot,proto3,oneof"`
+}
+
 type SnapshotRecord_Bake struct {
 	Bake *Bake `protobuf:"bytes,12,opt,name=bake,proto3,oneof"`
 }
@@ -7513,6 +7763,8 @@ func (*SnapshotRecord_Attribution) isSnapshotRecord_Row() {}
 
 func (*SnapshotRecord_DiskHome) isSnapshotRecord_Row() {}
 
+func (*SnapshotRecord_RemovedSlot) isSnapshotRecord_Row() {}
+
 func (*SnapshotRecord_Bake) isSnapshotRecord_Row() {}
 
 func (*SnapshotRecord_PackageLock) isSnapshotRecord_Row() {}
@@ -7543,7 +7795,7 @@ type Attribution struct {
 
 func (x *Attribution) Reset() {
 	*x = Attribution{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[88]
+	mi := &file_raftlog_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7555,7 +7807,7 @@ func (x *Attribution) String() string {
 func (*Attribution) ProtoMessage() {}
 
 func (x *Attribution) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[88]
+	mi := &file_raftlog_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7568,7 +7820,7 @@ func (x *Attribution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attribution.ProtoReflect.Descriptor instead.
 func (*Attribution) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Attribution) GetUser() string {
@@ -7637,7 +7889,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[89]
+	mi := &file_raftlog_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7649,7 +7901,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[89]
+	mi := &file_raftlog_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7662,7 +7914,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *SnapshotHeader) GetFormat() uint32 {
@@ -7695,7 +7947,7 @@ type AppliedRequest struct {
 
 func (x *AppliedRequest) Reset() {
 	*x = AppliedRequest{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[90]
+	mi := &file_raftlog_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7707,7 +7959,7 @@ func (x *AppliedRequest) String() string {
 func (*AppliedRequest) ProtoMessage() {}
 
 func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[90]
+	mi := &file_raftlog_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7720,7 +7972,7 @@ func (x *AppliedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedRequest.ProtoReflect.Descriptor instead.
 func (*AppliedRequest) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *AppliedRequest) GetId() string {
@@ -7776,7 +8028,7 @@ type RecordMemberships struct {
 
 func (x *RecordMemberships) Reset() {
 	*x = RecordMemberships{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[91]
+	mi := &file_raftlog_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7788,7 +8040,7 @@ func (x *RecordMemberships) String() string {
 func (*RecordMemberships) ProtoMessage() {}
 
 func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[91]
+	mi := &file_raftlog_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7801,7 +8053,7 @@ func (x *RecordMemberships) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordMemberships.ProtoReflect.Descriptor instead.
 func (*RecordMemberships) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RecordMemberships) GetId() string {
@@ -7830,7 +8082,7 @@ type StageTurn struct {
 
 func (x *StageTurn) Reset() {
 	*x = StageTurn{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[92]
+	mi := &file_raftlog_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7842,7 +8094,7 @@ func (x *StageTurn) String() string {
 func (*StageTurn) ProtoMessage() {}
 
 func (x *StageTurn) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[92]
+	mi := &file_raftlog_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7855,7 +8107,7 @@ func (x *StageTurn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageTurn.ProtoReflect.Descriptor instead.
 func (*StageTurn) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *StageTurn) GetId() string {
@@ -7894,7 +8146,7 @@ type DeleteInstance struct {
 
 func (x *DeleteInstance) Reset() {
 	*x = DeleteInstance{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[93]
+	mi := &file_raftlog_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7906,7 +8158,7 @@ func (x *DeleteInstance) String() string {
 func (*DeleteInstance) ProtoMessage() {}
 
 func (x *DeleteInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[93]
+	mi := &file_raftlog_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7919,7 +8171,7 @@ func (x *DeleteInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteInstance.ProtoReflect.Descriptor instead.
 func (*DeleteInstance) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DeleteInstance) GetId() string {
@@ -7943,6 +8195,60 @@ func (x *DeleteInstance) GetKeep() string {
 	return ""
 }
 
+// KeepInstances records all instances of a provider that belong to no slot, and whose deletion needs approval.
+type KeepInstances struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Provider string                 `protobuf:"bytes,1,opt,name=provider,proto3" json:"provider,omitempty"`
+	// Only their IDs and addresses are read.
+	Instances     []*v1.KeptInstance `protobuf:"bytes,2,rep,name=instances,proto3" json:"instances,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepInstances) Reset() {
+	*x = KeepInstances{}
+	mi := &file_raftlog_v1_log_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepInstances) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepInstances) ProtoMessage() {}
+
+func (x *KeepInstances) ProtoReflect() protoreflect.Message {
+	mi := &file_raftlog_v1_log_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepInstances.ProtoReflect.Descriptor instead.
+func (*KeepInstances) Descriptor() ([]byte, []int) {
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *KeepInstances) GetProvider() string {
+	if x != nil {
+		return x.Provider
+	}
+	return ""
+}
+
+func (x *KeepInstances) GetInstances() []*v1.KeptInstance {
+	if x != nil {
+		return x.Instances
+	}
+	return nil
+}
+
 // StoreLock adds a package lock whose files a majority of the servers has. If it exists, only its time of storage changes.
 type StoreLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7953,7 +8259,7 @@ type StoreLock struct {
 
 func (x *StoreLock) Reset() {
 	*x = StoreLock{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[94]
+	mi := &file_raftlog_v1_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8271,7 @@ func (x *StoreLock) String() string {
 func (*StoreLock) ProtoMessage() {}
 
 func (x *StoreLock) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[94]
+	mi := &file_raftlog_v1_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8284,7 @@ func (x *StoreLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreLock.ProtoReflect.Descriptor instead.
 func (*StoreLock) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{94}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *StoreLock) GetLock() *v1.PackageLock {
@@ -8000,7 +8306,7 @@ type SetLock struct {
 
 func (x *SetLock) Reset() {
 	*x = SetLock{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[95]
+	mi := &file_raftlog_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8012,7 +8318,7 @@ func (x *SetLock) String() string {
 func (*SetLock) ProtoMessage() {}
 
 func (x *SetLock) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[95]
+	mi := &file_raftlog_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8025,7 +8331,7 @@ func (x *SetLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLock.ProtoReflect.Descriptor instead.
 func (*SetLock) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{95}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *SetLock) GetPool() string {
@@ -8055,7 +8361,7 @@ type RecordLockFailure struct {
 
 func (x *RecordLockFailure) Reset() {
 	*x = RecordLockFailure{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[96]
+	mi := &file_raftlog_v1_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8067,7 +8373,7 @@ func (x *RecordLockFailure) String() string {
 func (*RecordLockFailure) ProtoMessage() {}
 
 func (x *RecordLockFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[96]
+	mi := &file_raftlog_v1_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8080,7 +8386,7 @@ func (x *RecordLockFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLockFailure.ProtoReflect.Descriptor instead.
 func (*RecordLockFailure) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{96}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RecordLockFailure) GetPool() string {
@@ -8114,7 +8420,7 @@ type ForgetLocks struct {
 
 func (x *ForgetLocks) Reset() {
 	*x = ForgetLocks{}
-	mi := &file_raftlog_v1_log_proto_msgTypes[97]
+	mi := &file_raftlog_v1_log_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8126,7 +8432,7 @@ func (x *ForgetLocks) String() string {
 func (*ForgetLocks) ProtoMessage() {}
 
 func (x *ForgetLocks) ProtoReflect() protoreflect.Message {
-	mi := &file_raftlog_v1_log_proto_msgTypes[97]
+	mi := &file_raftlog_v1_log_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8139,7 +8445,7 @@ func (x *ForgetLocks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetLocks.ProtoReflect.Descriptor instead.
 func (*ForgetLocks) Descriptor() ([]byte, []int) {
-	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{97}
+	return file_raftlog_v1_log_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ForgetLocks) GetIds() []string {
@@ -8182,7 +8488,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12-\n" +
 	"\x06caller\x18\x03 \x01(\v2\x15.provisionr.v1.CallerR\x06caller\x12#\n" +
 	"\rfeature_level\x18\x04 \x01(\rR\ffeatureLevel\x12-\n" +
-	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xad-\n" +
+	"\acommand\x18\x05 \x01(\v2\x13.raftlog.v1.CommandR\acommand\"\xba.\n" +
 	"\aCommand\x12<\n" +
 	"\finit_cluster\x18\x01 \x01(\v2\x17.raftlog.v1.InitClusterH\x00R\vinitCluster\x126\n" +
 	"\n" +
@@ -8214,7 +8520,9 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x11begin_incarnation\x18\x14 \x01(\v2\x1c.raftlog.v1.BeginIncarnationH\x00R\x10beginIncarnation\x12C\n" +
 	"\x0ebegin_recovery\x18\xcd\x01 \x01(\v2\x19.raftlog.v1.BeginRecoveryH\x00R\rbeginRecovery\x12F\n" +
 	"\x0frecord_recovery\x18\xce\x01 \x01(\v2\x1a.raftlog.v1.RecordRecoveryH\x00R\x0erecordRecovery\x12=\n" +
-	"\fend_recovery\x18\xcf\x01 \x01(\v2\x17.raftlog.v1.EndRecoveryH\x00R\vendRecovery\x12B\n" +
+	"\fend_recovery\x18\xcf\x01 \x01(\v2\x17.raftlog.v1.EndRecoveryH\x00R\vendRecovery\x12@\n" +
+	"\vrecall_data\x18\xd6\x03 \x01(\v2\x16.raftlog.v1.RecallDataB\x04\xb0\xed\x18\tH\x00R\n" +
+	"recallData\x12B\n" +
 	"\x0eforget_machine\x18\x15 \x01(\v2\x19.raftlog.v1.ForgetMachineH\x00R\rforgetMachine\x126\n" +
 	"\n" +
 	"boot_stage\x18\x16 \x01(\v2\x15.raftlog.v1.BootStageH\x00R\tbootStage\x123\n" +
@@ -8239,7 +8547,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\frecord_start\x18\xbe\x01 \x01(\v2\x17.raftlog.v1.RecordStartH\x00R\vrecordStart\x124\n" +
 	"\ttake_back\x18\xd2\x01 \x01(\v2\x14.raftlog.v1.TakeBackH\x00R\btakeBack\x12L\n" +
 	"\x11record_comparison\x18\xd3\x01 \x01(\v2\x1c.raftlog.v1.RecordComparisonH\x00R\x10recordComparison\x12C\n" +
-	"\x0erecord_listing\x18\xd4\x01 \x01(\v2\x19.raftlog.v1.RecordListingH\x00R\rrecordListing\x12X\n" +
+	"\x0erecord_listing\x18\xd4\x01 \x01(\v2\x19.raftlog.v1.RecordListingH\x00R\rrecordListing\x12I\n" +
+	"\x0ekeep_instances\x18\xbc\x02 \x01(\v2\x19.raftlog.v1.KeepInstancesB\x04\xb0\xed\x18\tH\x00R\rkeepInstances\x12X\n" +
 	"\x0freplace_machine\x18# \x01(\v2\x1a.raftlog.v1.ReplaceMachineB\x11\xea\xf1\x18\rmachines/{id}H\x00R\x0ereplaceMachine\x12U\n" +
 	"\x0eremove_machine\x18$ \x01(\v2\x19.raftlog.v1.RemoveMachineB\x11\xea\xf1\x18\rmachines/{id}H\x00R\rremoveMachine\x12N\n" +
 	"\x12initialize_service\x18a \x01(\v2\x1d.raftlog.v1.InitializeServiceH\x00R\x11initializeService\x12,\n" +
@@ -8371,10 +8680,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x0fpool_generation\x18\v \x01(\x04R\x0epoolGeneration\"3\n" +
 	"\tAbortCopy\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\">\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"t\n" +
 	"\fReleaseDisks\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x1a\n" +
-	"\bprovider\x18\x02 \x01(\tR\bprovider\"p\n" +
+	"\bprovider\x18\x02 \x01(\tR\bprovider\x124\n" +
+	"\ainstead\x18\x03 \x01(\v2\x14.raftlog.v1.DiskHomeB\x04\xb0\xed\x18\tR\ainstead\"p\n" +
 	"\n" +
 	"DeleteDisk\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12+\n" +
@@ -8391,7 +8701,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x05begun\x18\b \x01(\v2\x14.raftlog.v1.BegunSetR\x05begun\x12.\n" +
 	"\x06copied\x18\x14 \x03(\v2\x16.raftlog.v1.CopiedDiskR\x06copied\x12;\n" +
 	"\vlast_backup\x18\x15 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"lastBackup\"f\n" +
+	"lastBackup\"b\n" +
+	"\vRemovedSlot\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\tR\x04slot\x12\x12\n" +
+	"\x04pool\x18\x02 \x01(\tR\x04pool\x12+\n" +
+	"\x04data\x18\x03 \x01(\v2\x17.provisionr.v1.SlotDataR\x04data\"f\n" +
 	"\n" +
 	"CopiedDisk\x12\x1a\n" +
 	"\bprovider\x18\x01 \x01(\tR\bprovider\x12\x10\n" +
@@ -8407,17 +8721,25 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\bBegunSet\x12\x10\n" +
 	"\x03set\x18\x01 \x01(\rR\x03set\x12\x16\n" +
 	"\x06copied\x18\x02 \x03(\tR\x06copied\x12'\n" +
-	"\x05disks\x18\x03 \x03(\v2\x11.raftlog.v1.MountR\x05disks\"\xbf\x02\n" +
+	"\x05disks\x18\x03 \x03(\v2\x11.raftlog.v1.MountR\x05disks\"\xf1\x02\n" +
 	"\aReceipt\x12\x18\n" +
 	"\arestore\x18\x01 \x01(\x03R\arestore\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x120\n" +
 	"\amachine\x18\x03 \x01(\v2\x16.provisionr.v1.MachineR\amachine\x12\x16\n" +
 	"\x06holder\x18\x04 \x01(\bR\x06holder\x12*\n" +
 	"\x05disks\x18\x05 \x01(\v2\x14.raftlog.v1.DiskHomeR\x05disks\x12L\n" +
-	"\rconfiguration\x18\x06 \x03(\v2&.raftlog.v1.Receipt.ConfigurationEntryR\rconfiguration\x1a@\n" +
+	"\rconfiguration\x18\x06 \x03(\v2&.raftlog.v1.Receipt.ConfigurationEntryR\rconfiguration\x120\n" +
+	"\x04data\x18\xd6\x03 \x01(\v2\x15.raftlog.v1.DataFactsB\x04\xb0\xed\x18\tR\x04data\x1a@\n" +
 	"\x12ConfigurationEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"9\n" +
+	"\x05value\x18\x02 \x01(\fR\x05value:\x028\x01\"r\n" +
+	"\tDataFacts\x12G\n" +
+	"\x0finitializations\x18\x01 \x03(\v2\x1d.provisionr.v1.InitializationR\x0finitializations\x12\x1c\n" +
+	"\tprotected\x18\x02 \x01(\bR\tprotected\"K\n" +
+	"\n" +
+	"RecallData\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12)\n" +
+	"\x04lost\x18\x02 \x01(\v2\x15.raftlog.v1.DataFactsR\x04lost\"9\n" +
 	"\bTakeBack\x12-\n" +
 	"\areceipt\x18\x01 \x01(\v2\x13.raftlog.v1.ReceiptR\areceipt\"}\n" +
 	"\x10RecordComparison\x12\x0e\n" +
@@ -8485,10 +8807,11 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\a_haltedB\t\n" +
 	"\a_pausedB\n" +
 	"\n" +
-	"\b_members\"8\n" +
+	"\b_members\"X\n" +
 	"\x0eReplaceMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb3\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1e\n" +
+	"\aabandon\x18\x03 \x01(\bB\x04\xb0\xed\x18\tR\aabandon\"\xb3\x01\n" +
 	"\vHoldMachine\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x120\n" +
@@ -8557,7 +8880,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\ttake_over\x18\xb6\x02 \x01(\bR\btakeOver\"{\n" +
 	"\vBeginLaunch\x124\n" +
 	"\x06launch\x18\x01 \x01(\v2\x1c.provisionr.v1.LaunchRequestR\x06launch\x126\n" +
-	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xc0\x06\n" +
+	"\bdeadline\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\bdeadline\"\xdc\x06\n" +
 	"\bSetPhase\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12(\n" +
 	"\x04from\x18\x02 \x03(\x0e2\x14.provisionr.v1.PhaseR\x04from\x12$\n" +
@@ -8584,7 +8907,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\ffall_back_to\x18\x19 \x01(\tR\n" +
 	"fallBackTo\x12\x19\n" +
 	"\bstand_by\x18\x1e \x01(\bR\astandBy\x12%\n" +
-	"\x0epublic_address\x18\x1f \x01(\tR\rpublicAddress\"\xa4\x01\n" +
+	"\x0epublic_address\x18\x1f \x01(\tR\rpublicAddress\x12\x1a\n" +
+	"\x05close\x18> \x01(\bB\x04\xb0\xed\x18\tR\x05close\"\xa4\x01\n" +
 	"\x10RecordLastBackup\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x06latest\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x06latest\x126\n" +
@@ -8749,7 +9073,7 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x06forget\x18\x02 \x01(\bR\x06forget\"1\n" +
 	"\tBootStage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
-	"\x05stage\x18\x02 \x01(\tR\x05stage\"\xf8\x05\n" +
+	"\x05stage\x18\x02 \x01(\tR\x05stage\"\xb6\x06\n" +
 	"\x0eSnapshotRecord\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1a.raftlog.v1.SnapshotHeaderH\x00R\x06header\x122\n" +
 	"\acluster\x18\x02 \x01(\v2\x16.provisionr.v1.ClusterH\x00R\acluster\x12/\n" +
@@ -8765,7 +9089,8 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"revocation\x18\t \x01(\v2\x16.raftlog.v1.RevocationH\x00R\n" +
 	"revocation\x12<\n" +
 	"\vattribution\x18\xac\x02 \x01(\v2\x17.raftlog.v1.AttributionH\x00R\vattribution\x123\n" +
-	"\tdisk_home\x18\x14 \x01(\v2\x14.raftlog.v1.DiskHomeH\x00R\bdiskHome\x12&\n" +
+	"\tdisk_home\x18\x14 \x01(\v2\x14.raftlog.v1.DiskHomeH\x00R\bdiskHome\x12<\n" +
+	"\fremoved_slot\x18. \x01(\v2\x17.raftlog.v1.RemovedSlotH\x00R\vremovedSlot\x12&\n" +
 	"\x04bake\x18\f \x01(\v2\x10.raftlog.v1.BakeH\x00R\x04bake\x12?\n" +
 	"\fpackage_lock\x18\x15 \x01(\v2\x1a.provisionr.v1.PackageLockH\x00R\vpackageLock\x12\x12\n" +
 	"\x03end\x18\x0f \x01(\x04H\x00R\x03endB\x05\n" +
@@ -8802,7 +9127,10 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x0eDeleteInstance\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
 	"\bprovider\x18\x02 \x01(\tR\bprovider\x12\x12\n" +
-	"\x04keep\x18\x03 \x01(\tR\x04keep\";\n" +
+	"\x04keep\x18\x03 \x01(\tR\x04keep\"f\n" +
+	"\rKeepInstances\x12\x1a\n" +
+	"\bprovider\x18\x01 \x01(\tR\bprovider\x129\n" +
+	"\tinstances\x18\x02 \x03(\v2\x1b.provisionr.v1.KeptInstanceR\tinstances\";\n" +
 	"\tStoreLock\x12.\n" +
 	"\x04lock\x18\x01 \x01(\v2\x1a.provisionr.v1.PackageLockR\x04lock\"-\n" +
 	"\aSetLock\x12\x12\n" +
@@ -8831,7 +9159,7 @@ func file_raftlog_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_raftlog_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_raftlog_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 108)
 var file_raftlog_v1_log_proto_goTypes = []any{
 	(Bake_Phase)(0),                   // 0: raftlog.v1.Bake.Phase
 	(*Entry)(nil),                     // 1: raftlog.v1.Entry
@@ -8857,135 +9185,142 @@ var file_raftlog_v1_log_proto_goTypes = []any{
 	(*ReleaseDisks)(nil),              // 21: raftlog.v1.ReleaseDisks
 	(*DeleteDisk)(nil),                // 22: raftlog.v1.DeleteDisk
 	(*DiskHome)(nil),                  // 23: raftlog.v1.DiskHome
-	(*CopiedDisk)(nil),                // 24: raftlog.v1.CopiedDisk
-	(*Mount)(nil),                     // 25: raftlog.v1.Mount
-	(*BegunSet)(nil),                  // 26: raftlog.v1.BegunSet
-	(*Receipt)(nil),                   // 27: raftlog.v1.Receipt
-	(*TakeBack)(nil),                  // 28: raftlog.v1.TakeBack
-	(*RecordComparison)(nil),          // 29: raftlog.v1.RecordComparison
-	(*RecordListing)(nil),             // 30: raftlog.v1.RecordListing
-	(*RecordNotice)(nil),              // 31: raftlog.v1.RecordNotice
-	(*RecordRestart)(nil),             // 32: raftlog.v1.RecordRestart
-	(*RecordStart)(nil),               // 33: raftlog.v1.RecordStart
-	(*RecordGrowth)(nil),              // 34: raftlog.v1.RecordGrowth
-	(*AdoptMachine)(nil),              // 35: raftlog.v1.AdoptMachine
-	(*ReleaseGeneration)(nil),         // 36: raftlog.v1.ReleaseGeneration
-	(*BeginTurn)(nil),                 // 37: raftlog.v1.BeginTurn
-	(*EndTurn)(nil),                   // 38: raftlog.v1.EndTurn
-	(*SteerRollout)(nil),              // 39: raftlog.v1.SteerRollout
-	(*ReplaceMachine)(nil),            // 40: raftlog.v1.ReplaceMachine
-	(*HoldMachine)(nil),               // 41: raftlog.v1.HoldMachine
-	(*RemoveMachine)(nil),             // 42: raftlog.v1.RemoveMachine
-	(*RecordJobs)(nil),                // 43: raftlog.v1.RecordJobs
-	(*Autoscale)(nil),                 // 44: raftlog.v1.Autoscale
-	(*ExpirePool)(nil),                // 45: raftlog.v1.ExpirePool
-	(*StartRun)(nil),                  // 46: raftlog.v1.StartRun
-	(*SteerWorkflow)(nil),             // 47: raftlog.v1.SteerWorkflow
-	(*SeeTriggers)(nil),               // 48: raftlog.v1.SeeTriggers
-	(*AdvanceRun)(nil),                // 49: raftlog.v1.AdvanceRun
-	(*AnswerGate)(nil),                // 50: raftlog.v1.AnswerGate
-	(*SteerRun)(nil),                  // 51: raftlog.v1.SteerRun
-	(*BeginLaunch)(nil),               // 52: raftlog.v1.BeginLaunch
-	(*SetPhase)(nil),                  // 53: raftlog.v1.SetPhase
-	(*RecordLastBackup)(nil),          // 54: raftlog.v1.RecordLastBackup
-	(*RecordProven)(nil),              // 55: raftlog.v1.RecordProven
-	(*BindKey)(nil),                   // 56: raftlog.v1.BindKey
-	(*Quarantine)(nil),                // 57: raftlog.v1.Quarantine
-	(*SessionSeen)(nil),               // 58: raftlog.v1.SessionSeen
-	(*ReportMachine)(nil),             // 59: raftlog.v1.ReportMachine
-	(*RecordEvent)(nil),               // 60: raftlog.v1.RecordEvent
-	(*Authority)(nil),                 // 61: raftlog.v1.Authority
-	(*PutAuthority)(nil),              // 62: raftlog.v1.PutAuthority
-	(*SealedKey)(nil),                 // 63: raftlog.v1.SealedKey
-	(*PutSealedKey)(nil),              // 64: raftlog.v1.PutSealedKey
-	(*PutZoneKey)(nil),                // 65: raftlog.v1.PutZoneKey
-	(*RemoveZoneKey)(nil),             // 66: raftlog.v1.RemoveZoneKey
-	(*PutSecret)(nil),                 // 67: raftlog.v1.PutSecret
-	(*SetDefaultRepository)(nil),      // 68: raftlog.v1.SetDefaultRepository
-	(*BeginReboot)(nil),               // 69: raftlog.v1.BeginReboot
-	(*RequestReboot)(nil),             // 70: raftlog.v1.RequestReboot
-	(*JoinToken)(nil),                 // 71: raftlog.v1.JoinToken
-	(*DeleteJoinToken)(nil),           // 72: raftlog.v1.DeleteJoinToken
-	(*IssueAdoptionToken)(nil),        // 73: raftlog.v1.IssueAdoptionToken
-	(*RotateJoinKey)(nil),             // 74: raftlog.v1.RotateJoinKey
-	(*PutJoinToken)(nil),              // 75: raftlog.v1.PutJoinToken
-	(*UseJoinToken)(nil),              // 76: raftlog.v1.UseJoinToken
-	(*SetFeatureLevel)(nil),           // 77: raftlog.v1.SetFeatureLevel
-	(*Revocation)(nil),                // 78: raftlog.v1.Revocation
-	(*Revoke)(nil),                    // 79: raftlog.v1.Revoke
-	(*BeginIncarnation)(nil),          // 80: raftlog.v1.BeginIncarnation
-	(*BeginRecovery)(nil),             // 81: raftlog.v1.BeginRecovery
-	(*RecordRecovery)(nil),            // 82: raftlog.v1.RecordRecovery
-	(*EndRecovery)(nil),               // 83: raftlog.v1.EndRecovery
-	(*ForgetMachine)(nil),             // 84: raftlog.v1.ForgetMachine
-	(*Bake)(nil),                      // 85: raftlog.v1.Bake
-	(*RecordBake)(nil),                // 86: raftlog.v1.RecordBake
-	(*BootStage)(nil),                 // 87: raftlog.v1.BootStage
-	(*SnapshotRecord)(nil),            // 88: raftlog.v1.SnapshotRecord
-	(*Attribution)(nil),               // 89: raftlog.v1.Attribution
-	(*SnapshotHeader)(nil),            // 90: raftlog.v1.SnapshotHeader
-	(*AppliedRequest)(nil),            // 91: raftlog.v1.AppliedRequest
-	(*RecordMemberships)(nil),         // 92: raftlog.v1.RecordMemberships
-	(*StageTurn)(nil),                 // 93: raftlog.v1.StageTurn
-	(*DeleteInstance)(nil),            // 94: raftlog.v1.DeleteInstance
-	(*StoreLock)(nil),                 // 95: raftlog.v1.StoreLock
-	(*SetLock)(nil),                   // 96: raftlog.v1.SetLock
-	(*RecordLockFailure)(nil),         // 97: raftlog.v1.RecordLockFailure
-	(*ForgetLocks)(nil),               // 98: raftlog.v1.ForgetLocks
-	nil,                               // 99: raftlog.v1.Command.ConsentsEntry
-	nil,                               // 100: raftlog.v1.ApplyObjects.OriginsEntry
-	nil,                               // 101: raftlog.v1.ApplyObjects.PackageLocksEntry
-	nil,                               // 102: raftlog.v1.Receipt.ConfigurationEntry
-	nil,                               // 103: raftlog.v1.RecordJobs.MachinesEntry
-	nil,                               // 104: raftlog.v1.SealedKey.WrappedEntry
-	(*timestamppb.Timestamp)(nil),     // 105: google.protobuf.Timestamp
-	(*v1.Caller)(nil),                 // 106: provisionr.v1.Caller
-	(*v1.Metadata)(nil),               // 107: provisionr.v1.Metadata
-	(*v1.Version)(nil),                // 108: provisionr.v1.Version
-	(*v1.StaticRecord)(nil),           // 109: provisionr.v1.StaticRecord
-	(*v1.Cluster)(nil),                // 110: provisionr.v1.Cluster
-	(*v1.Object)(nil),                 // 111: provisionr.v1.Object
-	(*v1.Member)(nil),                 // 112: provisionr.v1.Member
-	(*v1.ProviderOutage)(nil),         // 113: provisionr.v1.ProviderOutage
-	(*v1.PinnedImage)(nil),            // 114: provisionr.v1.PinnedImage
-	(*v1.Undo)(nil),                   // 115: provisionr.v1.Undo
-	(*v1.KeptDisk)(nil),               // 116: provisionr.v1.KeptDisk
-	(*v1.MachineSpec)(nil),            // 117: provisionr.v1.MachineSpec
-	(*v1.Machine)(nil),                // 118: provisionr.v1.Machine
-	(*v1.Comparison)(nil),             // 119: provisionr.v1.Comparison
-	(*v1.UnknownInstance)(nil),        // 120: provisionr.v1.UnknownInstance
-	(*v1.Notice)(nil),                 // 121: provisionr.v1.Notice
-	(*v1.Failure)(nil),                // 122: provisionr.v1.Failure
-	(*v1.RolloutWait)(nil),            // 123: provisionr.v1.RolloutWait
-	(*v1.ScalingStatus)(nil),          // 124: provisionr.v1.ScalingStatus
-	(*v1.WorkflowRun)(nil),            // 125: provisionr.v1.WorkflowRun
-	(*v1.Secret)(nil),                 // 126: provisionr.v1.Secret
-	(*v1.StepRun)(nil),                // 127: provisionr.v1.StepRun
-	(*v1.MachineRun)(nil),             // 128: provisionr.v1.MachineRun
-	(*v1.Event)(nil),                  // 129: provisionr.v1.Event
-	(*v1.ApprovalAnswer)(nil),         // 130: provisionr.v1.ApprovalAnswer
-	(*v1.LaunchRequest)(nil),          // 131: provisionr.v1.LaunchRequest
-	(v1.Phase)(0),                     // 132: provisionr.v1.Phase
-	(*v1.BootEvidence)(nil),           // 133: provisionr.v1.BootEvidence
-	(*v1.Repair)(nil),                 // 134: provisionr.v1.Repair
-	(*v1.AgentStatus)(nil),            // 135: provisionr.v1.AgentStatus
-	(*v1.Proof)(nil),                  // 136: provisionr.v1.Proof
-	(*v1.Facts)(nil),                  // 137: provisionr.v1.Facts
-	(*v1.ZoneKey)(nil),                // 138: provisionr.v1.ZoneKey
-	(*v1.DefaultRepository)(nil),      // 139: provisionr.v1.DefaultRepository
-	(*v1.RecoveryDifference)(nil),     // 140: provisionr.v1.RecoveryDifference
-	(*v1.PackageLock)(nil),            // 141: provisionr.v1.PackageLock
-	(*v1.Membership)(nil),             // 142: provisionr.v1.Membership
-	(v1.Turn_Stage)(0),                // 143: provisionr.v1.Turn.Stage
-	(*v1.Consents)(nil),               // 144: provisionr.v1.Consents
-	(*v1.Origin)(nil),                 // 145: provisionr.v1.Origin
-	(*v1.JobStatus)(nil),              // 146: provisionr.v1.JobStatus
-	(*descriptorpb.FieldOptions)(nil), // 147: google.protobuf.FieldOptions
+	(*RemovedSlot)(nil),               // 24: raftlog.v1.RemovedSlot
+	(*CopiedDisk)(nil),                // 25: raftlog.v1.CopiedDisk
+	(*Mount)(nil),                     // 26: raftlog.v1.Mount
+	(*BegunSet)(nil),                  // 27: raftlog.v1.BegunSet
+	(*Receipt)(nil),                   // 28: raftlog.v1.Receipt
+	(*DataFacts)(nil),                 // 29: raftlog.v1.DataFacts
+	(*RecallData)(nil),                // 30: raftlog.v1.RecallData
+	(*TakeBack)(nil),                  // 31: raftlog.v1.TakeBack
+	(*RecordComparison)(nil),          // 32: raftlog.v1.RecordComparison
+	(*RecordListing)(nil),             // 33: raftlog.v1.RecordListing
+	(*RecordNotice)(nil),              // 34: raftlog.v1.RecordNotice
+	(*RecordRestart)(nil),             // 35: raftlog.v1.RecordRestart
+	(*RecordStart)(nil),               // 36: raftlog.v1.RecordStart
+	(*RecordGrowth)(nil),              // 37: raftlog.v1.RecordGrowth
+	(*AdoptMachine)(nil),              // 38: raftlog.v1.AdoptMachine
+	(*ReleaseGeneration)(nil),         // 39: raftlog.v1.ReleaseGeneration
+	(*BeginTurn)(nil),                 // 40: raftlog.v1.BeginTurn
+	(*EndTurn)(nil),                   // 41: raftlog.v1.EndTurn
+	(*SteerRollout)(nil),              // 42: raftlog.v1.SteerRollout
+	(*ReplaceMachine)(nil),            // 43: raftlog.v1.ReplaceMachine
+	(*HoldMachine)(nil),               // 44: raftlog.v1.HoldMachine
+	(*RemoveMachine)(nil),             // 45: raftlog.v1.RemoveMachine
+	(*RecordJobs)(nil),                // 46: raftlog.v1.RecordJobs
+	(*Autoscale)(nil),                 // 47: raftlog.v1.Autoscale
+	(*ExpirePool)(nil),                // 48: raftlog.v1.ExpirePool
+	(*StartRun)(nil),                  // 49: raftlog.v1.StartRun
+	(*SteerWorkflow)(nil),             // 50: raftlog.v1.SteerWorkflow
+	(*SeeTriggers)(nil),               // 51: raftlog.v1.SeeTriggers
+	(*AdvanceRun)(nil),                // 52: raftlog.v1.AdvanceRun
+	(*AnswerGate)(nil),                // 53: raftlog.v1.AnswerGate
+	(*SteerRun)(nil),                  // 54: raftlog.v1.SteerRun
+	(*BeginLaunch)(nil),               // 55: raftlog.v1.BeginLaunch
+	(*SetPhase)(nil),                  // 56: raftlog.v1.SetPhase
+	(*RecordLastBackup)(nil),          // 57: raftlog.v1.RecordLastBackup
+	(*RecordProven)(nil),              // 58: raftlog.v1.RecordProven
+	(*BindKey)(nil),                   // 59: raftlog.v1.BindKey
+	(*Quarantine)(nil),                // 60: raftlog.v1.Quarantine
+	(*SessionSeen)(nil),               // 61: raftlog.v1.SessionSeen
+	(*ReportMachine)(nil),             // 62: raftlog.v1.ReportMachine
+	(*RecordEvent)(nil),               // 63: raftlog.v1.RecordEvent
+	(*Authority)(nil),                 // 64: raftlog.v1.Authority
+	(*PutAuthority)(nil),              // 65: raftlog.v1.PutAuthority
+	(*SealedKey)(nil),                 // 66: raftlog.v1.SealedKey
+	(*PutSealedKey)(nil),              // 67: raftlog.v1.PutSealedKey
+	(*PutZoneKey)(nil),                // 68: raftlog.v1.PutZoneKey
+	(*RemoveZoneKey)(nil),             // 69: raftlog.v1.RemoveZoneKey
+	(*PutSecret)(nil),                 // 70: raftlog.v1.PutSecret
+	(*SetDefaultRepository)(nil),      // 71: raftlog.v1.SetDefaultRepository
+	(*BeginReboot)(nil),               // 72: raftlog.v1.BeginReboot
+	(*RequestReboot)(nil),             // 73: raftlog.v1.RequestReboot
+	(*JoinToken)(nil),                 // 74: raftlog.v1.JoinToken
+	(*DeleteJoinToken)(nil),           // 75: raftlog.v1.DeleteJoinToken
+	(*IssueAdoptionToken)(nil),        // 76: raftlog.v1.IssueAdoptionToken
+	(*RotateJoinKey)(nil),             // 77: raftlog.v1.RotateJoinKey
+	(*PutJoinToken)(nil),              // 78: raftlog.v1.PutJoinToken
+	(*UseJoinToken)(nil),              // 79: raftlog.v1.UseJoinToken
+	(*SetFeatureLevel)(nil),           // 80: raftlog.v1.SetFeatureLevel
+	(*Revocation)(nil),                // 81: raftlog.v1.Revocation
+	(*Revoke)(nil),                    // 82: raftlog.v1.Revoke
+	(*BeginIncarnation)(nil),          // 83: raftlog.v1.BeginIncarnation
+	(*BeginRecovery)(nil),             // 84: raftlog.v1.BeginRecovery
+	(*RecordRecovery)(nil),            // 85: raftlog.v1.RecordRecovery
+	(*EndRecovery)(nil),               // 86: raftlog.v1.EndRecovery
+	(*ForgetMachine)(nil),             // 87: raftlog.v1.ForgetMachine
+	(*Bake)(nil),                      // 88: raftlog.v1.Bake
+	(*RecordBake)(nil),                // 89: raftlog.v1.RecordBake
+	(*BootStage)(nil),                 // 90: raftlog.v1.BootStage
+	(*SnapshotRecord)(nil),            // 91: raftlog.v1.SnapshotRecord
+	(*Attribution)(nil),               // 92: raftlog.v1.Attribution
+	(*SnapshotHeader)(nil),            // 93: raftlog.v1.SnapshotHeader
+	(*AppliedRequest)(nil),            // 94: raftlog.v1.AppliedRequest
+	(*RecordMemberships)(nil),         // 95: raftlog.v1.RecordMemberships
+	(*StageTurn)(nil),                 // 96: raftlog.v1.StageTurn
+	(*DeleteInstance)(nil),            // 97: raftlog.v1.DeleteInstance
+	(*KeepInstances)(nil),             // 98: raftlog.v1.KeepInstances
+	(*StoreLock)(nil),                 // 99: raftlog.v1.StoreLock
+	(*SetLock)(nil),                   // 100: raftlog.v1.SetLock
+	(*RecordLockFailure)(nil),         // 101: raftlog.v1.RecordLockFailure
+	(*ForgetLocks)(nil),               // 102: raftlog.v1.ForgetLocks
+	nil,                               // 103: raftlog.v1.Command.ConsentsEntry
+	nil,                               // 104: raftlog.v1.ApplyObjects.OriginsEntry
+	nil,                               // 105: raftlog.v1.ApplyObjects.PackageLocksEntry
+	nil,                               // 106: raftlog.v1.Receipt.ConfigurationEntry
+	nil,                               // 107: raftlog.v1.RecordJobs.MachinesEntry
+	nil,                               // 108: raftlog.v1.SealedKey.WrappedEntry
+	(*timestamppb.Timestamp)(nil),     // 109: google.protobuf.Timestamp
+	(*v1.Caller)(nil),                 // 110: provisionr.v1.Caller
+	(*v1.Metadata)(nil),               // 111: provisionr.v1.Metadata
+	(*v1.Version)(nil),                // 112: provisionr.v1.Version
+	(*v1.StaticRecord)(nil),           // 113: provisionr.v1.StaticRecord
+	(*v1.Cluster)(nil),                // 114: provisionr.v1.Cluster
+	(*v1.Object)(nil),                 // 115: provisionr.v1.Object
+	(*v1.Member)(nil),                 // 116: provisionr.v1.Member
+	(*v1.ProviderOutage)(nil),         // 117: provisionr.v1.ProviderOutage
+	(*v1.PinnedImage)(nil),            // 118: provisionr.v1.PinnedImage
+	(*v1.Undo)(nil),                   // 119: provisionr.v1.Undo
+	(*v1.KeptDisk)(nil),               // 120: provisionr.v1.KeptDisk
+	(*v1.MachineSpec)(nil),            // 121: provisionr.v1.MachineSpec
+	(*v1.SlotData)(nil),               // 122: provisionr.v1.SlotData
+	(*v1.Machine)(nil),                // 123: provisionr.v1.Machine
+	(*v1.Initialization)(nil),         // 124: provisionr.v1.Initialization
+	(*v1.Comparison)(nil),             // 125: provisionr.v1.Comparison
+	(*v1.UnknownInstance)(nil),        // 126: provisionr.v1.UnknownInstance
+	(*v1.Notice)(nil),                 // 127: provisionr.v1.Notice
+	(*v1.Failure)(nil),                // 128: provisionr.v1.Failure
+	(*v1.RolloutWait)(nil),            // 129: provisionr.v1.RolloutWait
+	(*v1.ScalingStatus)(nil),          // 130: provisionr.v1.ScalingStatus
+	(*v1.WorkflowRun)(nil),            // 131: provisionr.v1.WorkflowRun
+	(*v1.Secret)(nil),                 // 132: provisionr.v1.Secret
+	(*v1.StepRun)(nil),                // 133: provisionr.v1.StepRun
+	(*v1.MachineRun)(nil),             // 134: provisionr.v1.MachineRun
+	(*v1.Event)(nil),                  // 135: provisionr.v1.Event
+	(*v1.ApprovalAnswer)(nil),         // 136: provisionr.v1.ApprovalAnswer
+	(*v1.LaunchRequest)(nil),          // 137: provisionr.v1.LaunchRequest
+	(v1.Phase)(0),                     // 138: provisionr.v1.Phase
+	(*v1.BootEvidence)(nil),           // 139: provisionr.v1.BootEvidence
+	(*v1.Repair)(nil),                 // 140: provisionr.v1.Repair
+	(*v1.AgentStatus)(nil),            // 141: provisionr.v1.AgentStatus
+	(*v1.Proof)(nil),                  // 142: provisionr.v1.Proof
+	(*v1.Facts)(nil),                  // 143: provisionr.v1.Facts
+	(*v1.ZoneKey)(nil),                // 144: provisionr.v1.ZoneKey
+	(*v1.DefaultRepository)(nil),      // 145: provisionr.v1.DefaultRepository
+	(*v1.RecoveryDifference)(nil),     // 146: provisionr.v1.RecoveryDifference
+	(*v1.PackageLock)(nil),            // 147: provisionr.v1.PackageLock
+	(*v1.Membership)(nil),             // 148: provisionr.v1.Membership
+	(v1.Turn_Stage)(0),                // 149: provisionr.v1.Turn.Stage
+	(*v1.KeptInstance)(nil),           // 150: provisionr.v1.KeptInstance
+	(*v1.Consents)(nil),               // 151: provisionr.v1.Consents
+	(*v1.Origin)(nil),                 // 152: provisionr.v1.Origin
+	(*v1.JobStatus)(nil),              // 153: provisionr.v1.JobStatus
+	(*descriptorpb.FieldOptions)(nil), // 154: google.protobuf.FieldOptions
 }
 var file_raftlog_v1_log_proto_depIdxs = []int32{
 	2,   // 0: raftlog.v1.Entry.requests:type_name -> raftlog.v1.Request
-	105, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
-	106, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
+	109, // 1: raftlog.v1.Request.time:type_name -> google.protobuf.Timestamp
+	110, // 2: raftlog.v1.Request.caller:type_name -> provisionr.v1.Caller
 	3,   // 3: raftlog.v1.Request.command:type_name -> raftlog.v1.Command
 	7,   // 4: raftlog.v1.Command.init_cluster:type_name -> raftlog.v1.InitCluster
 	8,   // 5: raftlog.v1.Command.put_member:type_name -> raftlog.v1.PutMember
@@ -8994,193 +9329,202 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	16,  // 8: raftlog.v1.Command.delete_object:type_name -> raftlog.v1.DeleteObject
 	17,  // 9: raftlog.v1.Command.scale_pool:type_name -> raftlog.v1.ScalePool
 	18,  // 10: raftlog.v1.Command.create_machine:type_name -> raftlog.v1.CreateMachine
-	52,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
-	53,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
-	56,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
-	57,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
-	58,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
-	59,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
-	60,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
-	62,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
-	64,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
-	75,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
-	76,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
-	72,  // 22: raftlog.v1.Command.delete_join_token:type_name -> raftlog.v1.DeleteJoinToken
-	73,  // 23: raftlog.v1.Command.issue_adoption_token:type_name -> raftlog.v1.IssueAdoptionToken
-	74,  // 24: raftlog.v1.Command.rotate_join_key:type_name -> raftlog.v1.RotateJoinKey
-	77,  // 25: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
-	80,  // 26: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
-	81,  // 27: raftlog.v1.Command.begin_recovery:type_name -> raftlog.v1.BeginRecovery
-	82,  // 28: raftlog.v1.Command.record_recovery:type_name -> raftlog.v1.RecordRecovery
-	83,  // 29: raftlog.v1.Command.end_recovery:type_name -> raftlog.v1.EndRecovery
-	84,  // 30: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
-	87,  // 31: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
-	19,  // 32: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
-	31,  // 33: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
-	35,  // 34: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
-	67,  // 35: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
-	69,  // 36: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
-	70,  // 37: raftlog.v1.Command.request_reboot:type_name -> raftlog.v1.RequestReboot
-	65,  // 38: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
-	66,  // 39: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
-	11,  // 40: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
-	36,  // 41: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
-	37,  // 42: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
-	38,  // 43: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
-	39,  // 44: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
-	32,  // 45: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
-	54,  // 46: raftlog.v1.Command.record_last_backup:type_name -> raftlog.v1.RecordLastBackup
-	33,  // 47: raftlog.v1.Command.record_start:type_name -> raftlog.v1.RecordStart
-	28,  // 48: raftlog.v1.Command.take_back:type_name -> raftlog.v1.TakeBack
-	29,  // 49: raftlog.v1.Command.record_comparison:type_name -> raftlog.v1.RecordComparison
-	30,  // 50: raftlog.v1.Command.record_listing:type_name -> raftlog.v1.RecordListing
-	40,  // 51: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
-	42,  // 52: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
-	10,  // 53: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
-	79,  // 54: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
-	89,  // 55: raftlog.v1.Command.attribute:type_name -> raftlog.v1.Attribution
-	6,   // 56: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
-	46,  // 57: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
-	49,  // 58: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
-	50,  // 59: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
-	51,  // 60: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
-	48,  // 61: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
-	43,  // 62: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
-	44,  // 63: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
-	45,  // 64: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
-	12,  // 65: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
-	14,  // 66: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
-	41,  // 67: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
-	47,  // 68: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
-	55,  // 69: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
-	13,  // 70: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
-	34,  // 71: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
-	20,  // 72: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
-	21,  // 73: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
-	22,  // 74: raftlog.v1.Command.delete_disk:type_name -> raftlog.v1.DeleteDisk
-	68,  // 75: raftlog.v1.Command.set_default_repository:type_name -> raftlog.v1.SetDefaultRepository
-	86,  // 76: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
-	92,  // 77: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
-	93,  // 78: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
-	94,  // 79: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
-	95,  // 80: raftlog.v1.Command.store_lock:type_name -> raftlog.v1.StoreLock
-	96,  // 81: raftlog.v1.Command.set_lock:type_name -> raftlog.v1.SetLock
-	97,  // 82: raftlog.v1.Command.record_lock_failure:type_name -> raftlog.v1.RecordLockFailure
-	98,  // 83: raftlog.v1.Command.forget_locks:type_name -> raftlog.v1.ForgetLocks
-	5,   // 84: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
-	4,   // 85: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
-	99,  // 86: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
-	107, // 87: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
-	108, // 88: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
-	109, // 89: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
-	110, // 90: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
-	111, // 91: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
-	112, // 92: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
-	113, // 93: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
-	114, // 94: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
-	111, // 95: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
-	115, // 96: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
-	100, // 97: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
-	101, // 98: raftlog.v1.ApplyObjects.package_locks:type_name -> raftlog.v1.ApplyObjects.PackageLocksEntry
-	116, // 99: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
-	25,  // 100: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
-	117, // 101: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
-	26,  // 102: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
-	24,  // 103: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
-	105, // 104: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
-	25,  // 105: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
-	118, // 106: raftlog.v1.Receipt.machine:type_name -> provisionr.v1.Machine
-	23,  // 107: raftlog.v1.Receipt.disks:type_name -> raftlog.v1.DiskHome
-	102, // 108: raftlog.v1.Receipt.configuration:type_name -> raftlog.v1.Receipt.ConfigurationEntry
-	27,  // 109: raftlog.v1.TakeBack.receipt:type_name -> raftlog.v1.Receipt
-	119, // 110: raftlog.v1.RecordComparison.comparison:type_name -> provisionr.v1.Comparison
-	120, // 111: raftlog.v1.RecordListing.unknown:type_name -> provisionr.v1.UnknownInstance
-	121, // 112: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
-	105, // 113: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
-	105, // 114: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
-	122, // 115: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
-	123, // 116: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
-	105, // 117: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
-	103, // 118: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
-	124, // 119: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
-	125, // 120: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
-	126, // 121: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
-	105, // 122: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
-	105, // 123: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
-	127, // 124: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
-	128, // 125: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
-	129, // 126: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
-	130, // 127: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
-	131, // 128: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
-	105, // 129: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
-	132, // 130: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
-	132, // 131: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
-	105, // 132: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
-	133, // 133: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
-	105, // 134: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
-	122, // 135: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
-	122, // 136: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
-	134, // 137: raftlog.v1.SetPhase.repair:type_name -> provisionr.v1.Repair
-	105, // 138: raftlog.v1.RecordLastBackup.latest:type_name -> google.protobuf.Timestamp
-	105, // 139: raftlog.v1.RecordLastBackup.deadline:type_name -> google.protobuf.Timestamp
-	135, // 140: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
-	136, // 141: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
-	129, // 142: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
-	137, // 143: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
-	105, // 144: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
-	129, // 145: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
-	105, // 146: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
-	61,  // 147: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
-	104, // 148: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
-	63,  // 149: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
-	126, // 150: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
-	138, // 151: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
-	138, // 152: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
-	126, // 153: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
-	139, // 154: raftlog.v1.SetDefaultRepository.repository:type_name -> provisionr.v1.DefaultRepository
-	105, // 155: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
-	105, // 156: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
-	71,  // 157: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
-	105, // 158: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
-	78,  // 159: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
-	140, // 160: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
-	140, // 161: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
-	140, // 162: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
-	0,   // 163: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	105, // 164: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	105, // 165: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	131, // 166: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	85,  // 167: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	90,  // 168: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	110, // 169: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	111, // 170: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	136, // 171: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	61,  // 172: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	63,  // 173: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	71,  // 174: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	91,  // 175: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	78,  // 176: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	89,  // 177: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
-	23,  // 178: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	85,  // 179: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	141, // 180: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
-	105, // 181: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
-	105, // 182: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
-	108, // 183: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	108, // 184: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	142, // 185: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
-	105, // 186: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
-	143, // 187: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
-	141, // 188: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
-	144, // 189: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
-	145, // 190: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	146, // 191: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	147, // 192: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	193, // [193:193] is the sub-list for method output_type
-	193, // [193:193] is the sub-list for method input_type
-	193, // [193:193] is the sub-list for extension type_name
-	192, // [192:193] is the sub-list for extension extendee
-	0,   // [0:192] is the sub-list for field type_name
+	55,  // 11: raftlog.v1.Command.begin_launch:type_name -> raftlog.v1.BeginLaunch
+	56,  // 12: raftlog.v1.Command.set_phase:type_name -> raftlog.v1.SetPhase
+	59,  // 13: raftlog.v1.Command.bind_key:type_name -> raftlog.v1.BindKey
+	60,  // 14: raftlog.v1.Command.quarantine:type_name -> raftlog.v1.Quarantine
+	61,  // 15: raftlog.v1.Command.session_seen:type_name -> raftlog.v1.SessionSeen
+	62,  // 16: raftlog.v1.Command.report_machine:type_name -> raftlog.v1.ReportMachine
+	63,  // 17: raftlog.v1.Command.record_event:type_name -> raftlog.v1.RecordEvent
+	65,  // 18: raftlog.v1.Command.put_authority:type_name -> raftlog.v1.PutAuthority
+	67,  // 19: raftlog.v1.Command.put_sealed_key:type_name -> raftlog.v1.PutSealedKey
+	78,  // 20: raftlog.v1.Command.put_join_token:type_name -> raftlog.v1.PutJoinToken
+	79,  // 21: raftlog.v1.Command.use_join_token:type_name -> raftlog.v1.UseJoinToken
+	75,  // 22: raftlog.v1.Command.delete_join_token:type_name -> raftlog.v1.DeleteJoinToken
+	76,  // 23: raftlog.v1.Command.issue_adoption_token:type_name -> raftlog.v1.IssueAdoptionToken
+	77,  // 24: raftlog.v1.Command.rotate_join_key:type_name -> raftlog.v1.RotateJoinKey
+	80,  // 25: raftlog.v1.Command.set_feature_level:type_name -> raftlog.v1.SetFeatureLevel
+	83,  // 26: raftlog.v1.Command.begin_incarnation:type_name -> raftlog.v1.BeginIncarnation
+	84,  // 27: raftlog.v1.Command.begin_recovery:type_name -> raftlog.v1.BeginRecovery
+	85,  // 28: raftlog.v1.Command.record_recovery:type_name -> raftlog.v1.RecordRecovery
+	86,  // 29: raftlog.v1.Command.end_recovery:type_name -> raftlog.v1.EndRecovery
+	30,  // 30: raftlog.v1.Command.recall_data:type_name -> raftlog.v1.RecallData
+	87,  // 31: raftlog.v1.Command.forget_machine:type_name -> raftlog.v1.ForgetMachine
+	90,  // 32: raftlog.v1.Command.boot_stage:type_name -> raftlog.v1.BootStage
+	19,  // 33: raftlog.v1.Command.hand_over:type_name -> raftlog.v1.HandOver
+	34,  // 34: raftlog.v1.Command.record_notice:type_name -> raftlog.v1.RecordNotice
+	38,  // 35: raftlog.v1.Command.adopt_machine:type_name -> raftlog.v1.AdoptMachine
+	70,  // 36: raftlog.v1.Command.put_secret:type_name -> raftlog.v1.PutSecret
+	72,  // 37: raftlog.v1.Command.begin_reboot:type_name -> raftlog.v1.BeginReboot
+	73,  // 38: raftlog.v1.Command.request_reboot:type_name -> raftlog.v1.RequestReboot
+	68,  // 39: raftlog.v1.Command.put_zone_key:type_name -> raftlog.v1.PutZoneKey
+	69,  // 40: raftlog.v1.Command.remove_zone_key:type_name -> raftlog.v1.RemoveZoneKey
+	11,  // 41: raftlog.v1.Command.lose_machines:type_name -> raftlog.v1.LoseMachines
+	39,  // 42: raftlog.v1.Command.release_generation:type_name -> raftlog.v1.ReleaseGeneration
+	40,  // 43: raftlog.v1.Command.begin_turn:type_name -> raftlog.v1.BeginTurn
+	41,  // 44: raftlog.v1.Command.end_turn:type_name -> raftlog.v1.EndTurn
+	42,  // 45: raftlog.v1.Command.steer_rollout:type_name -> raftlog.v1.SteerRollout
+	35,  // 46: raftlog.v1.Command.record_restart:type_name -> raftlog.v1.RecordRestart
+	57,  // 47: raftlog.v1.Command.record_last_backup:type_name -> raftlog.v1.RecordLastBackup
+	36,  // 48: raftlog.v1.Command.record_start:type_name -> raftlog.v1.RecordStart
+	31,  // 49: raftlog.v1.Command.take_back:type_name -> raftlog.v1.TakeBack
+	32,  // 50: raftlog.v1.Command.record_comparison:type_name -> raftlog.v1.RecordComparison
+	33,  // 51: raftlog.v1.Command.record_listing:type_name -> raftlog.v1.RecordListing
+	98,  // 52: raftlog.v1.Command.keep_instances:type_name -> raftlog.v1.KeepInstances
+	43,  // 53: raftlog.v1.Command.replace_machine:type_name -> raftlog.v1.ReplaceMachine
+	45,  // 54: raftlog.v1.Command.remove_machine:type_name -> raftlog.v1.RemoveMachine
+	10,  // 55: raftlog.v1.Command.initialize_service:type_name -> raftlog.v1.InitializeService
+	82,  // 56: raftlog.v1.Command.revoke:type_name -> raftlog.v1.Revoke
+	92,  // 57: raftlog.v1.Command.attribute:type_name -> raftlog.v1.Attribution
+	6,   // 58: raftlog.v1.Command.set_record:type_name -> raftlog.v1.SetRecord
+	49,  // 59: raftlog.v1.Command.start_run:type_name -> raftlog.v1.StartRun
+	52,  // 60: raftlog.v1.Command.advance_run:type_name -> raftlog.v1.AdvanceRun
+	53,  // 61: raftlog.v1.Command.answer_gate:type_name -> raftlog.v1.AnswerGate
+	54,  // 62: raftlog.v1.Command.steer_run:type_name -> raftlog.v1.SteerRun
+	51,  // 63: raftlog.v1.Command.see_triggers:type_name -> raftlog.v1.SeeTriggers
+	46,  // 64: raftlog.v1.Command.record_jobs:type_name -> raftlog.v1.RecordJobs
+	47,  // 65: raftlog.v1.Command.autoscale:type_name -> raftlog.v1.Autoscale
+	48,  // 66: raftlog.v1.Command.expire_pool:type_name -> raftlog.v1.ExpirePool
+	12,  // 67: raftlog.v1.Command.record_account:type_name -> raftlog.v1.RecordAccount
+	14,  // 68: raftlog.v1.Command.pin_image:type_name -> raftlog.v1.PinImage
+	44,  // 69: raftlog.v1.Command.hold_machine:type_name -> raftlog.v1.HoldMachine
+	50,  // 70: raftlog.v1.Command.steer_workflow:type_name -> raftlog.v1.SteerWorkflow
+	58,  // 71: raftlog.v1.Command.record_proven:type_name -> raftlog.v1.RecordProven
+	13,  // 72: raftlog.v1.Command.record_outage:type_name -> raftlog.v1.RecordOutage
+	37,  // 73: raftlog.v1.Command.record_growth:type_name -> raftlog.v1.RecordGrowth
+	20,  // 74: raftlog.v1.Command.abort_copy:type_name -> raftlog.v1.AbortCopy
+	21,  // 75: raftlog.v1.Command.release_disks:type_name -> raftlog.v1.ReleaseDisks
+	22,  // 76: raftlog.v1.Command.delete_disk:type_name -> raftlog.v1.DeleteDisk
+	71,  // 77: raftlog.v1.Command.set_default_repository:type_name -> raftlog.v1.SetDefaultRepository
+	89,  // 78: raftlog.v1.Command.record_bake:type_name -> raftlog.v1.RecordBake
+	95,  // 79: raftlog.v1.Command.record_memberships:type_name -> raftlog.v1.RecordMemberships
+	96,  // 80: raftlog.v1.Command.stage_turn:type_name -> raftlog.v1.StageTurn
+	97,  // 81: raftlog.v1.Command.delete_instance:type_name -> raftlog.v1.DeleteInstance
+	99,  // 82: raftlog.v1.Command.store_lock:type_name -> raftlog.v1.StoreLock
+	100, // 83: raftlog.v1.Command.set_lock:type_name -> raftlog.v1.SetLock
+	101, // 84: raftlog.v1.Command.record_lock_failure:type_name -> raftlog.v1.RecordLockFailure
+	102, // 85: raftlog.v1.Command.forget_locks:type_name -> raftlog.v1.ForgetLocks
+	5,   // 86: raftlog.v1.Command.precondition:type_name -> raftlog.v1.Precondition
+	4,   // 87: raftlog.v1.Command.premises:type_name -> raftlog.v1.Premise
+	103, // 88: raftlog.v1.Command.consents:type_name -> raftlog.v1.Command.ConsentsEntry
+	111, // 89: raftlog.v1.Premise.metadata:type_name -> provisionr.v1.Metadata
+	112, // 90: raftlog.v1.Precondition.versions:type_name -> provisionr.v1.Version
+	113, // 91: raftlog.v1.SetRecord.record:type_name -> provisionr.v1.StaticRecord
+	114, // 92: raftlog.v1.InitCluster.cluster:type_name -> provisionr.v1.Cluster
+	115, // 93: raftlog.v1.InitCluster.objects:type_name -> provisionr.v1.Object
+	116, // 94: raftlog.v1.PutMember.member:type_name -> provisionr.v1.Member
+	117, // 95: raftlog.v1.RecordOutage.outage:type_name -> provisionr.v1.ProviderOutage
+	118, // 96: raftlog.v1.PinImage.image:type_name -> provisionr.v1.PinnedImage
+	115, // 97: raftlog.v1.ApplyObjects.objects:type_name -> provisionr.v1.Object
+	119, // 98: raftlog.v1.ApplyObjects.undo:type_name -> provisionr.v1.Undo
+	104, // 99: raftlog.v1.ApplyObjects.origins:type_name -> raftlog.v1.ApplyObjects.OriginsEntry
+	105, // 100: raftlog.v1.ApplyObjects.package_locks:type_name -> raftlog.v1.ApplyObjects.PackageLocksEntry
+	23,  // 101: raftlog.v1.ReleaseDisks.instead:type_name -> raftlog.v1.DiskHome
+	120, // 102: raftlog.v1.DeleteDisk.disk:type_name -> provisionr.v1.KeptDisk
+	26,  // 103: raftlog.v1.DiskHome.disks:type_name -> raftlog.v1.Mount
+	121, // 104: raftlog.v1.DiskHome.machine:type_name -> provisionr.v1.MachineSpec
+	27,  // 105: raftlog.v1.DiskHome.begun:type_name -> raftlog.v1.BegunSet
+	25,  // 106: raftlog.v1.DiskHome.copied:type_name -> raftlog.v1.CopiedDisk
+	109, // 107: raftlog.v1.DiskHome.last_backup:type_name -> google.protobuf.Timestamp
+	122, // 108: raftlog.v1.RemovedSlot.data:type_name -> provisionr.v1.SlotData
+	26,  // 109: raftlog.v1.BegunSet.disks:type_name -> raftlog.v1.Mount
+	123, // 110: raftlog.v1.Receipt.machine:type_name -> provisionr.v1.Machine
+	23,  // 111: raftlog.v1.Receipt.disks:type_name -> raftlog.v1.DiskHome
+	106, // 112: raftlog.v1.Receipt.configuration:type_name -> raftlog.v1.Receipt.ConfigurationEntry
+	29,  // 113: raftlog.v1.Receipt.data:type_name -> raftlog.v1.DataFacts
+	124, // 114: raftlog.v1.DataFacts.initializations:type_name -> provisionr.v1.Initialization
+	29,  // 115: raftlog.v1.RecallData.lost:type_name -> raftlog.v1.DataFacts
+	28,  // 116: raftlog.v1.TakeBack.receipt:type_name -> raftlog.v1.Receipt
+	125, // 117: raftlog.v1.RecordComparison.comparison:type_name -> provisionr.v1.Comparison
+	126, // 118: raftlog.v1.RecordListing.unknown:type_name -> provisionr.v1.UnknownInstance
+	127, // 119: raftlog.v1.RecordNotice.notice:type_name -> provisionr.v1.Notice
+	109, // 120: raftlog.v1.BeginTurn.deadline:type_name -> google.protobuf.Timestamp
+	109, // 121: raftlog.v1.EndTurn.since:type_name -> google.protobuf.Timestamp
+	128, // 122: raftlog.v1.SteerRollout.failure:type_name -> provisionr.v1.Failure
+	129, // 123: raftlog.v1.SteerRollout.wait:type_name -> provisionr.v1.RolloutWait
+	109, // 124: raftlog.v1.HoldMachine.until:type_name -> google.protobuf.Timestamp
+	107, // 125: raftlog.v1.RecordJobs.machines:type_name -> raftlog.v1.RecordJobs.MachinesEntry
+	130, // 126: raftlog.v1.Autoscale.status:type_name -> provisionr.v1.ScalingStatus
+	131, // 127: raftlog.v1.StartRun.run:type_name -> provisionr.v1.WorkflowRun
+	132, // 128: raftlog.v1.StartRun.secrets:type_name -> provisionr.v1.Secret
+	109, // 129: raftlog.v1.SteerWorkflow.until:type_name -> google.protobuf.Timestamp
+	109, // 130: raftlog.v1.SeeTriggers.time:type_name -> google.protobuf.Timestamp
+	133, // 131: raftlog.v1.AdvanceRun.step:type_name -> provisionr.v1.StepRun
+	134, // 132: raftlog.v1.AdvanceRun.machines:type_name -> provisionr.v1.MachineRun
+	135, // 133: raftlog.v1.AdvanceRun.events:type_name -> provisionr.v1.Event
+	136, // 134: raftlog.v1.AnswerGate.answer:type_name -> provisionr.v1.ApprovalAnswer
+	137, // 135: raftlog.v1.BeginLaunch.launch:type_name -> provisionr.v1.LaunchRequest
+	109, // 136: raftlog.v1.BeginLaunch.deadline:type_name -> google.protobuf.Timestamp
+	138, // 137: raftlog.v1.SetPhase.from:type_name -> provisionr.v1.Phase
+	138, // 138: raftlog.v1.SetPhase.to:type_name -> provisionr.v1.Phase
+	109, // 139: raftlog.v1.SetPhase.deadline:type_name -> google.protobuf.Timestamp
+	139, // 140: raftlog.v1.SetPhase.evidence:type_name -> provisionr.v1.BootEvidence
+	109, // 141: raftlog.v1.SetPhase.absent_since:type_name -> google.protobuf.Timestamp
+	128, // 142: raftlog.v1.SetPhase.failure:type_name -> provisionr.v1.Failure
+	128, // 143: raftlog.v1.SetPhase.warnings:type_name -> provisionr.v1.Failure
+	140, // 144: raftlog.v1.SetPhase.repair:type_name -> provisionr.v1.Repair
+	109, // 145: raftlog.v1.RecordLastBackup.latest:type_name -> google.protobuf.Timestamp
+	109, // 146: raftlog.v1.RecordLastBackup.deadline:type_name -> google.protobuf.Timestamp
+	141, // 147: raftlog.v1.ReportMachine.agent:type_name -> provisionr.v1.AgentStatus
+	142, // 148: raftlog.v1.ReportMachine.proofs:type_name -> provisionr.v1.Proof
+	135, // 149: raftlog.v1.ReportMachine.events:type_name -> provisionr.v1.Event
+	143, // 150: raftlog.v1.ReportMachine.facts:type_name -> provisionr.v1.Facts
+	109, // 151: raftlog.v1.ReportMachine.follows:type_name -> google.protobuf.Timestamp
+	135, // 152: raftlog.v1.RecordEvent.event:type_name -> provisionr.v1.Event
+	109, // 153: raftlog.v1.Authority.until:type_name -> google.protobuf.Timestamp
+	64,  // 154: raftlog.v1.PutAuthority.authority:type_name -> raftlog.v1.Authority
+	108, // 155: raftlog.v1.SealedKey.wrapped:type_name -> raftlog.v1.SealedKey.WrappedEntry
+	66,  // 156: raftlog.v1.PutSealedKey.key:type_name -> raftlog.v1.SealedKey
+	132, // 157: raftlog.v1.PutSealedKey.secrets:type_name -> provisionr.v1.Secret
+	144, // 158: raftlog.v1.PutSealedKey.zone_keys:type_name -> provisionr.v1.ZoneKey
+	144, // 159: raftlog.v1.PutZoneKey.key:type_name -> provisionr.v1.ZoneKey
+	132, // 160: raftlog.v1.PutSecret.secret:type_name -> provisionr.v1.Secret
+	145, // 161: raftlog.v1.SetDefaultRepository.repository:type_name -> provisionr.v1.DefaultRepository
+	109, // 162: raftlog.v1.BeginReboot.deadline:type_name -> google.protobuf.Timestamp
+	109, // 163: raftlog.v1.JoinToken.expires:type_name -> google.protobuf.Timestamp
+	74,  // 164: raftlog.v1.PutJoinToken.token:type_name -> raftlog.v1.JoinToken
+	109, // 165: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
+	81,  // 166: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
+	146, // 167: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
+	146, // 168: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
+	146, // 169: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
+	0,   // 170: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	109, // 171: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	109, // 172: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	137, // 173: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	88,  // 174: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	93,  // 175: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	114, // 176: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	115, // 177: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	142, // 178: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	64,  // 179: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	66,  // 180: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	74,  // 181: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	94,  // 182: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	81,  // 183: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	92,  // 184: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
+	23,  // 185: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	24,  // 186: raftlog.v1.SnapshotRecord.removed_slot:type_name -> raftlog.v1.RemovedSlot
+	88,  // 187: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	147, // 188: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
+	109, // 189: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
+	109, // 190: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
+	112, // 191: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	112, // 192: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	148, // 193: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	109, // 194: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	149, // 195: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	150, // 196: raftlog.v1.KeepInstances.instances:type_name -> provisionr.v1.KeptInstance
+	147, // 197: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
+	151, // 198: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
+	152, // 199: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	153, // 200: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	154, // 201: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	202, // [202:202] is the sub-list for method output_type
+	202, // [202:202] is the sub-list for method input_type
+	202, // [202:202] is the sub-list for extension type_name
+	201, // [201:202] is the sub-list for extension extendee
+	0,   // [0:201] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }
@@ -9215,6 +9559,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_BeginRecovery)(nil),
 		(*Command_RecordRecovery)(nil),
 		(*Command_EndRecovery)(nil),
+		(*Command_RecallData)(nil),
 		(*Command_ForgetMachine)(nil),
 		(*Command_BootStage)(nil),
 		(*Command_HandOver)(nil),
@@ -9236,6 +9581,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_TakeBack)(nil),
 		(*Command_RecordComparison)(nil),
 		(*Command_RecordListing)(nil),
+		(*Command_KeepInstances)(nil),
 		(*Command_ReplaceMachine)(nil),
 		(*Command_RemoveMachine)(nil),
 		(*Command_InitializeService)(nil),
@@ -9270,9 +9616,9 @@ func file_raftlog_v1_log_proto_init() {
 		(*Command_RecordLockFailure)(nil),
 		(*Command_ForgetLocks)(nil),
 	}
-	file_raftlog_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[45].OneofWrappers = []any{}
-	file_raftlog_v1_log_proto_msgTypes[87].OneofWrappers = []any{
+	file_raftlog_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
+	file_raftlog_v1_log_proto_msgTypes[90].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),
 		(*SnapshotRecord_Cluster)(nil),
 		(*SnapshotRecord_Object)(nil),
@@ -9284,6 +9630,7 @@ func file_raftlog_v1_log_proto_init() {
 		(*SnapshotRecord_Revocation)(nil),
 		(*SnapshotRecord_Attribution)(nil),
 		(*SnapshotRecord_DiskHome)(nil),
+		(*SnapshotRecord_RemovedSlot)(nil),
 		(*SnapshotRecord_Bake)(nil),
 		(*SnapshotRecord_PackageLock)(nil),
 		(*SnapshotRecord_End)(nil),
@@ -9294,7 +9641,7 @@ func file_raftlog_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_raftlog_v1_log_proto_rawDesc), len(file_raftlog_v1_log_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   104,
+			NumMessages:   108,
 			NumExtensions: 1,
 			NumServices:   0,
 		},

@@ -5198,6 +5198,10 @@ components:
         error:
           description: Why the latest attempt failed. Empty if it did not.
           type: string
+        final:
+          description: 'If the machine was closed when it made its last backup: since when, in nanoseconds since 1970. Set only in a machine''s facts.'
+          pattern: ^-?[0-9]+$
+          type: string
         notes:
           description: Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved.
           items:
@@ -5225,6 +5229,7 @@ components:
         - repository
         - suspect
         - notes
+        - final
       type: object
     BackupReportInput:
       additionalProperties: false
@@ -5235,6 +5240,13 @@ components:
           type:
             - string
             - "null"
+        final:
+          anyOf:
+            - pattern: ^-?[0-9]+$
+              type: string
+            - type: integer
+            - type: "null"
+          description: 'If the machine was closed when it made its last backup: since when, in nanoseconds since 1970. Set only in a machine''s facts.'
         notes:
           description: Sentences about snapshots that are kept longer than usual, and about links whose targets are not saved.
           items:
@@ -5394,6 +5406,56 @@ components:
             - integer
             - "null"
       type: object
+    BackupStep:
+      description: BackupStep is one operation on a machine's backups, as in the workflows that `provisionr backup` starts. To make or restore a backup within your own workflow, run one of those with a workflow step.
+      properties:
+        action:
+          description: What to do. run makes a backup and removes expired snapshots, which save and prune do apart. A restore consists of fetch, stop and restore, and is undone by put-back and discard. The undo of a step with restore runs only if the run is cancelled. drill tests a snapshot on a drill's machine.
+          type: string
+        pool:
+          description: Makes fetch fail on a machine that is not in this pool.
+          type: string
+        snapshot:
+          description: 'The snapshot for fetch, stop, restore and drill: an ID, or latest. A template. Default: latest.'
+          type: string
+      required:
+        - action
+        - snapshot
+        - pool
+      type: object
+    BackupStepInput:
+      additionalProperties: false
+      description: BackupStep is one operation on a machine's backups, as in the workflows that `provisionr backup` starts. To make or restore a backup within your own workflow, run one of those with a workflow step.
+      properties:
+        action:
+          anyOf:
+            - enum:
+                - run
+                - save
+                - prune
+                - fetch
+                - stop
+                - restore
+                - put-back
+                - discard
+                - drill
+                - ""
+              type: string
+            - type: "null"
+          description: What to do. run makes a backup and removes expired snapshots, which save and prune do apart. A restore consists of fetch, stop and restore, and is undone by put-back and discard. The undo of a step with restore runs only if the run is cancelled. drill tests a snapshot on a drill's machine.
+        pool:
+          description: Makes fetch fail on a machine that is not in this pool.
+          maxLength: 63
+          type:
+            - string
+            - "null"
+        snapshot:
+          description: 'The snapshot for fetch, stop, restore and drill: an ID, or latest. A template. Default: latest.'
+          maxLength: 255
+          type:
+            - string
+            - "null"
+      type: object
     Backups:
       description: 'Backups configures which of a pool''s data is backed up with restic, where to, and when. Backups belong to a slot: a stable machine name such as db-1. The scripts run with bash -e -o pipefail, or with the interpreter of their #! line.'
       properties:
@@ -5449,8 +5511,11 @@ components:
         secret:
           description: 'The name of the secret with the repository''s password. Required with repository. Default: in the cluster''s default repository, a password derived for the pool; elsewhere, the literal password `provisionr`.'
           type: string
+        startEmpty:
+          description: 'Start new machines without their slot''s data, as suits a service that refills itself from its peers. A pool of several machines with oncePer: pool does so anyway, unless it has startFrom. Default: a machine starts its services only once it has that data.'
+          type: boolean
         startFrom:
-          description: 'Restore new machines automatically. The value is self or the name of another pool in the repository. A new machine that has no data in paths restores its slot''s latest snapshot before its services start. If there is none, it uses the slot with the same number in the other pool. The machine starts empty only if neither the repository nor the cluster has a record of a snapshot. With oncePer: pool, all machines restore the first slot''s snapshot. Default: restores are started manually.'
+          description: 'Where a slot finds data that the cluster has no record of, as in a new cluster or a pool that was created again. The value is self or the name of another pool in the repository. A new machine that has no data in paths then restores its slot''s latest snapshot before its services start. If there is none, it uses the slot with the same number in the other pool. With oncePer: pool, every new machine restores the first slot''s snapshot. Default: a new slot starts empty.'
           type: string
         stop:
           description: Services of the pool to stop during a backup. Each machine then waits for its turn, so that the pool's safety limits apply.
@@ -5480,6 +5545,7 @@ components:
         - schedule
         - oncePer
         - startFrom
+        - startEmpty
       type: object
     BackupsInput:
       additionalProperties: false
@@ -5586,8 +5652,13 @@ components:
           type:
             - string
             - "null"
+        startEmpty:
+          description: 'Start new machines without their slot''s data, as suits a service that refills itself from its peers. A pool of several machines with oncePer: pool does so anyway, unless it has startFrom. Default: a machine starts its services only once it has that data.'
+          type:
+            - boolean
+            - "null"
         startFrom:
-          description: 'Restore new machines automatically. The value is self or the name of another pool in the repository. A new machine that has no data in paths restores its slot''s latest snapshot before its services start. If there is none, it uses the slot with the same number in the other pool. The machine starts empty only if neither the repository nor the cluster has a record of a snapshot. With oncePer: pool, all machines restore the first slot''s snapshot. Default: restores are started manually.'
+          description: 'Where a slot finds data that the cluster has no record of, as in a new cluster or a pool that was created again. The value is self or the name of another pool in the repository. A new machine that has no data in paths then restores its slot''s latest snapshot before its services start. If there is none, it uses the slot with the same number in the other pool. With oncePer: pool, every new machine restores the first slot''s snapshot. Default: a new slot starts empty.'
           maxLength: 63
           type:
             - string
@@ -6325,6 +6396,11 @@ components:
           description: Starts at 1 and increases with every snapshot restore.
           pattern: ^-?[0-9]+$
           type: string
+        keptInstances:
+          description: The instances that belong to no slot any more, and are not deleted without approval. They are sorted by ID.
+          items:
+            $ref: '#/components/schemas/KeptInstance'
+          type: array
         lastRecovery:
           $ref: '#/components/schemas/Recovery'
           description: The latest recovery that has ended.
@@ -6345,6 +6421,9 @@ components:
           maximum: 4294967295
           minimum: 0
           type: integer
+        takeover:
+          $ref: '#/components/schemas/Takeover'
+          description: Set if the servers were rebuilt by `server restore` or `server recover`. A restore into a running cluster leaves it as it is.
         zoneIndex:
           description: The log index of the last change to any DNS record.
           pattern: ^-?[0-9]+$
@@ -6360,6 +6439,7 @@ components:
         - defaultZone
         - paused
         - automaticDeletions
+        - keptInstances
       type: object
     CollectedFile:
       description: CollectedFile is a file that was collected from a machine.
@@ -9888,6 +9968,34 @@ components:
             - string
             - "null"
       type: object
+    KeptInstance:
+      description: KeptInstance is an instance that no slot uses, but that may have the only copy of a pool's data, such as a machine of a lost provider that has returned. It stays until a person runs `provisionr delete machine ID`.
+      properties:
+        address:
+          description: Its address, if that is known. No new machine gets it.
+          type: string
+        deleted:
+          description: True once a person has approved its deletion.
+          type: boolean
+        id:
+          description: The machine ID in its tags.
+          type: string
+        provider:
+          type: string
+        since:
+          description: When it was found.
+          format: date-time
+          type: string
+        slot:
+          description: The slot that it had, for example db-1. Empty if the cluster has no record of it.
+          type: string
+      required:
+        - id
+        - provider
+        - slot
+        - address
+        - deleted
+      type: object
     KernelModule:
       description: KernelModule is a kernel module that is loaded immediately and at every boot.
       properties:
@@ -11094,6 +11202,9 @@ components:
     MachineStatus:
       description: MachineStatus is the observed state of a machine.
       properties:
+        abandoned:
+          description: True if the operator who asked to replace the machine has given up its data.
+          type: boolean
         absentSince:
           description: When the provider first reported the terminating machine as absent.
           format: date-time
@@ -11117,6 +11228,10 @@ components:
           type: string
         certificateSerial:
           description: The serial number of the latest certificate issued to the agent.
+          type: string
+        closed:
+          description: When the machine began to reject its clients, so that its last backup has every write that it has acknowledged.
+          format: date-time
           type: string
         comparison:
           $ref: '#/components/schemas/Comparison'
@@ -11203,6 +11318,9 @@ components:
         quarantined:
           description: Why the machine's identity is no longer trusted. Empty if it is trusted.
           type: string
+        ranServices:
+          description: True once the machine has run its pool's services under its slot's name. It may then have taken writes, even if it was never ready.
+          type: boolean
         reason:
           description: Why the machine is in this phase.
           type: string
@@ -11284,7 +11402,9 @@ components:
         - stillServes
         - lastResort
         - failsGate
+        - ranServices
         - grownDisks
+        - abandoned
         - publicAddress
         - retries
         - loadBalancers
@@ -11294,6 +11414,11 @@ components:
       additionalProperties: false
       description: MachineStatus is the observed state of a machine.
       properties:
+        abandoned:
+          description: True if the operator who asked to replace the machine has given up its data.
+          type:
+            - boolean
+            - "null"
         absentSince:
           description: When the provider first reported the terminating machine as absent.
           format: date-time
@@ -11329,6 +11454,12 @@ components:
             - "null"
         certificateSerial:
           description: The serial number of the latest certificate issued to the agent.
+          type:
+            - string
+            - "null"
+        closed:
+          description: When the machine began to reject its clients, so that its last backup has every write that it has acknowledged.
+          format: date-time
           type:
             - string
             - "null"
@@ -11470,6 +11601,11 @@ components:
           type:
             - string
             - "null"
+        ranServices:
+          description: True once the machine has run its pool's services under its slot's name. It may then have taken writes, even if it was never ready.
+          type:
+            - boolean
+            - "null"
         reason:
           description: Why the machine is in this phase.
           type:
@@ -11566,11 +11702,14 @@ components:
             - "null"
       type: object
     MachineStep:
-      description: MachineStep is one step on a machine. Exactly one of run, script, wait and action is required.
+      description: MachineStep is one step on a machine. Exactly one of run, script, wait, action and backup is required.
       properties:
         action:
           description: One of reboot, reboot-if-needed, replace, remove and converge.
           type: string
+        backup:
+          $ref: '#/components/schemas/BackupStep'
+          description: An operation on the machine's backups. The pool must have backups.
         collect:
           description: Files to store with the run after the command has ended, at most 1 MiB per command and machine.
           items:
@@ -11612,7 +11751,7 @@ components:
       type: object
     MachineStepInput:
       additionalProperties: false
-      description: MachineStep is one step on a machine. Exactly one of run, script, wait and action is required.
+      description: MachineStep is one step on a machine. Exactly one of run, script, wait, action and backup is required.
       properties:
         action:
           anyOf:
@@ -11626,6 +11765,11 @@ components:
               type: string
             - type: "null"
           description: One of reboot, reboot-if-needed, replace, remove and converge.
+        backup:
+          anyOf:
+            - $ref: '#/components/schemas/BackupStepInput'
+            - type: "null"
+          description: An operation on the machine's backups. The pool must have backups.
         collect:
           description: Files to store with the run after the command has ended, at most 1 MiB per command and machine.
           items:
@@ -15890,7 +16034,7 @@ components:
           minimum: 0
           type: integer
         review:
-          description: The users, tokens and keys to review after a restore that followed the loss of all servers. They are valid, but may have been deleted after the snapshot was taken.
+          description: 'After a restore that followed the loss of all servers: the users, tokens and keys that resuming confirms. They may have been deleted after the snapshot was taken, so users and tokens are suspended until then.'
           items:
             $ref: '#/components/schemas/RecoveryDifference'
           type: array
@@ -16001,6 +16145,9 @@ components:
     Repair:
       description: Repair is the plan for a machine whose agent is silent. The API words it in the machine's failure.
       properties:
+        answers:
+          description: True if a port of the machine takes connections. It is then neither restarted nor replaced until a person decides.
+          type: boolean
         blockedBy:
           description: Why the step is postponed. Empty if it is not.
           type: string
@@ -16012,6 +16159,9 @@ components:
           type: string
         expected:
           description: True if the machine was expected to stop, like a spot machine that is reclaimed.
+          type: boolean
+        hasOnlyCopy:
+          description: True if the machine may have the only copy of data that its pool declares. It is then not replaced until a person approves.
           type: boolean
         keptDisks:
           description: What a replacement does with the machine's kept disks, as clauses of a sentence. Empty if it has none.
@@ -16032,11 +16182,18 @@ components:
         - blockedBy
         - keptDisks
         - expected
+        - answers
+        - hasOnlyCopy
       type: object
     RepairInput:
       additionalProperties: false
       description: Repair is the plan for a machine whose agent is silent. The API words it in the machine's failure.
       properties:
+        answers:
+          description: True if a port of the machine takes connections. It is then neither restarted nor replaced until a person decides.
+          type:
+            - boolean
+            - "null"
         blockedBy:
           description: Why the step is postponed. Empty if it is not.
           type:
@@ -16055,6 +16212,11 @@ components:
             - "null"
         expected:
           description: True if the machine was expected to stop, like a spot machine that is reclaimed.
+          type:
+            - boolean
+            - "null"
+        hasOnlyCopy:
+          description: True if the machine may have the only copy of data that its pool declares. It is then not replaced until a person approves.
           type:
             - boolean
             - "null"
@@ -16084,6 +16246,11 @@ components:
     ReplaceMachineBody:
       additionalProperties: false
       properties:
+        abandon:
+          description: Let the next machine start without the data that would be copied to it or restored. Kept disks at its provider still pass to it.
+          type:
+            - boolean
+            - "null"
         cancel:
           description: Withdraw the request, provided that the replacement has not started.
           type:
@@ -16462,6 +16629,11 @@ components:
       type: object
     RevealRepositoryResponse:
       properties:
+        earlierPasswords:
+          description: The pool's earlier passwords, newest first. One of them opens the repository if no machine has added a key for the present one.
+          items:
+            type: string
+          type: array
         environment:
           additionalProperties:
             type: string
@@ -16477,6 +16649,7 @@ components:
         - environment
         - server
         - uid
+        - earlierPasswords
       type: object
     Revision:
       description: Revision is a pool's spec at one generation. The latest 20 are kept, not counting resizes, plus any that machines or an undo need.
@@ -18688,6 +18861,9 @@ components:
         backup:
           $ref: '#/components/schemas/BackupReport'
           description: The slot's latest backup, made by any of its machines.
+        data:
+          $ref: '#/components/schemas/SlotData'
+          description: Where the data that the pool backs up is, from when a machine that had it gives up the slot until the next is ready. At other times, the data is on the holder.
         disksWith:
           $ref: '#/components/schemas/MachineSpec'
           description: The spec of the last machine that was in service with the slot's kept disks. Set from when that machine is gone until the next is ready. Even if the pool has left that provider, the next machine is created from this spec, so that the data can be copied from there.
@@ -18725,6 +18901,75 @@ components:
         - served
         - fallback
       type: object
+    SlotData:
+      description: SlotData says where the newest data of a slot is while no ready machine has it.
+      properties:
+        complete:
+          description: True if the snapshot has every write that the previous machine acknowledged.
+          type: boolean
+        empty:
+          description: True if there is nothing to restore, because the previous machine had no data or a person has given it up.
+          type: boolean
+        keptPaths:
+          description: The paths that outlive a machine, as on kept disks. They are restored only if they are missing.
+          items:
+            type: string
+          type: array
+        machine:
+          description: The machine that has received the data, and may have added to it. The other fields then do not apply.
+          type: string
+        snapshot:
+          description: The newest snapshot that the servers know of, if any.
+          type: string
+        time:
+          description: When that snapshot was made.
+          format: date-time
+          type: string
+      required:
+        - machine
+        - keptPaths
+        - snapshot
+        - complete
+        - empty
+      type: object
+    SlotDataInput:
+      additionalProperties: false
+      description: SlotData says where the newest data of a slot is while no ready machine has it.
+      properties:
+        complete:
+          description: True if the snapshot has every write that the previous machine acknowledged.
+          type:
+            - boolean
+            - "null"
+        empty:
+          description: True if there is nothing to restore, because the previous machine had no data or a person has given it up.
+          type:
+            - boolean
+            - "null"
+        keptPaths:
+          description: The paths that outlive a machine, as on kept disks. They are restored only if they are missing.
+          items:
+            type: string
+          type:
+            - array
+            - "null"
+        machine:
+          description: The machine that has received the data, and may have added to it. The other fields then do not apply.
+          type:
+            - string
+            - "null"
+        snapshot:
+          description: The newest snapshot that the servers know of, if any.
+          type:
+            - string
+            - "null"
+        time:
+          description: When that snapshot was made.
+          format: date-time
+          type:
+            - string
+            - "null"
+      type: object
     SlotFailure:
       description: SlotFailure is a failure of the machine in a slot.
       properties:
@@ -18757,6 +19002,11 @@ components:
             - $ref: '#/components/schemas/BackupReportInput'
             - type: "null"
           description: The slot's latest backup, made by any of its machines.
+        data:
+          anyOf:
+            - $ref: '#/components/schemas/SlotDataInput'
+            - type: "null"
+          description: Where the data that the pool backs up is, from when a machine that had it gives up the slot until the next is ready. At other times, the data is on the holder.
         disksWith:
           anyOf:
             - $ref: '#/components/schemas/MachineSpecInput'
@@ -19679,6 +19929,34 @@ components:
           type:
             - integer
             - "null"
+      type: object
+    Takeover:
+      description: Takeover records that a cluster was rebuilt on one server, in place of servers that may still exist. Of two clusters with the same ID, machines obey the one with the later confirmed takeover, and the other one stops.
+      properties:
+        confirmed:
+          description: When an admin confirmed it. Until then the cluster stops no other, and the snapshot's credentials are suspended.
+          format: date-time
+          type: string
+        formerServers:
+          additionalProperties:
+            type: string
+          description: The member address of each server in the snapshot, by its name.
+          type: object
+        id:
+          description: The time of the rebuilding in nanoseconds since 1970, or more if the server knew of a later takeover.
+          pattern: ^-?[0-9]+$
+          type: string
+        server:
+          description: The server on which the cluster was rebuilt.
+          type: string
+        trial:
+          description: True if the cluster only tries out a backup. It serves no machine, and cannot be confirmed.
+          type: boolean
+      required:
+        - id
+        - server
+        - trial
+        - formerServers
       type: object
     Timer:
       description: Timer is a scheduled job. It becomes a systemd timer, and a failed run is reported as a warning on the machine.
@@ -22286,6 +22564,10 @@ components:
           contentEncoding: base64
           description: The private key, encrypted with the cluster's data key. Never leaves the servers.
           type: string
+        dsUntil:
+          description: Until when resolvers may have a DS record of the zone, so that it must stay signed. Unset if the parent zone was never seen to have one.
+          format: date-time
+          type: string
         keyVersion:
           description: The version of the data key that encrypted the private key.
           pattern: ^-?[0-9]+$
@@ -22363,6 +22645,12 @@ components:
         ciphertext:
           contentEncoding: base64
           description: The private key, encrypted with the cluster's data key. Never leaves the servers.
+          type:
+            - string
+            - "null"
+        dsUntil:
+          description: Until when resolvers may have a DS record of the zone, so that it must stay signed. Unset if the parent zone was never seen to have one.
+          format: date-time
           type:
             - string
             - "null"
