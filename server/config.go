@@ -56,6 +56,8 @@ type Config struct {
 	// DNSRateLimit is the number of UDP answers of one kind per second for each IPv4 /24 or IPv6 /56 outside the cluster's networks.
 	// Default: 1000.
 	DNSRateLimit int
+	// DSResolver is the recursive resolver, as HOST:PORT, that is asked for the DS records of signed zones. If it is empty, no zone has any.
+	DSResolver string
 	// Bootstrap creates a cluster if DataDir has none.
 	Bootstrap bool
 	// JoinToken and JoinAddress (host:port of a member's API) join a cluster if DataDir has none.

@@ -227,6 +227,7 @@ func (s *Server) startLoops(ctx context.Context, group *errgroup.Group) error {
 	group.Go(func() error { return loop.Run(ctx) })
 	group.Go(func() error { return s.files.Run(ctx) })
 	whileLeading(s.zoneKeys.Keep)
+	whileLeading(s.zoneKeys.WatchParents)
 	whileLeading(bake.Loop{Config: s.bakeConfig()}.Run)
 	whileLeading(s.lockResolver().Run)
 	runs := workflow.New(workflow.Config{

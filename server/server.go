@@ -214,7 +214,13 @@ func (s *Server) certificateHosts() []string {
 // createDNS creates the DNS service and the keeper of its keys.
 func (s *Server) createDNS() (err error) {
 	c, log := &s.config, s.config.Logger.With("part", "dns")
-	if s.zoneKeys, err = zonekeys.New(zonekeys.Config{State: s.store, Sealer: s.ca, Logger: log, Put: s.member.Commit}); err != nil {
+	keys := zonekeys.Config{State: s.store, Sealer: s.ca, Logger: log, Put: s.member.Commit}
+	if c.DSResolver != "" {
+		keys.AskParent = func(ctx context.Context, origin string) (dnssec.Delegation, error) {
+			return dnssec.AskParent(ctx, c.DSResolver, origin)
+		}
+	}
+	if s.zoneKeys, err = zonekeys.New(keys); err != nil {
 		return err
 	}
 	workers := max(1, runtime.GOMAXPROCS(0)/2) // The other half answers queries.

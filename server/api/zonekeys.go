@@ -15,7 +15,7 @@ type ZoneKeys interface {
 	List(s *state.Snapshot, origin string) []*provisionrv1.ZoneKeyInfo
 	// Roll returns the command that publishes a new key, and Activate the command that starts signing with it.
 	Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, error)
-	Activate(s *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error)
+	Activate(ctx context.Context, s *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error)
 }
 
 // noZoneKeys is the ZoneKeys of a server that cannot sign zones.
@@ -27,7 +27,7 @@ func (noZoneKeys) Roll(*state.Snapshot, string) (*raftlogv1.Command, error) {
 	return nil, errs.New(errs.Unsupported, "this server signs no zones")
 }
 
-func (n noZoneKeys) Activate(s *state.Snapshot, origin string, _ uint32) (*raftlogv1.Command, error) {
+func (n noZoneKeys) Activate(_ context.Context, s *state.Snapshot, origin string, _ uint32) (*raftlogv1.Command, error) {
 	return n.Roll(s, origin)
 }
 
@@ -56,7 +56,7 @@ func (s *infraService) ActivateZoneKey(ctx context.Context, req *provisionrv1.Ac
 	if err != nil {
 		return nil, err
 	}
-	command, err := s.ZoneKeys.Activate(snapshot, req.Origin, req.Tag)
+	command, err := s.ZoneKeys.Activate(ctx, snapshot, req.Origin, req.Tag)
 	if err != nil {
 		return nil, err
 	}

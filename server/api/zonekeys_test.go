@@ -1,9 +1,14 @@
 package api
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -39,7 +44,7 @@ func (fakeZoneKeys) Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, 
 	return putKey(origin, n, keyState), nil
 }
 
-func (fakeZoneKeys) Activate(_ *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error) {
+func (fakeZoneKeys) Activate(_ context.Context, _ *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error) {
 	return putKey(origin, tag, state.KeyActive), nil
 }
 
@@ -109,12 +114,37 @@ func TestZoneKeysOverREST(t *testing.T) {
 }
 
 func TestNoZoneKeys(t *testing.T) {
-	if _, err := (noZoneKeys{}).Activate(nil, "x", 1); !errs.Is(err, errs.Unsupported) {
+	if _, err := (noZoneKeys{}).Activate(t.Context(), nil, "x", 1); !errs.Is(err, errs.Unsupported) {
 		t.Errorf("activate: got %v, want Unsupported", err)
 	}
 }
 
-// Safeguard: The plan warns when a zone would no longer be signed.
+// Safeguard: A zone stays signed while resolvers may have its DS record.
+func TestSigningStaysOnWhileTheParentHasADSRecord(t *testing.T) {
+	c := newCluster(t)
+	zone := func(mode string) *provisionrv1.Object {
+		return &provisionrv1.Object{Kind: &provisionrv1.Object_Zone{Zone: &provisionrv1.Zone{
+			ApiVersion: "provisionr/v1", Kind: "Zone", Metadata: &provisionrv1.Metadata{Name: "lab"},
+			Spec: &provisionrv1.ZoneSpec{Domain: "lab.example.org", Dnssec: mode},
+		}}}
+	}
+	c.commit(zone("presigned"))
+	_, err := provisionrv1.NewInfraServiceClient(c.dialAs(admin)).RollZoneKey(t.Context(), &provisionrv1.RollZoneKeyRequest{Origin: "lab.example.org"})
+	c.must(err)
+	key := proto.CloneOf(c.store.Read().ActiveZoneKey("lab.example.org"))
+	key.DsUntil = timestamppb.New(time.Now().Add(time.Hour))
+	_, err = c.Do(t.Context(), nil, "", &raftlogv1.Command{Kind: &raftlogv1.Command_PutZoneKey{PutZoneKey: &raftlogv1.PutZoneKey{Key: key}}})
+	c.must(err)
+
+	manifests := provisionrv1.NewManifestServiceClient(c.dialAs(admin))
+	_, err = manifests.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{zone("off")}})
+	if err == nil || !strings.Contains(err.Error(), "zone lab.example.org must stay signed") {
+		t.Errorf("turning signing off: %v, want a refusal", err)
+	}
+	_, err = manifests.Apply(t.Context(), &provisionrv1.ApplyRequest{Objects: []*provisionrv1.Object{zone("online")}})
+	c.must(err)
+}
+
 func TestPlanWarnsOfZones(t *testing.T) {
 	c := newCluster(t)
 	zone := func(spec *provisionrv1.ZoneSpec) *provisionrv1.Object {

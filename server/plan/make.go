@@ -79,6 +79,9 @@ func Make(ctx context.Context, request Request) (*Plan, error) {
 	default:
 		err = r.planApply(ctx)
 	}
+	if err == nil {
+		err = r.refuseUnsigning()
+	}
 	if err != nil {
 		return nil, err
 	}

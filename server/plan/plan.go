@@ -95,7 +95,7 @@ func describeZoneChange(snapshot *state.Snapshot, before, after *provisionrv1.Zo
 		c.Outlook = append(c.Outlook, "the zone keeps "+text.Count(n, "record")+" added through the API; `provisionr delete record NAME` deletes one")
 	}
 	if state.Signed(before) && !state.Signed(after) {
-		c.Warnings = append(c.Warnings, "the zone is not signed any more: validating resolvers will reject it while its parent zone has a DS record")
+		c.Warnings = append(c.Warnings, "the zone is not signed any more: resolvers that have its key as a trust anchor will reject it")
 	}
 	for _, k := range after.GetSpec().GetTransfer().GetKeys() {
 		if secret := k.GetSecret(); snapshot.Secret(secret) == nil {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"time"
 
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -41,6 +42,16 @@ func (s *Snapshot) ActiveZoneKey(origin string) *provisionrv1.ZoneKey {
 		}
 	}
 	return nil
+}
+
+// DSUntil returns until when resolvers may have a DS record of an origin. That is long ago if its parent zone was never seen to have one.
+func (s *Snapshot) DSUntil(origin string) (until time.Time) {
+	for k := range s.ZoneKeysOf(origin) {
+		if t := k.GetDsUntil().AsTime(); t.After(until) {
+			until = t
+		}
+	}
+	return until
 }
 
 // ZonesWithSecret yields the zones whose transfer keys refer to a secret, by name.

@@ -83,17 +83,20 @@ func (a *applier) createZoneKey(wanted *provisionrv1.ZoneKey) *errs.Error {
 	return nil
 }
 
-// updateZoneKey activates a published key and retires the previously active one, or records when an active key re-signed its zone.
-// Nothing else about a key changes.
+// updateZoneKey activates a published key and retires the previously active one, or records when an active key re-signed its zone
+// and how long its parent's DS record may be cached. Nothing else about a key changes.
 func (a *applier) updateZoneKey(present, wanted *provisionrv1.ZoneKey) *errs.Error {
 	name, from, to := present.GetMetadata().GetName(), present.GetState(), wanted.GetState()
 	switch {
 	case !bytes.Equal(present.GetPublicKey(), wanted.GetPublicKey()):
 		return errs.New(errs.Conflict, "zone key %s is another key", name).WithHint("make a new one: two keys of a zone have different tags")
 	case from == to && to == state.KeyActive:
-		if wanted.GetSigned() != nil && !proto.Equal(wanted.GetSigned(), present.GetSigned()) {
-			key := proto.CloneOf(present)
-			key.Signed = wanted.GetSigned()
+		key := proto.CloneOf(present)
+		key.Signed = cmp.Or(wanted.GetSigned(), key.Signed)
+		if wanted.GetDsUntil().AsTime().After(key.GetDsUntil().AsTime()) {
+			key.DsUntil = wanted.GetDsUntil()
+		}
+		if !proto.Equal(key, present) {
 			a.Put(key)
 			a.dnsChanged = true
 		}

@@ -10,5 +10,6 @@
 //   - Signing keys depend only on the snapshot, so all servers produce the same signatures.
 //   - A signed zone has exactly one active key at every version; the FSM enforces this.
 //   - Private keys are sealed in the state, the log and snapshots. Plaintext keys exist only in server memory, never in errors or logs.
+//   - A key is retired or removed, and a zone stops being signed, only once the parent's DS records allow it (parent.go).
 //   - Signing times advance only by the leader's clock, and only retired keys are removed from a signed zone.
 package zonekeys

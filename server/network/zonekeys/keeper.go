@@ -41,6 +41,8 @@ type Config struct {
 	Logger *slog.Logger
 	// Put commits a command. Required by Keep only.
 	Put func(ctx context.Context, cmd *raftlogv1.Command) error
+	// AskParent returns the DS records that a zone's parent has. Default: no zone has any.
+	AskParent func(ctx context.Context, origin string) (dnssec.Delegation, error)
 	// Now is the clock. Default: time.Now.
 	Now func() time.Time
 }
@@ -65,6 +67,9 @@ func New(c Config) (*Keeper, error) {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.AskParent == nil {
+		c.AskParent = func(context.Context, string) (dnssec.Delegation, error) { return dnssec.Delegation{}, nil }
 	}
 	return &Keeper{
 		cfg: c, opened: map[string]*dnssec.Key{}, signers: map[string]signer{}, policies: map[string]policy{}, pruneAt: 64,
@@ -125,6 +130,15 @@ func (k *Keeper) execute(ctx context.Context, p plan, now time.Time) error {
 			return ctx.Err()
 		}
 		recordError(k.cfg.Put(ctx, command))
+	}
+	for _, retired := range p.expired {
+		// The parent may have gone back to the old key's DS record since the new key was activated.
+		err := k.checkParentTrusts(ctx, k.cfg.State.Read().ActiveZoneKey(retired.GetOrigin()))
+		if err != nil {
+			k.cfg.Logger.Warn("keeping a retired dnssec key", "zone", retired.GetOrigin(), "tag", retired.GetTag(), "err", err)
+			continue
+		}
+		recordError(k.cfg.Put(ctx, removal(retired)))
 	}
 	for _, origin := range p.needFirstKey {
 		if ctx.Err() != nil {

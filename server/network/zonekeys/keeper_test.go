@@ -120,7 +120,7 @@ func TestRollover(t *testing.T) {
 		}
 		young := w.requireOneKey(domain, state.KeyPublished)
 		activate := func() error {
-			command, err := w.keeper.Activate(w.store.Read(), domain, young.GetTag())
+			command, err := w.keeper.Activate(t.Context(), w.store.Read(), domain, young.GetTag())
 			if err != nil {
 				return err
 			}
@@ -145,7 +145,7 @@ func TestRollover(t *testing.T) {
 		if got := w.requireOneKey(domain, state.KeyActive); got.GetTag() != young.GetTag() || time.Since(got.GetSigned().AsTime()) > time.Second {
 			t.Errorf("active key %v, want the new key with a current signing time", got)
 		}
-		if _, err := w.keeper.Activate(w.store.Read(), domain, old.GetTag()); !errs.Is(err, errs.Conflict) {
+		if _, err := w.keeper.Activate(t.Context(), w.store.Read(), domain, old.GetTag()); !errs.Is(err, errs.Conflict) {
 			t.Errorf("the retired key again: %v, want Conflict", err)
 		}
 		if next := w.nextStepOf(old.GetTag()); !strings.HasPrefix(next, "remove its DS record from the parent zone; it is removed after") {

@@ -29,8 +29,10 @@ const (
 type plan struct {
 	// needFirstKey lists the signed origins that have no active key.
 	needFirstKey []string
-	commands     []*raftlogv1.Command
-	next         time.Time
+	// expired lists the retired keys that no cache needs any more.
+	expired  []*provisionrv1.ZoneKey
+	commands []*raftlogv1.Command
+	next     time.Time
 }
 
 // planOf decides which keys to create, refresh and remove. It updates unsigned, which records since when each origin that has keys has not
@@ -56,7 +58,9 @@ func planOf(s *state.Snapshot, now time.Time, unsigned map[string]time.Time) (p 
 		case state.KeyActive:
 			p.refreshSigningTime(k, z.Mode, now)
 		case state.KeyRetired:
-			p.remove(k, removableAt(k, z.TTL), now)
+			if p.due(removableAt(k, z.TTL), now) {
+				p.expired = append(p.expired, k)
+			}
 		}
 	}
 	maps.DeleteFunc(unsigned, func(origin string, _ time.Time) bool { return !hasKeys[origin] })
@@ -93,15 +97,19 @@ func (p *plan) removeAfterGrace(k *provisionrv1.ZoneKey, now time.Time, unsigned
 		since = now
 		unsigned[k.GetOrigin()] = now
 	}
-	p.remove(k, since.Add(grace), now)
+	if p.due(since.Add(grace), now) {
+		p.commands = append(p.commands, removal(k))
+	}
 }
 
-func (p *plan) remove(k *provisionrv1.ZoneKey, after, now time.Time) {
-	if now.Before(after) {
-		p.next = times.Earliest(p.next, after)
-		return
+// due reports whether a time has come, and otherwise schedules the next plan for it.
+func (p *plan) due(at, now time.Time) bool {
+	if now.Before(at) {
+		p.next = times.Earliest(p.next, at)
 	}
-	p.commands = append(p.commands, &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveZoneKey{
-		RemoveZoneKey: &raftlogv1.RemoveZoneKey{Name: k.GetMetadata().GetName()},
-	}})
+	return !now.Before(at)
+}
+
+func removal(k *provisionrv1.ZoneKey) *raftlogv1.Command {
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RemoveZoneKey{RemoveZoneKey: &raftlogv1.RemoveZoneKey{Name: k.GetMetadata().GetName()}}}
 }

@@ -1,6 +1,7 @@
 package zonekeys
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -25,8 +26,9 @@ func (k *Keeper) Roll(s *state.Snapshot, origin string) (*raftlogv1.Command, err
 	return k.generate(s, origin, state.KeyPublished, k.cfg.Now())
 }
 
-// Activate returns the command that starts signing with a published key. It fails until the key has propagated to all resolvers.
-func (k *Keeper) Activate(s *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error) {
+// Activate returns the command that starts signing with a published key. It fails until the key has propagated to all resolvers, and
+// while the parent zone names only other keys. The previous key signs the zone's keys for longer than any DS record is cached.
+func (k *Keeper) Activate(ctx context.Context, s *state.Snapshot, origin string, tag uint32) (*raftlogv1.Command, error) {
 	origin = canonical(origin)
 	row := s.ZoneKey(state.ZoneKeyName(origin, tag))
 	if row == nil {
@@ -42,6 +44,9 @@ func (k *Keeper) Activate(s *state.Snapshot, origin string, tag uint32) (*raftlo
 		if ready := readyAt(row, signedZoneTTLs(s)); now.Before(ready) {
 			return nil, errs.New(errs.Conflict, "key %d of zone %s is too new: resolvers may not know it before %s", tag, origin, formatTime(ready)).
 				WithHint("wait for it: signatures that a resolver cannot check make the zone unreachable")
+		}
+		if err := k.checkParentTrusts(ctx, row); err != nil {
+			return nil, err
 		}
 		updated.State, updated.Signed = state.KeyActive, timestamppb.New(now)
 	default:

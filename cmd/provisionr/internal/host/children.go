@@ -99,6 +99,7 @@ func (m *serverFlags) args() []string {
 		"server", "--name", m.name, "--data", m.data, "--advertise", m.advertise, "--cluster", m.clusterName,
 		"--domain", m.domain, "--listen", strings.Join(m.listen, ","), "--cache", m.cache, "--local-cidr", m.cidr,
 		"--api-port", port(m.ports.API), "--agent-port", port(m.ports.Agent), "--member-port", port(m.ports.Member), "--dns-port", port(m.ports.DNS),
+		"--ds-resolver", "none",
 		"--hold-feature-level=false",
 	}
 	if m.agentDir != "" {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/agentdir"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/render"
+	"github.com/provisionr/provisionr/dnsserver/dnssec"
 	"github.com/provisionr/provisionr/internal/errs"
 	ports "github.com/provisionr/provisionr/internal/port"
 	"github.com/provisionr/provisionr/internal/version"
@@ -45,6 +46,7 @@ type serverFlags struct {
 	bootstrap, local, auditStrict                 bool
 	ports                                         server.Ports
 	dnsRate, auditDays                            int
+	dsResolver                                    string
 	nonVoting, holdFeatureLevel                   bool
 	removeDeadAfter                               time.Duration
 	backup                                        backup.Config
@@ -146,6 +148,8 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.Uint16Var(&f.ports.Member, "member-port", ports.Members, "port for the other servers")
 	flags.Uint16Var(&f.ports.DNS, "dns-port", 53, "port of the DNS server")
 	flags.IntVar(&f.dnsRate, "dns-rate-limit", 1000, "DNS answers of one kind per second to each /24 (IPv6 /56) outside the machines' networks")
+	flags.StringVar(&f.dsResolver, "ds-resolver", "system",
+		"resolver to ask for the DS records of signed zones: ADDRESS:PORT, system or none; give it to all servers")
 	flags.BoolVar(&f.nonVoting, "non-voting", false, "replicate the state and serve clients, but never vote or lead")
 	flags.BoolVar(&f.holdFeatureLevel, "hold-feature-level", true,
 		"keep a new version's features off until \"provisionr cluster upgrade --finish\", so that you can go back")
@@ -189,6 +193,14 @@ func (f *serverFlags) config(s render.Streams) (server.Config, error) {
 	}
 	if err := level.UnmarshalText([]byte(cmp.Or(f.logLevel, "info"))); err != nil {
 		return c, errs.New(errs.Invalid, "--log-level: %q is not a log level", f.logLevel).WithHint("use debug, info, warn or error")
+	}
+	switch _, invalid := netip.ParseAddrPort(f.dsResolver); {
+	case f.dsResolver == "system":
+		c.DSResolver = dnssec.HostResolver()
+	case invalid == nil:
+		c.DSResolver = f.dsResolver
+	case f.dsResolver != "none" && f.dsResolver != "":
+		return c, errs.New(errs.Invalid, "--ds-resolver: %q is not a resolver", f.dsResolver).WithHint("give one as 192.0.2.53:53, system or none")
 	}
 	if err := f.access.apply(&c); err != nil {
 		return c, err

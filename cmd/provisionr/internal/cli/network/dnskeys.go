@@ -112,8 +112,8 @@ func newActivateKey(o *session.Options) *cobra.Command {
 		Short: "Start signing with a published DNSSEC key",
 		Long: `Start signing with a published DNSSEC key. The previous key is retired, and removed two days later.
 
-Add the new key's DS record to the parent zone first. Otherwise validation fails once the previous
-key is removed.`,
+Add the new key's DS record to the parent zone first. The servers refuse while the parent has only
+the DS records of other keys.`,
 		Example: "  provisionr dns activate provisionr.internal 12345",
 		Args:    cobra.ExactArgs(2),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
@@ -121,7 +121,7 @@ key is removed.`,
 			if err != nil {
 				return errs.New(errs.Invalid, "%q is not a key tag", args[1]).WithHint("see provisionr dns keys %s", args[0])
 			}
-			question := fmt.Sprintf("has the parent zone of %s published the DS record of key %d for at least one TTL?", args[0], tag)
+			question := fmt.Sprintf("retire the active key of %s, and sign with key %d?", args[0], tag)
 			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
 				return err
 			}
