@@ -8,10 +8,17 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/backup"
 	"github.com/provisionr/provisionr/agent/resource/firewall"
+	"github.com/provisionr/provisionr/internal/times"
 )
 
-// backupPollInterval is how often the agent checks whether a backup has ended or was killed.
-const backupPollInterval = 10 * time.Second
+// backupPollInterval returns how often the agent checks whether a backup has ended or was killed. The slot of a closed machine is down
+// until the servers hear of its last backup.
+func (a *Agent) backupPollInterval() time.Duration {
+	if s := a.state.Load(); s != nil && s.Machine.GetClosed() != 0 {
+		return time.Second
+	}
+	return 10 * time.Second
+}
 
 // Backup runs one of the backup subcommands listed in [backup.Usage], using the cached desired state.
 func Backup(ctx context.Context, h *host.Host, out io.Writer, verb string, args ...string) error {
@@ -35,12 +42,7 @@ func (a *Agent) backupJob() *backup.Job {
 // monitorBackups runs until ctx ends. It periodically calls [backup.Job.Tend], which cleans up after a killed backup and tests new
 // repository settings, and reports changes in the backup's status to the servers. On a simulated machine it returns at once.
 func (a *Agent) monitorBackups(ctx context.Context) error {
-	for tick := time.Tick(backupPollInterval); a.config.Host.Root == "/"; {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-tick:
-		}
+	for a.config.Host.Root == "/" && times.Sleep(ctx, a.backupPollInterval()) {
 		// Wait until a desired state has been applied, because access to the backup repository may need files from the manifest.
 		if job := a.backupJob(); job != nil && a.proofs.applied.Load() != nil {
 			if err := job.Tend(ctx); err != nil {

@@ -14,8 +14,8 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// diskCopy tracks the background job that sends or receives kept disks (disks that outlive a machine) when a machine moves to another
-// provider or network. The servers describe the job in an order, which is part of the desired state. The zero value has no job.
+// diskCopy tracks the background job that copies a slot's data from its machine to the replacement. The servers describe the job in an
+// order, which is part of the desired state. The zero value has no job.
 type diskCopy struct {
 	mu    sync.Mutex
 	order *agentv1.Copy
@@ -82,15 +82,16 @@ func (c *diskCopy) notifyConverged(s *desired.State) {
 	}
 }
 
-// withoutWritesToCopiedDisks returns s without the resources that could write into the file systems that the machine is receiving: all
-// commands, and the files, downloads and certificates below the mount points. They are applied once the machine has taken over its
+// withoutWritesToCopiedDisks returns s without the resources that could write into the paths that the machine is receiving: all
+// commands, and the files, downloads and certificates below those paths. They are applied once the machine has taken over its
 // slot.
 func withoutWritesToCopiedDisks(s *desired.State) *desired.State {
 	if !s.Machine.GetCopy().GetReceives() {
 		return s
 	}
+	copied := slices.Concat(s.Machine.Copy.Paths, s.Machine.Copy.PlainPaths)
 	onCopiedDisk := func(path string) bool {
-		return slices.ContainsFunc(s.Machine.Copy.Paths, func(mount string) bool { return strings.HasPrefix(path+"/", mount+"/") })
+		return slices.ContainsFunc(copied, func(dir string) bool { return strings.HasPrefix(path+"/", dir+"/") })
 	}
 	pool := proto.CloneOf(s.Pool)
 	pool.Commands = nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
+	"github.com/provisionr/provisionr/agent/resource/backup"
 	"github.com/provisionr/provisionr/internal/errs"
 )
 
@@ -30,7 +31,7 @@ func (a *Agent) setDesired(s *desired.State) {
 		return
 	}
 	a.setCopy(s.Machine.GetCopy(), s.Machine.GetAddress())
-	s = withoutWritesToCopiedDisks(s)
+	s = backup.WithoutWriters(withoutWritesToCopiedDisks(s))
 	s.Secrets = a.secrets.For(s)
 	s.Programs = a.programs.For(s)
 	s.HostCertifier = a.link

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/prove"
 	"github.com/provisionr/provisionr/agent/prove/health"
+	"github.com/provisionr/provisionr/agent/resource/backup"
 	"github.com/provisionr/provisionr/agent/resource/endpoint"
 	"github.com/provisionr/provisionr/agent/resource/filesystem"
 	"github.com/provisionr/provisionr/agent/resource/firewall/trial"
@@ -65,7 +66,9 @@ func RealParts(h *host.Host, logger *slog.Logger) (Parts, error) {
 		Examine: func(ctx context.Context, s *desired.State, e *agentv1.Examine) (*agentv1.Examination, error) {
 			return examiner.Examine(ctx, s.Machine.GetAddress(), e)
 		},
-		Copy:     transfer.Rsync{Filesystems: filesystem.Mounts{Host: h}, Port: port.Copy, Root: h.Root, Dir: RunDir}.Run,
+		Copy: transfer.Rsync{
+			Filesystems: filesystem.Mounts{Host: h}, Plain: backup.NewPlainPaths(h), Port: port.Copy, Root: h.Root, Dir: RunDir,
+		}.Run,
 		Reclaim:  reclaim.Service{URL: "http://" + metadata.Address, Logger: logger}.Await,
 		Commands: host.Processes{}, Settled: debug.FreeOSMemory, InstallObstacle: pkg.InstallObstacle,
 	}, nil

@@ -11,6 +11,8 @@ import (
 type Usage struct {
 	Bytes, MaxBytes   uint64
 	Inodes, MaxInodes uint64
+	// Remote means that a server stores the data, as with NFS.
+	Remote bool
 }
 
 // UsageOf converts a result of statfs(2).

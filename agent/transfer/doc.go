@@ -1,11 +1,12 @@
-// Package transfer copies the file systems on a slot's kept disks from its old machine to a replacement at another provider, with rsync(1).
+// Package transfer copies a slot's data from its old machine to the replacement, with rsync(1). The data is the file systems on kept
+// disks, and plain paths: directories and files that share a file system with other things.
 //
 // Both agents act on their desired state alone, so a copy goes on without servers, and resumes after any interruption:
 // rsync compares the two trees. The replacement pulls. For each run of rsync it opens a TLS connection on which each side accepts only the
-// other's key, and the old machine attaches a single-use rsync daemon that can only read one of the listed file systems.
+// other's key, and the old machine attaches a single-use rsync daemon that can only read one of the listed paths.
 //
-// The first pass runs while the services are up. The final one is served only once the old machine has stopped them and has made the file
-// system read-only, and is done only when the copy is on disk and a comparison of all checksums and attributes finds no difference.
+// The first pass runs while the services are up. The final one is served only once the old machine has stopped them and has made the
+// data read-only, and is done only when the copy is on disk and a comparison of all checksums and attributes finds no difference.
 // The first pass compares checksums too. Each machine caches its own, and the final pass reads only the files that may have changed
 // since (docs/adr/0035-verify-while-serving.md).
 //

@@ -58,7 +58,7 @@ type rsyncError string
 
 func (e rsyncError) Error() string { return string(e) }
 
-// A pass copies a slot's file systems from its old machine, and runs on the replacement machine. The first pass (Order.Final is 0) runs
+// A pass copies a slot's data from its old machine, and runs on the replacement machine. The first pass (Order.Final is 0) runs
 // while the old machine's services are up. The final pass runs after they have stopped.
 type pass struct {
 	Rsync
@@ -153,8 +153,8 @@ func (p *pass) report(edit func(*agentv1.CopyProgress)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.progress.Bytes, p.progress.TotalBytes = 0, 0
-	for _, path := range p.Order.GetPaths() {
-		usage, _ := p.Filesystems.Usage(path) // The pass itself fails with this error.
+	for _, path := range p.paths() {
+		usage, _ := p.storage(p.Job, path).Usage(path) // The pass itself fails with this error.
 		p.progress.Bytes += usage.Bytes
 		p.progress.TotalBytes += p.peer.Used[path]
 	}
@@ -175,13 +175,17 @@ func (p *pass) attempt(ctx context.Context) error {
 			p.report(func(c *agentv1.CopyProgress) { c.Error = "" })
 		}
 	})
-	for _, path := range p.Order.GetPaths() {
+	paths, err := p.unsharedPaths(ctx)
+	if err != nil {
+		return err
+	}
+	for _, path := range paths {
 		if err := p.copy(ctx, path); err != nil {
 			return fmt.Errorf("cannot copy %s: %w", path, err)
 		}
 	}
 	if p.Order.GetFinal() == 0 {
-		for _, path := range p.Order.GetPaths() {
+		for _, path := range paths {
 			if err := p.verifyLive(ctx, path); err != nil {
 				return fmt.Errorf("cannot verify %s: %w", path, err)
 			}
@@ -189,7 +193,7 @@ func (p *pass) attempt(ctx context.Context) error {
 		return p.measure(ctx) // The pass may have taken hours.
 	}
 	p.report(func(c *agentv1.CopyProgress) { c.Verifying = true })
-	for _, path := range p.Order.GetPaths() {
+	for _, path := range paths {
 		if err := p.verifyFinal(ctx, path); err != nil {
 			return fmt.Errorf("cannot verify %s: %w", path, err)
 		}
@@ -198,26 +202,56 @@ func (p *pass) attempt(ctx context.Context) error {
 	return nil
 }
 
+// unsharedPaths returns the paths to copy. It leaves out those that both machines have on a network file system, because rsync would
+// then change the very files that it reads.
+func (p *pass) unsharedPaths(ctx context.Context) (paths []string, err error) {
+	for _, path := range p.paths() {
+		usage, err := p.storage(p.Job, path).Usage(path)
+		if err == nil && usage.Remote {
+			err = p.ask(ctx, request{Path: path}, nil)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("cannot copy %s: %w", path, err)
+		}
+		if !usage.Remote || !slices.Contains(p.lastAnswer().Remote, path) {
+			paths = append(paths, path)
+		}
+	}
+	return paths, nil
+}
+
 // copy brings over the files whose size or time differs.
 func (p *pass) copy(ctx context.Context, path string) error {
-	if _, err := p.Filesystems.Usage(path); err != nil {
+	if err := p.storage(p.Job, path).Thaw(ctx, path); err != nil {
 		return err
 	}
-	if err := p.Filesystems.Thaw(ctx, path); err != nil {
+	target := filepath.Join(p.Root, path)
+	if err := cmp.Or(os.MkdirAll(filepath.Dir(target), 0o755), unlinkDuplicates(ctx, target)); err != nil {
 		return err
 	}
-	if err := unlinkDuplicates(ctx, filepath.Join(p.Root, path)); err != nil {
+	if err := p.update(ctx, path); err != nil {
 		return err
 	}
-	return p.update(ctx, path)
+	switch info, err := os.Lstat(target); {
+	case !slices.Contains(p.lastAnswer().Missing, path):
+		return err // rsync succeeds even if it has found nothing to copy.
+	// A file that the old machine lacks must go. A directory stays, because the replacement's packages may have brought it.
+	case err == nil && !info.IsDir():
+		return os.Remove(target)
+	}
+	return nil
 }
 
 // pull runs rsync once.
 func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...string) error {
 	var stderr head
-	args := slices.Concat(options, more, []string{"holder::data/", filepath.Join(p.Root, path) + "/"})
-	err := p.ask(ctx, request{Path: path}, func(conn *tls.Conn) error {
-		return runRsync(ctx, conn, args, func(cmd *exec.Cmd, socket *os.File) {
+	err := p.ask(ctx, request{Path: path}, func(conn *tls.Conn, reply answer) error {
+		target := filepath.Join(p.Root, path)
+		places := []string{"holder::data/", target + "/"}
+		if slices.Contains(reply.Files, path) {
+			places = []string{"--protect-args", "holder::data/" + filepath.Base(path), filepath.Dir(target) + "/"}
+		}
+		return runRsync(ctx, conn, slices.Concat(options, more, places), func(cmd *exec.Cmd, socket *os.File) {
 			cmd.Stdout, cmd.Stderr, cmd.ExtraFiles = stdout, &stderr, []*os.File{socket}
 		})
 	})
@@ -231,9 +265,9 @@ func (p *pass) pull(ctx context.Context, path string, stdout io.Writer, more ...
 	return err
 }
 
-// ask sends a request to the old machine and, if the file system fits on the new disk, calls read with the connection. If read is nil,
-// it only checks the size.
-func (p *pass) ask(ctx context.Context, asked request, read func(*tls.Conn) error) error {
+// ask sends a request to the old machine and, if the path exists there and fits on the new disk, calls read with the connection. If read
+// is nil, it only checks the size.
+func (p *pass) ask(ctx context.Context, asked request, read func(*tls.Conn, answer) error) error {
 	dialer := tls.Dialer{Config: p.tls(), NetDialer: &net.Dialer{Timeout: handshakeTimeout}}
 	dialed, err := dialer.DialContext(ctx, "tcp", p.endpoint(p.Order.GetFrom()))
 	if err != nil {
@@ -243,31 +277,37 @@ func (p *pass) ask(ctx context.Context, asked request, read func(*tls.Conn) erro
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 	asked.Final, asked.Measure = p.Order.GetFinal(), read == nil
-	if err := p.greet(conn, asked); err != nil || read == nil {
+	reply, err := p.greet(conn, asked)
+	if err != nil || read == nil || slices.Contains(reply.Missing, asked.Path) {
 		return err
 	}
-	return read(conn)
+	return read(conn, reply)
 }
 
-// greet asks the old machine for a file system, and checks that it fits.
-func (p *pass) greet(conn *tls.Conn, asked request) error {
-	var reply answer
-	err := errors.Join(conn.SetDeadline(time.Now().Add(greetTimeout)), json.NewEncoder(conn).Encode(asked))
+// greet asks the old machine for a path, and checks that it fits.
+func (p *pass) greet(conn *tls.Conn, asked request) (reply answer, err error) {
+	err = errors.Join(conn.SetDeadline(time.Now().Add(greetTimeout)), json.NewEncoder(conn).Encode(asked))
 	if err == nil {
 		err = readLine(conn, &reply)
 	}
 	switch {
 	case err != nil:
-		return fmt.Errorf("the old machine does not answer: %w", err)
+		return reply, fmt.Errorf("the old machine does not answer: %w", err)
 	case reply.Error != "":
-		return fmt.Errorf("on the old machine: %s", reply.Error)
+		return reply, fmt.Errorf("on the old machine: %s", reply.Error)
 	case reply.Early:
-		return errEarly
+		return reply, errEarly
 	}
 	p.mu.Lock()
 	p.peer, p.admitted = reply, cmp.Or(p.admitted, time.Now())
 	p.mu.Unlock()
-	return p.fits(asked.Path, reply)
+	return reply, p.fits(asked.Path, reply)
+}
+
+func (p *pass) lastAnswer() answer {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.peer
 }
 
 // unlinkDuplicates removes all but the first hard link of each file. rsync recreates the links that the old machine still has, but
@@ -276,6 +316,9 @@ func unlinkDuplicates(ctx context.Context, root string) error {
 	var top syscall.Stat_t
 	seen := map[uint64]bool{}
 	return filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		if path == root && errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
 		if err := cmp.Or(err, ctx.Err()); err != nil {
 			return err
 		}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -41,9 +42,10 @@ numeric ids = no
 munge symlinks = no
 refuse options = copy-links copy-unsafe-links copy-dirlinks
 filter = -x ` + host.OwnersAttribute + ` -x system.*
+exclude from = %s
 `
 
-// send runs on the old machine during a move of its disks, and serves their file systems to the replacement machine until ctx ends.
+// send runs on the old machine and serves its data to the replacement machine until ctx ends.
 func (r Rsync) send(ctx context.Context, j Job) error {
 	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", r.endpoint(j.Address))
 	if err != nil {
@@ -82,28 +84,42 @@ func (r Rsync) serve(ctx context.Context, j Job, conn *tls.Conn) error {
 	if err := json.NewEncoder(conn).Encode(reply); err != nil || reply.Error != "" || reply.Early || asked.Measure {
 		return err
 	}
+	if slices.Contains(reply.Missing, asked.Path) {
+		return nil
+	}
 	if asked.List {
 		return r.list(ctx, j, asked.Path, reply.Checksums, conn)
 	}
-	conf, err := os.CreateTemp(filepath.Join(r.Root, r.Dir), "rsyncd-*.conf")
+	dir, err := os.MkdirTemp(filepath.Join(r.Root, r.Dir), "rsyncd-")
 	if err != nil {
 		return err
 	}
-	defer os.Remove(conf.Name())
-	_, err = fmt.Fprintf(conf, daemonConf, strings.ReplaceAll(filepath.Join(r.Root, asked.Path), "%", "%%"), os.Getuid())
-	if err := errors.Join(err, conf.Close()); err != nil {
+	defer os.RemoveAll(dir)
+	conf, err := writeDaemonConf(dir, filepath.Join(r.Root, asked.Path), slices.Contains(reply.Files, asked.Path))
+	if err != nil {
 		return err
 	}
-	return runRsync(ctx, conn, []string{"--server", "--daemon", "--config=" + conf.Name(), "."}, func(cmd *exec.Cmd, socket *os.File) {
+	return runRsync(ctx, conn, []string{"--server", "--daemon", "--config=" + conf, "."}, func(cmd *exec.Cmd, socket *os.File) {
 		cmd.Stdin, cmd.Stdout = socket, socket
 	})
 }
 
-// admit validates a request, and returns the usage of the file systems. For the final pass, which runs with the services stopped, it
-// makes all file systems read-only, so that they are copied as of one moment.
+// writeDaemonConf writes a configuration into dir that offers the directory at path, or a single file without the others beside it. It
+// returns the configuration's name.
+func writeDaemonConf(dir, path string, isFile bool) (string, error) {
+	conf, rulesFile, rules := filepath.Join(dir, "conf"), filepath.Join(dir, "rules"), ""
+	if isFile {
+		path, rules = filepath.Dir(path), "+ /"+filepath.Base(path)+"\n- *\n"
+	}
+	text := fmt.Appendf(nil, daemonConf, strings.ReplaceAll(path, "%", "%%"), os.Getuid(), rulesFile)
+	return conf, errors.Join(os.WriteFile(conf, text, 0o600), os.WriteFile(rulesFile, []byte(rules), 0o600))
+}
+
+// admit validates a request, and returns the usage of the paths. For the final pass, which runs with the services stopped, it
+// makes all paths read-only, so that they are copied as of one moment.
 func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) {
-	if !slices.Contains(j.Order.GetPaths(), asked.Path) {
-		return answer{}, fmt.Errorf("%q is not among the file systems to copy", asked.Path)
+	if !slices.Contains(j.paths(), asked.Path) {
+		return answer{}, fmt.Errorf("%q is not among the paths to copy", asked.Path)
 	}
 	if !j.awaitPass(ctx, asked.Final) {
 		return answer{Early: true}, nil
@@ -112,15 +128,28 @@ func (r Rsync) admit(ctx context.Context, j Job, asked request) (answer, error) 
 		return answer{}, errors.New("rsync is not installed")
 	}
 	reply := answer{Used: map[string]uint64{}, Inodes: map[string]uint64{}, Checksums: j.Checksums.currentID()}
-	for _, path := range j.Order.GetPaths() {
-		usage, err := r.Filesystems.Usage(path)
+	for _, path := range j.paths() {
+		usage, err := r.storage(j, path).Usage(path)
 		if err == nil && asked.Final != 0 {
-			err = r.Filesystems.Freeze(ctx, path)
+			err = r.storage(j, path).Freeze(ctx, path)
 		}
 		if err != nil {
 			return answer{}, err
 		}
 		reply.Used[path], reply.Inodes[path] = usage.Bytes, usage.Inodes
+		if usage.Remote {
+			reply.Remote = append(reply.Remote, path)
+		}
+	}
+	for _, path := range j.Order.GetPlainPaths() {
+		switch info, err := os.Lstat(filepath.Join(r.Root, path)); {
+		case errors.Is(err, fs.ErrNotExist):
+			reply.Missing = append(reply.Missing, path)
+		case err != nil:
+			return answer{}, err
+		case !info.IsDir():
+			reply.Files = append(reply.Files, path)
+		}
 	}
 	return reply, nil
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -29,13 +30,13 @@ const (
 type shortage string
 
 func (s shortage) Error() string {
-	return string(s) + ": raise sizeGib in hardware.disks, or delete files on the old machine"
+	return string(s) + ": raise sizeGib in hardware.disks or hardware.rootDisk, or delete files on the old machine"
 }
 
 // fits runs on the replacement machine while it copies an old machine's disks. It returns a shortage if the bytes or inodes that the
 // old machine reports for the file system at path exceed the capacity of the new disk.
 func (p *pass) fits(path string, oldUsage answer) error {
-	switch room, err := p.Filesystems.Usage(path); {
+	switch room, err := p.storage(p.Job, path).Usage(path); {
 	case err != nil:
 		return err
 	case oldUsage.Used[path] > room.MaxBytes:
@@ -49,7 +50,7 @@ func (p *pass) fits(path string, oldUsage answer) error {
 
 // measure checks that each file system fits, as it is now.
 func (p *pass) measure(ctx context.Context) error {
-	for _, path := range p.Order.GetPaths() {
+	for _, path := range p.paths() {
 		if err := p.ask(ctx, request{Path: path}, nil); err != nil {
 			return fmt.Errorf("cannot copy %s: %w", path, err)
 		}
@@ -65,10 +66,10 @@ func (p *pass) measure(ctx context.Context) error {
 func (p *pass) watch(ctx context.Context) {
 	ctx, fail := context.WithCancel(ctx)
 	defer fail()
-	theirs, ours := p.peerChecksums(), p.Checksums.currentID()
+	theirs, ours := p.lastAnswer().Checksums, p.Checksums.currentID()
 	repeat := func(check func(context.Context) error, pause func() time.Duration) {
 		for times.Sleep(ctx, pause()) {
-			if check(ctx) != nil || p.peerChecksums() != theirs || p.Checksums.currentID() != ours {
+			if check(ctx) != nil || p.lastAnswer().Checksums != theirs || p.Checksums.currentID() != ours {
 				fail() // The next attempt reports the cause, if it lasts.
 			}
 		}
@@ -86,12 +87,12 @@ func (p *pass) update(ctx context.Context, path string, more ...string) error {
 	err := p.pull(ctx, path, io.Discard, more...)
 	// If the disk filled up, remove the outdated files and retry. Skip that if it has already failed for this much data (tooMuch),
 	// because data that cannot fit would be sent again and again.
-	if p.exhausted(path, err) != nil && (p.tooMuch[path] == 0 || p.peerBytes(path) < p.tooMuch[path]) {
+	if p.exhausted(path, err) != nil && (p.tooMuch[path] == 0 || p.lastAnswer().Used[path] < p.tooMuch[path]) {
 		if err := p.removeOutdated(ctx, path, more); err != nil {
 			return err
 		}
 		if err = p.pull(ctx, path, io.Discard, more...); p.exhausted(path, err) != nil {
-			p.tooMuch[path] = p.peerBytes(path)
+			p.tooMuch[path] = p.lastAnswer().Used[path]
 		}
 	}
 	if err == nil {
@@ -100,21 +101,15 @@ func (p *pass) update(ctx context.Context, path string, more ...string) error {
 	return cmp.Or(p.exhausted(path, err), err)
 }
 
-func (p *pass) peerBytes(path string) uint64 {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.peer.Used[path]
-}
-
 // exhausted returns a shortage if a full disk explains a failure of rsync, and otherwise nil. It looks at the usage because rsync has
 // no exit code for this, and allows a margin because a file system rejects writes shortly before its last block.
 func (p *pass) exhausted(path string, failure error) error {
 	_, ran := errors.AsType[rsyncError](failure)
-	switch room, err := p.Filesystems.Usage(path); {
+	switch room, err := p.storage(p.Job, path).Usage(path); {
 	case !ran, err != nil:
 	case room.Bytes > room.MaxBytes-min(room.MaxBytes/50, 64*mib):
 		const format = "its %d MiB of data need more than the %d MiB of the new disk when copied"
-		return shortage(fmt.Sprintf(format, p.peerBytes(path)/mib, room.MaxBytes/mib))
+		return shortage(fmt.Sprintf(format, p.lastAnswer().Used[path]/mib, room.MaxBytes/mib))
 	case room.MaxInodes > 0 && room.Inodes == room.MaxInodes:
 		return shortage(fmt.Sprintf("its files and directories need more than the %d inodes of the new disk", room.MaxInodes))
 	}
@@ -129,6 +124,9 @@ var (
 
 // removeOutdated deletes the files in the copy that are missing or different on the old machine.
 func (p *pass) removeOutdated(ctx context.Context, path string, more []string) error {
+	if slices.Contains(p.lastAnswer().Files, path) {
+		return os.RemoveAll(filepath.Join(p.Root, path))
+	}
 	root, err := os.OpenRoot(filepath.Join(p.Root, path))
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,7 +16,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
 
-// A Job is one machine's part in one pass of copying kept disks from an old machine to its replacement. The first pass runs while the
+// A Job is one machine's part in one pass of copying a slot's data from an old machine to its replacement. The first pass runs while the
 // services are up, and the final pass after they have stopped.
 type Job struct {
 	Order *agentv1.Copy
@@ -40,11 +41,16 @@ func (j Job) warnOfReading(path, reason string) {
 	j.Warn(fmt.Sprintf(format, path, reason))
 }
 
-// Filesystems are the machine's mounts.
-type Filesystems interface {
-	// Usage fails unless a file system is mounted at the path.
+// paths returns the mount points and plain paths to copy.
+func (j Job) paths() []string { return slices.Concat(j.Order.GetPaths(), j.Order.GetPlainPaths()) }
+
+func (j Job) isPlain(path string) bool { return slices.Contains(j.Order.GetPlainPaths(), path) }
+
+// Storage measures and freezes the data at paths of one kind.
+type Storage interface {
+	// Usage returns what the data takes, and the most that it could take. It fails if the path cannot be copied.
 	Usage(path string) (host.Usage, error)
-	// Freeze writes a file system out and makes it read-only. It fails while a file is open for writing.
+	// Freeze writes the data out and makes it read-only. It fails while a file is open for writing.
 	Freeze(ctx context.Context, path string) error
 	// Thaw undoes Freeze, if that was called.
 	Thaw(ctx context.Context, path string) error
@@ -52,7 +58,8 @@ type Filesystems interface {
 
 // Rsync does jobs on a real machine.
 type Rsync struct {
-	Filesystems Filesystems
+	// Filesystems handles the mount points, and Plain the plain paths.
+	Filesystems, Plain Storage
 	// Port is the one that the old machine listens on.
 	Port int
 	// Root is the directory that all paths are below. Dir takes temporary files.
@@ -69,6 +76,13 @@ func (r Rsync) Run(ctx context.Context, j Job) error {
 		return nil
 	}
 	return r.send(ctx, j)
+}
+
+func (r Rsync) storage(j Job, path string) Storage {
+	if j.isPlain(path) {
+		return r.Plain
+	}
+	return r.Filesystems
 }
 
 func (r Rsync) endpoint(address string) string {

@@ -109,7 +109,7 @@ func (p *pair) expect(name, content string) {
 // connected runs the old machine's side, and calls f with the replacement's side. They are connected through a relay that counts bytes.
 func (p *pair) connected(f func(Rsync)) {
 	ctx, cancel := context.WithCancel(p.t.Context())
-	sender := Rsync{Filesystems: &p.old, Root: filepath.Dir(p.from), Port: int(porttest.Reserve(p.t)), quietFor: time.Nanosecond}
+	sender := Rsync{Filesystems: &p.old, Plain: &p.old, Root: filepath.Dir(p.from), Port: int(porttest.Reserve(p.t)), quietFor: time.Nanosecond}
 	relay, err := net.Listen("tcp", "127.0.0.1:0")
 	check(p.t, err)
 	var all sync.WaitGroup
@@ -134,7 +134,7 @@ func (p *pair) connected(f func(Rsync)) {
 			all.Go(func() { n, _ := io.Copy(in, from); p.sent.Add(n); _, _ = in.Close(), out.Close() })
 		}
 	})
-	f(Rsync{Filesystems: &p.new, Root: filepath.Dir(p.to), Port: relay.Addr().(*net.TCPAddr).Port})
+	f(Rsync{Filesystems: &p.new, Plain: &p.new, Root: filepath.Dir(p.to), Port: relay.Addr().(*net.TCPAddr).Port})
 }
 
 // The passes of a copy. The first runs while the old machine's services are up, and the final one after they have stopped.
@@ -284,7 +284,7 @@ func TestFinalPassReportsFailures(t *testing.T) {
 		"a writer":             {func(p *pair) { p.old.freeze = func() error { return errors.New("busy") } }, "on the old machine: busy"},
 		"running services":     {func(p *pair) { p.oldMachine.Converged = nil }, errEarly.Error()},
 		"too little space":     {func(p *pair) { p.old.usage = fixed(host.Usage{Bytes: 3 << 20}) }, "it has 3 MiB of data"},
-		"another path":         {func(p *pair) { p.oldMachine.Order.Paths = []string{"/other"} }, "not among the file systems"},
+		"another path":         {func(p *pair) { p.oldMachine.Order.Paths = []string{"/other"} }, "not among the paths"},
 		"another replacement":  {func(p *pair) { p.replacement.Certificate, _ = identity(p.t) }, "does not answer"},
 		"another old machine":  {func(p *pair) { p.oldMachine.Certificate, _ = identity(p.t) }, "not the other machine"},
 	} {

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -19,16 +20,19 @@ import (
 // clockTick is long enough for the clock behind files' timestamps to advance.
 const clockTick = 20 * time.Millisecond
 
-// peerChecksums returns the ID of the old machine's [Checksums].
-func (p *pass) peerChecksums() string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.peer.Checksums
+// worthScanning reports whether a path is verified by scans, which cache checksums. rsync itself compares a single file or a small
+// plain path in the final pass, because that takes no longer.
+func (p *pass) worthScanning(path string) bool {
+	peer := p.lastAnswer()
+	return !p.isPlain(path) || peer.Used[path] >= noticeableBytes && !slices.Contains(peer.Files, path)
 }
 
 // verifyLive compares the copy of a file system with the original on the old machine while the services still run, so that both
 // machines cache their checksums. It then copies the files that differ or have changed in the meantime.
 func (p *pass) verifyLive(ctx context.Context, path string) error {
+	if !p.worthScanning(path) {
+		return nil
+	}
 	times.Sleep(ctx, clockTick) // The files that were copied last would otherwise be too new to cache.
 	if _, err := p.compareContents(ctx, path); err != nil {
 		return err
@@ -41,16 +45,10 @@ func (p *pass) verifyLive(ctx context.Context, path string) error {
 func (p *pass) verifyFinal(ctx context.Context, path string) error {
 	for repaired := false; ; repaired = true {
 		// This also shows that nothing else on this machine writes there.
-		if err := errors.Join(p.Filesystems.Freeze(ctx, path), p.Filesystems.Thaw(ctx, path)); err != nil {
+		if err := errors.Join(p.storage(p.Job, path).Freeze(ctx, path), p.storage(p.Job, path).Thaw(ctx, path)); err != nil {
 			return err
 		}
-		var extraArgs []string
-		difference, err := p.compareQuickly(ctx, path)
-		if err != nil && ctx.Err() == nil { // Whatever the reason is, rsync can still read everything.
-			p.warnOfReading(path, err.Error())
-			extraArgs = []string{"--checksum"}
-			difference, err = p.dryRun(ctx, path, extraArgs...)
-		}
+		difference, extraArgs, err := p.compare(ctx, path)
 		if err != nil || difference == "" {
 			return err
 		}
@@ -61,6 +59,19 @@ func (p *pass) verifyFinal(ctx context.Context, path string) error {
 			return err
 		}
 	}
+}
+
+// compare returns a difference or "", and the arguments that rsync needs to repair it.
+func (p *pass) compare(ctx context.Context, path string) (difference string, extraArgs []string, err error) {
+	if p.worthScanning(path) {
+		if difference, err = p.compareQuickly(ctx, path); err == nil || ctx.Err() != nil {
+			return difference, nil, err
+		}
+		p.warnOfReading(path, err.Error()) // Whatever the reason is, rsync can still read everything.
+	}
+	extraArgs = []string{"--checksum"}
+	difference, err = p.dryRun(ctx, path, extraArgs...)
+	return difference, extraArgs, err
 }
 
 // compareQuickly returns a difference in names, attributes or contents, or "". It uses the checksums that each machine remembers.
@@ -87,13 +98,13 @@ func (p *pass) dryRun(ctx context.Context, path string, more ...string) (string,
 // compareContents returns the name of a file whose checksum differs from the old machine's, or "". It marks each such file as outdated.
 func (p *pass) compareContents(ctx context.Context, path string) (different string, err error) {
 	root, live := filepath.Join(p.Root, path), p.Order.GetFinal() == 0
-	err = p.ask(ctx, request{Path: path, List: true}, func(conn *tls.Conn) error {
+	err = p.ask(ctx, request{Path: path, List: true}, func(conn *tls.Conn, reply answer) error {
 		if err := conn.SetDeadline(time.Time{}); err != nil {
 			return err
 		}
 		theirs := listing{lines: bufio.NewScanner(conn)}
 		var ours, common int
-		files := scan{key: p.peerChecksums(), live: live, found: func(f file) error {
+		files := scan{key: reply.Checksums, live: live, found: func(f file) error {
 			ours++
 			err := theirs.skipWhile(func(name string) bool { return scanOrder(name, f.name) < 0 })
 			if err != nil || string(theirs.current.Name) != f.name {

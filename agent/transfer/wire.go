@@ -48,6 +48,10 @@ type answer struct {
 	Inodes map[string]uint64 `json:"inodes,omitempty"`
 	// Checksums identifies the agent's cache of checksums, and is their key.
 	Checksums string `json:"checksums,omitempty"`
+	// Files are the plain paths that are not directories, Missing those that do not exist, and Remote those on a network file system.
+	Files   []string `json:"files,omitempty"`
+	Missing []string `json:"missing,omitempty"`
+	Remote  []string `json:"remote,omitempty"`
 }
 
 // readLine decodes one line, and reads nothing beyond it.

@@ -89,7 +89,7 @@ func TestMovedSlotStartsFromItsCopyOrElseItsBackup(t *testing.T) {
 		r.sh("rm data/f")
 		r.StartFrom, r.Standby = "db", true
 		if r.boot(); copied {
-			r.State.Machine.Copy = &agentv1.Copy{Paths: []string{r.dir}}
+			r.State.Machine.Copy = &agentv1.Copy{Paths: []string{r.dir}, Receives: true}
 			r.boot()
 		}
 		r.sh("echo of the copy or a package >data/f")

@@ -85,10 +85,8 @@ func (b barrier) plan(ctx context.Context) (add []string, lift bool, err error) 
 	if err := cmp.Or(errNote, err); err != nil {
 		return nil, false, err
 	}
-	if decision == "" {
-		decision = survey(b).finding() // Nothing is recorded yet, so look at the backed-up paths.
-	}
-	if decision == noRestoreNeeded || !b.mayStartFromBackup() {
+	// A dump without paths needs running services, from which the gate keeps the clients.
+	if b.finding(decision) == noRestoreNeeded || len(b.config().Paths) == 0 {
 		return nil, len(blocked) > 0, nil
 	}
 	skip := append(blocked, b.running(ctx, b.config().Services)...)

@@ -54,6 +54,11 @@ func (j *Job) putBack(ctx context.Context, run string) error {
 	switch err := cmp.Or(err, errNote); {
 	case err != nil:
 		return err
+	case !finished && n.isLive() && n.Run == run && n.Stage != ending:
+		if err := j.recoverLoad(ctx); err != nil || halfLoaded == "" {
+			return err
+		}
+		return errors.New(halfLoaded)
 	case halfLoaded != "":
 		return errors.New(halfLoaded)
 	case n.Stage == none:
@@ -71,7 +76,7 @@ func (j *Job) putBack(ctx context.Context, run string) error {
 		return err
 	}
 	j.printf("the earlier data is back")
-	return cmp.Or(j.close(n), conffile.Remove(j.Host, finishedPath))
+	return cmp.Or(j.end(ctx, n), conffile.Remove(j.Host, finishedPath))
 }
 
 // beginRollback records in the journal that the restore must be rolled back. filled means that the snapshot is already completely in

@@ -87,7 +87,7 @@ func (j *Job) restoreAndVerify(ctx context.Context, id string, r *drill.Result) 
 		err = j.start(ctx, j.config().Services)
 	}
 	if err == nil && len(j.config().Paths) == 0 {
-		err = j.load(ctx, n)
+		err = j.load(ctx, n.Places[0].fetched(dumpName))
 	}
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -72,6 +73,9 @@ func (j *Job) newJournal(s snapshot) (*journal, error) {
 	n := &journal{Snapshot: s, Services: j.config().Services}
 	name := workPrefix + time.Now().UTC().Format("20060102-150405.000")
 	for i, path := range j.config().Paths {
+		if !n.isDump() && slices.Contains(j.untouched, path) {
+			continue
+		}
 		if !n.isDump() && !s.contains(path) {
 			if err := j.skipMissingPath(s, path); err != nil {
 				return nil, err

@@ -42,6 +42,8 @@ type Job struct {
 
 	// runName is the workflow run that requested a restore, if any.
 	runName string
+	// untouched are the paths that a restore leaves alone.
+	untouched []string
 	// unreadable is restic's warning that it has left snapshots out of a list, or "".
 	unreadable string
 }
@@ -133,7 +135,7 @@ func (j *Job) runExclusive(ctx context.Context, work func(context.Context) error
 		return err
 	}
 	defer dirLock.Close()
-	limit := j.config().Timeout.AsDuration()
+	limit := cmp.Or(j.config().GetTimeout().AsDuration(), time.Minute) // The pool may have given up its backups.
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("not done within backups.timeout, %s", limit))
 	defer cancel()
 	return j.maskError(work(ctx))

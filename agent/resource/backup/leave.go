@@ -17,10 +17,10 @@ func Restoring(h *host.Host) bool {
 	return err == nil && n.Stage > fetched
 }
 
-// leave runs when the agent is uninstalled. It removes the backup timer, whose script runs the agent, and unblocks the services that
-// were waiting for a restore.
+// leave runs when the agent is uninstalled. It removes the backup timer, whose script runs the agent, and undoes what a hand-over or
+// a restore does to services, clients and paths.
 func leave(ctx context.Context, _ *desired.State, h *host.Host) (string, error) {
-	if err := (&Job{Host: h}).unblockUnits(ctx); err != nil {
+	if err := errors.Join((&Job{Host: h}).unblockUnits(ctx), NewPlainPaths(h).thawAll(ctx), openGate(ctx, h)); err != nil {
 		return "", err
 	}
 	const timer = job.Backup

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -33,6 +34,21 @@ func onMount(path string) bool {
 	return slices.ContainsFunc(mounted(), func(dir string) bool { return within(resolved(path), dir) })
 }
 
+// remoteTypes are the file systems that several machines mount at once.
+var remoteTypes = []string{"nfs", "nfs4", "cifs", "smb3", "ceph", "lustre", "gfs2", "ocfs2", "9p", "virtiofs", "fuse.glusterfs", "fuse.sshfs"}
+
+// isRemote reports whether a path is on such a file system.
+func isRemote(path string) bool {
+	table, _ := os.ReadFile("/proc/self/mounts") // Without it, nothing counts as mounted.
+	var nearest fstab.Entry
+	for _, e := range fstab.Parse(string(table)) {
+		if within(resolved(path), e.Target) && len(e.Target) >= len(nearest.Target) {
+			nearest = e
+		}
+	}
+	return slices.Contains(remoteTypes, nearest.Type)
+}
+
 // resolved returns path with symbolic links resolved, or unchanged if that fails.
 func resolved(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
@@ -58,6 +74,11 @@ func (j *Job) checkMounted(path string) error {
 // checkReplaceable returns an error if a restore could not move a backed-up path aside, because the path is a symbolic link, contains a
 // mount point or is not mounted.
 func (j *Job) checkReplaceable(path string) error {
+	return cmp.Or(checkSelfContained(path), j.checkMounted(path))
+}
+
+// checkSelfContained returns an error if a path is a symbolic link or contains a mount point.
+func checkSelfContained(path string) error {
 	if target, err := os.Readlink(path); err == nil {
 		return fmt.Errorf("%s is a link: name %s in backups.paths", path, target)
 	}
@@ -66,7 +87,7 @@ func (j *Job) checkReplaceable(path string) error {
 			return fmt.Errorf("%s has the file system %s in it: name that, and what is beside it, in backups.paths", path, dir)
 		}
 	}
-	return j.checkMounted(path)
+	return nil
 }
 
 // checkSource returns an error if a path has no data or could not be restored. Its snapshot would be useless, and must not displace

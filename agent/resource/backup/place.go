@@ -92,8 +92,11 @@ func makeLike(dir, other string) error {
 }
 
 // flush syncs the file system of the work directory.
-func (p place) flush() error {
-	f, err := os.Open(p.Work)
+func (p place) flush() error { return flush(p.Work) }
+
+// flush syncs the file system that has a path.
+func flush(path string) error {
+	f, err := os.Open(path)
 	if err != nil {
 		return err
 	}

@@ -26,6 +26,9 @@ type record struct {
 	// Snapshot is the last snapshot that the machine has made or was restored from, and In is the [Job.location] at that time.
 	Snapshot, In string
 	Time         time.Time
+	// Final is the closing under which the machine has made its last backup. FinalEmpty means that it had no data then.
+	Final      int64
+	FinalEmpty bool
 	// Begun is set during a backup, until the backups.after script has run and the services are started again.
 	Begun bool
 	// Lost is set from when the repository is found to be gone until the next snapshot.
@@ -75,7 +78,8 @@ func (j *Job) recordSnapshot(id string, at time.Time) error {
 
 // Report returns the backup status for the servers, or nil if the machine is not to be backed up.
 func (j *Job) Report() *agentv1.BackupReport {
-	if !j.shouldBackUp() {
+	closed := j.State.Machine.GetClosed()
+	if !j.shouldBackUp() && closed == 0 {
 		return nil
 	}
 	r := j.loadRecord()
@@ -83,6 +87,14 @@ func (j *Job) Report() *agentv1.BackupReport {
 	// Report the last snapshot only if it is in the current repository.
 	if r.In == report.Repository {
 		report.Snapshot, report.Time = r.Snapshot, timestamppb.New(r.Time)
+	}
+	if closed != 0 && r.Final == closed {
+		switch {
+		case r.FinalEmpty:
+			report.Final, report.Snapshot, report.Time = closed, "", nil
+		case report.Snapshot != "":
+			report.Final = closed
+		}
 	}
 	if !r.Lost {
 		report.Suspect, report.Notes = r.Suspect, r.Notes

@@ -8,12 +8,10 @@ import (
 	"io/fs"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/agent/host/selinux"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
-	"github.com/provisionr/provisionr/agent/resource/internal/once"
 )
 
 const journalPath = stateDir + "restore.json"
@@ -25,7 +23,7 @@ const (
 	none         stage = iota
 	fetching           // downloading the snapshot into the work directories
 	fetched            // downloaded; the data is still untouched
-	settingAside       // moving the current data into the work directories
+	settingAside       // moving or dumping the current data into the work directories
 	filling            // moving the snapshot into place, or loading the dump
 	// clearing and puttingBack roll a restore back after the backups.load script has failed or the workflow was cancelled.
 	clearing
@@ -101,10 +99,7 @@ func (j *Job) restore(ctx context.Context, id string) error {
 		n.Run, n.HadNoData = j.runName, j.whyIncomplete() != ""
 	}
 	if n.isLive() {
-		if err = j.loadLive(ctx, n); err == nil {
-			err = j.recordFinished(n)
-		}
-		return cmp.Or(err, j.close(n))
+		return j.restoreLive(ctx, n)
 	}
 	if err := cmp.Or(j.stop(ctx, j.config().Services), context.Cause(ctx)); err != nil {
 		return err
@@ -116,15 +111,20 @@ func (j *Job) restore(ctx context.Context, id string) error {
 		return err
 	}
 	if n.Failure != "" {
-		return cmp.Or(j.close(n), errors.New("the earlier data is back, because "+n.Failure))
+		return cmp.Or(j.end(ctx, n), errors.New("the earlier data is back, because "+n.Failure))
 	}
-	return j.finish(n)
+	return j.finish(ctx, n)
 }
 
 // runStages does the remaining stages. If the machine reboots meanwhile, the services do not start.
 func (j *Job) runStages(ctx context.Context, n *journal) error {
 	if err := cmp.Or(conffile.Apply(j.Host, &conffile.File{Path: restoringFlag}), j.blockUnits(ctx, n.Services)); err != nil {
 		return err
+	}
+	if n.isDump() { // The load script may start a service.
+		if err := j.closeGate(context.WithoutCancel(ctx)); err != nil {
+			return err
+		}
 	}
 	for n.Stage != ending {
 		next, err := j.step(ctx, n)
@@ -189,7 +189,7 @@ func (j *Job) loadPaths(ctx context.Context, n *journal) error {
 	if err != nil {
 		return err
 	}
-	return cmp.Or(j.load(ctx, n), n.each(func(p place) error {
+	return cmp.Or(j.load(ctx, n.Places[0].fetched(dumpName)), n.each(func(p place) error {
 		if !j.hasData(p.Path) {
 			return fmt.Errorf("the script load left %s empty", p.Path)
 		}
@@ -198,8 +198,9 @@ func (j *Job) loadPaths(ctx context.Context, n *journal) error {
 	}))
 }
 
-func (j *Job) load(ctx context.Context, n *journal) error {
-	dump, err := os.Open(n.Places[0].fetched(dumpName))
+// load gives a file to the load script.
+func (j *Job) load(ctx context.Context, file string) error {
+	dump, err := os.Open(file)
 	if err != nil {
 		return err
 	}
@@ -208,57 +209,8 @@ func (j *Job) load(ctx context.Context, n *journal) error {
 	return j.script(ctx, "load", j.config().Load, dump, nil)
 }
 
-// loadLive loads a dump into the running services, after saving a dump of their current data. It continues if that data is too damaged
-// to be dumped, but not if the dump cannot be written, for example on a full disk.
-func (j *Job) loadLive(ctx context.Context, n *journal) error {
-	p := n.Places[0]
-	if _, err := os.Lstat(p.aside()); err == nil { // An earlier attempt may have loaded a part.
-		return j.loadOver(ctx, n)
-	}
-	aside, err := os.Create(p.rejected())
-	if err != nil {
-		return err
-	}
-	defer aside.Close()
-	err = cmp.Or(j.dump(ctx, aside), aside.Sync())
-	// A PathError means that the file could not be written, as opposed to a failure of the dump script.
-	if _, cannotWrite := errors.AsType[*fs.PathError](err); cannotWrite || ctx.Err() != nil {
-		return wrapError("cannot keep the present data, so nothing was replaced", cmp.Or(err, ctx.Err()))
-	} else if err != nil {
-		j.printf("the present data cannot be kept whole: %v", err)
-	}
-	if err := cmp.Or(os.Rename(aside.Name(), p.aside()), p.flush()); err != nil {
-		return err
-	}
-	j.printf("a dump of the replaced data is in %s", p.aside())
-	return j.loadOver(ctx, n)
-}
-
-// halfLoaded returns a file that exists from the start of a load into running services until it succeeds. It prevents backups of the
-// half-replaced data, and contains the explanation.
-func (j *Job) halfLoaded() once.Note { return once.Note{Host: j.Host, Path: stateDir + "half-loaded"} }
-
-// loadOver runs the load script over the services' current data. If it fails, the halfLoaded file stays and the error is reported to
-// the servers.
-func (j *Job) loadOver(ctx context.Context, n *journal) error {
-	note := j.halfLoaded()
-	warning := fmt.Sprintf("the data may be half replaced: restore again, or load %s by hand and remove %s", n.Places[0].aside(), note.Path)
-	if err := note.Write(warning); err != nil {
-		return err
-	}
-	if err := j.load(ctx, n); err != nil {
-		return cmp.Or(wrapError(warning, err), j.updateRecord(func(r *record) { r.SaveError = warning }))
-	}
-	return cmp.Or(note.Remove(), j.updateRecord(func(r *record) {
-		// Clear only the warning of an earlier failed load, which ends with the path.
-		if strings.HasSuffix(r.SaveError, note.Path) {
-			r.SaveError = ""
-		}
-	}))
-}
-
 // finish records that the restore has succeeded, removes its temporary files, and prints where the replaced data is.
-func (j *Job) finish(n *journal) (err error) {
+func (j *Job) finish(ctx context.Context, n *journal) (err error) {
 	// Until the machine makes a backup of its own, the restored snapshot is its last backup.
 	if j.loadRecord().Snapshot == "" {
 		err = j.recordSnapshot(n.Snapshot.ID, n.Snapshot.Time)
@@ -268,15 +220,23 @@ func (j *Job) finish(n *journal) (err error) {
 			err = cmp.Or(err, os.Remove(marker))
 		}
 	}
-	if err := cmp.Or(err, j.restoreDecision().Write(noRestoreNeeded), j.recordFinished(n)); err != nil {
+	if err := cmp.Or(err, j.halfLoaded().Remove(), j.restoreDecision().Write(noRestoreNeeded), j.recordFinished(n)); err != nil {
 		return err
 	}
-	err = j.close(n)
+	err = j.end(ctx, n)
 	for _, p := range n.Places {
-		if _, err := os.Lstat(p.aside()); err == nil {
+		if _, err := os.Lstat(p.aside()); err == nil && !n.isLive() {
 			j.printf("what %s had is in %s until you delete it", p.Path, p.aside())
 		}
 	}
 	j.printf("snapshot %s is restored", n.Snapshot.ID)
 	return err
+}
+
+// end closes the journal of a restore that has begun to replace data, and admits the clients if the data is complete.
+func (j *Job) end(ctx context.Context, n *journal) error {
+	if err := j.close(n); err != nil {
+		return err
+	}
+	return j.settleGate(ctx)
 }

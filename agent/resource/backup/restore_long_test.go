@@ -85,26 +85,6 @@ func TestFailedLoadBringsTheDataBack(t *testing.T) {
 	r.wantOutput("cat data/f", "later")
 }
 
-func TestDumpWithoutPathsIsLoadedIntoRunningServices(t *testing.T) {
-	r := newTestMachine(t)
-	r.Paths, r.Dump, r.Load = nil, "cat $D/data/f", "cat >$D/data/f"
-	r.mustDo("save")
-	r.sh("echo later >data/f")
-	r.mustDo("restore")
-	r.wantOutput("cat data/f "+r.Host.Root+"/var/backups/.provisionr-*/replaced", "saved\nlater")
-	if log := r.units.Log(); len(log) > 0 {
-		t.Errorf("unit operations = %q, want none", log)
-	}
-	// A failed load into running services cannot be rolled back, so backups are refused until a restore succeeds.
-	r.Load = "false"
-	r.wantError("restore", "half replaced")
-	r.wantError("save", "half replaced")
-	r.Load = "true"
-	if r.mustDo("restore"); r.Report().Error != "" {
-		t.Errorf("report = %v, want no error", r.Report())
-	}
-}
-
 // Safeguard: A snapshot is verified before it replaces a machine's data.
 func TestDamagedSnapshotReplacesNothing(t *testing.T) {
 	r := newTestMachine(t)

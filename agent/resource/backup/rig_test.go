@@ -43,7 +43,11 @@ func newTestMachine(t *testing.T) *testMachine {
 		Paths: []string{r.dir + "/data"}, Repository: r.dir + "/repo", Secret: "s", Environment: map[string]string{"D": r.dir}, Uid: "u1",
 		Keep: map[string]uint32{"last": 1}, MaxAge: durationpb.New(time.Hour), Timeout: durationpb.New(time.Minute), Services: []string{"db.service"},
 	}
-	h, _, units := hosttest.New(t)
+	h, commands, units := hosttest.New(t)
+	commands.Answer("nft", "")
+	units.Set(gateUnit, host.Unit{Load: "loaded", Active: "inactive"})
+	hosttest.Write(t, h, "/proc/net/tcp", "")
+	hosttest.Write(t, h, "/proc/net/udp", "")
 	r.units, r.Job = units, &Job{Host: &h, Out: io.Discard, State: &desired.State{
 		Machine: &agentv1.MachineComponent{Name: "db-1", Pool: "db", Index: 1}, Pool: &agentv1.PoolComponent{Backups: r.Backups}, Secrets: password("right"),
 	}}
@@ -108,6 +112,9 @@ func (r *testMachine) replaceMachine() { r.must(os.RemoveAll(filepath.Join(r.Hos
 // converge applies the resources that differ, and returns the remaining differences.
 func (r *testMachine) converge(resources []converge.Resource) (left string) {
 	for _, resource := range resources {
+		if baseline := resource.Traits().Baseline; baseline != nil {
+			r.must(baseline())
+		}
 		if diff, _ := resource.Check(r.t.Context()); !diff.Empty() {
 			r.t.Log(resource.Apply(r.t.Context()))
 		}
@@ -120,5 +127,12 @@ func (r *testMachine) converge(resources []converge.Resource) (left string) {
 
 // boot converges the backup resources as a starting agent does. It returns the remaining differences, which would block the services.
 func (r *testMachine) boot() string {
-	return r.converge(newSurvey(r.State, r.Host)) + r.converge(newRestorer(r.State, r.Host))
+	return r.converge(newSurvey(r.State, r.Host)) + r.converge(newResources(r.State, r.Host))
+}
+
+func (r *testMachine) wantClosed(want bool) {
+	r.t.Helper()
+	if got := isClosed(r.Host); got != want {
+		r.t.Errorf("clients are shut out: %v, want %v", got, want)
+	}
 }

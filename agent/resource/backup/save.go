@@ -52,8 +52,7 @@ func (j *Job) save(ctx context.Context) error {
 
 // prepare opens the repository and lists the earlier snapshots, so that most failures occur before a service is stopped.
 func (j *Job) prepare(ctx context.Context) (*attempt, error) {
-	half, _ := j.halfLoaded().Read() // If this fails, so does updating the record in the same directory.
-	if why := cmp.Or(j.whyIncomplete(), half); why != "" {
+	if why := j.whyIncomplete(); why != "" {
 		return nil, errors.New(why)
 	}
 	r, err := j.repository(ctx)

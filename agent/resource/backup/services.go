@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/starts"
 	"github.com/provisionr/provisionr/internal/times"
 )
@@ -21,6 +22,12 @@ func (j *Job) running(ctx context.Context, units []string) []string {
 		u, err := j.Host.Units.Unit(ctx, name)
 		return err == nil && !u.Runs() && !u.Changing()
 	})
+}
+
+// down returns the other units.
+func (j *Job) down(ctx context.Context, units []string) []string {
+	running := j.running(ctx, units)
+	return slices.DeleteFunc(slices.Clone(units), func(name string) bool { return slices.Contains(running, name) })
 }
 
 // stop stops systemd units, and waits until no process writes to the backed-up paths.
@@ -42,9 +49,16 @@ func (j *Job) stop(ctx context.Context, units []string) error {
 
 func (j *Job) checkNoWriters() error {
 	for _, path := range j.config().Paths {
-		for file, writer := range starts.Writers(j.Host, path) {
-			return fmt.Errorf("%s still writes to %s: end it, or list it in services and any backups.stop", writer, filepath.Join(path, file))
+		if err := checkNoWriter(j.Host, path); err != nil {
+			return err
 		}
+	}
+	return nil
+}
+
+func checkNoWriter(h *host.Host, path string) error {
+	for file, writer := range starts.Writers(h, path) {
+		return fmt.Errorf("%s still writes to %s: end it, or list it in services and any backups.stop", writer, filepath.Join(path, file))
 	}
 	return nil
 }

@@ -68,6 +68,7 @@ func New(s *desired.State, h *host.Host) []converge.Resource {
 		}
 		f.mayBeFrozen = s.Machine.GetCopy().GetFinal() != 0
 		f.mayBeMissing = f.mayBeFrozen && !s.Machine.Copy.Receives && !slices.Contains(s.Machine.Copy.Paths, want.Path)
+		f.mayBeFrozen = f.mayBeFrozen || s.Machine.GetClosed() != 0
 		mounts.wanted[f.unit] = true
 		for _, other := range s.Pool.Filesystems {
 			if strings.HasPrefix(want.Path, other.Path+"/") {
@@ -95,7 +96,8 @@ type filesystem struct {
 	kind, label string
 	unit        string
 	after       []string
-	// mayBeFrozen is set during the final pass of copying the disks to a replacement machine, when the file system may be read-only.
+	// mayBeFrozen is set during the final pass of copying the disks to a replacement machine, and for a last backup. The
+	// file system may then be read-only.
 	mayBeFrozen bool
 	// mayBeMissing is set during that pass on the sending machine, for a file system that is not being copied. A machine that was
 	// started only to send old data lacks the disks added to the pool since, and must still converge for the pass to begin.

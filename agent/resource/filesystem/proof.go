@@ -92,8 +92,8 @@ func observe(p *prove.Round) prove.Verdict {
 			wrong = append(wrong, f.Path+" is not mounted")
 		case is[0] != kind:
 			wrong = append(wrong, fmt.Sprintf("%s is %s, not %s", f.Path, is[0], kind))
-		// During the final pass of a copy to a replacement machine, the file system is read-only on purpose.
-		case readOnly && !slices.Contains(f.Options, "ro") && p.State.Machine.GetCopy().GetFinal() == 0:
+		// During the final pass of a copy to a replacement machine, and for a last backup, the file system is read-only on purpose.
+		case readOnly && !slices.Contains(f.Options, "ro") && p.State.Machine.GetCopy().GetFinal() == 0 && p.State.Machine.GetClosed() == 0:
 			return prove.Failed(expected, f.Path+" is read-only", "look for disk errors with dmesg and fsck, then mount it again")
 		case len(missing) > 0:
 			return prove.Failed(expected, f.Path+" is mounted without "+strings.Join(missing, ","),

@@ -150,9 +150,9 @@ func (lateRequirements) Traits() converge.Traits {
 	return converge.Traits{After: []string{"filesystem", "backup", "service", "daemon"}, Regardless: []string{"service", "daemon"}}
 }
 
-// refused returns the unlisted daemons to start. None may start during a copy of the disks.
+// refused returns the unlisted daemons to start. None may start while the machine's data is handed over.
 func (l lateRequirements) refused(services map[string]dependent) []string {
-	if order := l.state.Machine.GetCopy(); order.GetReceives() || order.GetFinal() != 0 {
+	if order := l.state.Machine.GetCopy(); order.GetReceives() || order.GetFinal() != 0 || l.state.Machine.GetClosed() != 0 {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(services)), func(unit string) bool {

@@ -20,12 +20,13 @@ type daemons struct {
 	host   *host.Host
 	pool   *starts.Pool
 	listed []string
-	// awaitsData is set while the machine is receiving a copy of its data from another machine. No daemon is started meanwhile.
+	// awaitsData is set while the machine stands by for the data of another machine. No daemon is started meanwhile.
 	awaitsData bool
 }
 
 func newDaemons(s *desired.State, h *host.Host) *daemons {
-	d := &daemons{host: h, pool: starts.Of(s, h), awaitsData: s.Machine.GetCopy().GetReceives()}
+	standsBy := s.Pool.GetBackups().GetStandby() && s.Pool.GetBackups().GetDrillOf() == ""
+	d := &daemons{host: h, pool: starts.Of(s, h), awaitsData: standsBy || s.Machine.GetCopy().GetReceives()}
 	for _, service := range s.Pool.GetServices() {
 		d.listed = append(d.listed, unitName(service.Name))
 	}
@@ -47,10 +48,10 @@ func (d *daemons) Name() string { return "daemon/packages" }
 // Traits implements converge.Resource.
 func (*daemons) Traits() converge.Traits {
 	return converge.Traits{
-		// Daemons start after their configuration and the firewall.
+		// Daemons start after their configuration, their data and the firewall.
 		After: []string{
 			"package", "download", "file", "group", "user", "sysctl", "module", "timezone", "locale", "filesystem",
-			"network", "firewall", "vpn", "hosts", "resolver", "ntp", "sshd", "service",
+			"network", "firewall", "vpn", "hosts", "resolver", "ntp", "sshd", "backup", "service",
 		},
 		// A failed service must not block unrelated daemons.
 		Regardless: []string{"service"},

@@ -21,7 +21,9 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 	// The temporary machine of a drill (a test restore of a backup) always has a firewall. It installs from its pool's locked package
 	// versions, so these must include nftables.
 	lockServesDrills := p.GetBackups() != nil && p.GetPackageLock() != nil
-	if p.GetFirewall().GetEnabled() || lockServesDrills {
+	// A machine shuts its clients out while it loads a dump, and for its last backup.
+	shutsOutClients := p.GetBackups().GetLoad() != "" || m.GetClosed() != 0
+	if p.GetFirewall().GetEnabled() || lockServesDrills || shutsOutClients {
 		names = append(names, "nftables")
 	}
 	if slices.ContainsFunc(p.GetUsers(), func(u *agentv1.User) bool { return !u.Absent && (u.Admin || len(u.Sudo) > 0) }) {
@@ -50,13 +52,13 @@ func Packages(m *agentv1.MachineComponent, p *agentv1.PoolComponent) []string {
 		names = append(names, "restic", "ca-certificates")
 	}
 	names = append(names, Locales(p.GetLocale(), distribution)...)
-	if m.GetSharedKernel() {
-		// Containers cannot manage modules or file systems.
-		return sortedUnique(names)
-	}
 	// Copy is set while the machine sends or receives a slot's data.
 	if m.GetCopy() != nil {
 		names = append(names, "rsync")
+	}
+	if m.GetSharedKernel() {
+		// Containers cannot manage modules or file systems.
+		return sortedUnique(names)
 	}
 	if len(p.GetModules()) > 0 {
 		names = append(names, "kmod")

@@ -29,7 +29,7 @@ func (p *planner) mayBeLastResort(m *provisionrv1.Machine) bool {
 		return p.Snapshot.Proof(id, assumption, id).GetState() == provisionrv1.ProofState_PROOF_STATE_FAILED
 	}
 	// The proof startup covers the data that a service's initialize command creates.
-	return !fails("filesystems") && !fails("startup") && !p.beingRestored(m)
+	return !fails("filesystems") && !fails("startup") && !fails("data") && !p.beingRestored(m)
 }
 
 // failsGate reports whether m fails a check that only gates. Such a machine keeps its clients, but rollouts and the disruption budget
@@ -56,6 +56,7 @@ func onlyGates(pool *provisionrv1.Pool, proof *provisionrv1.Proof) bool {
 //	a repository's key has expired, or the clock is off    it stays
 //	a check with gateOnly fails                            it stays
 //	a service is down, or another check fails              it leaves, and returns when they pass, whatever else still fails
+//	a restore has left its data incomplete                 it leaves
 //	a change moves a published port off its address        it leaves; see [planner.judgeEndpoint]
 //	its peers cannot reach it                              it leaves, unless they cannot reach each other either
 //	a published or checked port is cut off from clients    it leaves, unless its peers have the same fault
@@ -86,8 +87,8 @@ func (p *planner) serviceFailure(pool *provisionrv1.Pool, m *provisionrv1.Machin
 	id := m.GetMetadata().GetName()
 	for proof := range p.Snapshot.Proofs(id) {
 		switch name := proof.GetAssumption(); {
-		// Only the machine's own proofs about its services and checks matter.
-		case proof.GetObserver() != id, name != "services" && !state.IsCheck(name):
+		// Only the machine's own proofs about its services, data and checks matter.
+		case proof.GetObserver() != id, name != "services" && name != "data" && !state.IsCheck(name):
 		// Clients notice nothing, or the check was added or changed since the machine was last proven.
 		case showsService(proof), onlyGates(pool, proof), p.isNewCheck(pool, m, proof):
 		case proof.GetState() == provisionrv1.ProofState_PROOF_STATE_UNPROVABLE && poolview.Serves(m):

@@ -25,6 +25,7 @@ func TestStandingOfAFailingMachine(t *testing.T) {
 		"a gate and a check":            {fails: []string{"check.in-sync", "check.page"}, want: poolview.LastResort},
 		"another proof":                 {fails: []string{"repositories"}, want: poolview.InService, works: true},
 		"a check, without its disk":     {fails: []string{"check.page", "filesystems"}},
+		"half of a dump":                {fails: []string{"data"}},
 		"a service, without its data":   {fails: []string{"services", "startup"}},
 		"a check of a new machine":      {fails: []string{"check.page"}, neverReady: true},
 		"a gate of a new machine":       {fails: []string{"check.in-sync"}, neverReady: true},

@@ -41,10 +41,10 @@ func (j *job) namesForAllMachines() (names []string) {
 }
 
 // namesForAnyMachine returns namesForAllMachines plus the packages that only some machines need: machines with their own kernel, and
-// machines that copy a disk to their replacement.
+// machines that copy their data to their replacement.
 func (j *job) namesForAnyMachine() []string {
 	some := implied.Packages(&agentv1.MachineComponent{Os: j.machine.GetOs()}, j.pool)
-	if len(j.pool.Filesystems) > 0 {
+	if len(j.pool.Filesystems) > 0 || j.pool.Backups != nil {
 		some = append(some, "rsync")
 	}
 	return append(j.namesForAllMachines(), j.unlisted(some)...)
