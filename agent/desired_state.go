@@ -36,6 +36,7 @@ func (a *Agent) setDesired(s *desired.State) {
 	s.Programs = a.programs.For(s)
 	s.HostCertifier = a.link
 	s.Initializations = a.link
+	s.Passwords = a.link
 	s.ServiceCertifier = a.link
 	s.Vitals = a.vitals
 	a.received = s

@@ -54,6 +54,8 @@ type State struct {
 	Programs Programs
 	// Initializations decides which machine initializes a service. It may be nil.
 	Initializations Initializations
+	// Passwords supplies the other passwords of the pool's backup repository. It is nil outside the running agent.
+	Passwords Passwords
 	// Vitals monitors the health of the machine's systemd units, and outlives this state. It may be nil.
 	Vitals *vitals.Monitor
 	// Consequences is set in a preview that should list every action of the package manager.
@@ -86,6 +88,11 @@ type Initializations interface {
 type Secrets interface {
 	// Secret returns a value. The error is errs.Unavailable while no server is reachable.
 	Secret(ctx context.Context, name string) ([]byte, error)
+}
+
+// Passwords is what the servers know about the passwords of a pool's backup repository.
+type Passwords interface {
+	OtherPasswords(context.Context, *agentv1.OtherPasswordsRequest) (*agentv1.OtherPasswordsResponse, error)
 }
 
 // HostCertifier gets the machine's host keys signed by the cluster's SSH authority.

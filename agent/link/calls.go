@@ -70,6 +70,11 @@ func (l *Link) Initialize(ctx context.Context, request *agentv1.InitializeReques
 	return err
 }
 
+// OtherPasswords returns the other passwords of the pool's backup repository, and who still uses them.
+func (l *Link) OtherPasswords(ctx context.Context, request *agentv1.OtherPasswordsRequest) (*agentv1.OtherPasswordsResponse, error) {
+	return call(ctx, l, agentv1.AgentServiceClient.OtherPasswords, request)
+}
+
 // TryPorts has witnesses connect to the machine's ports, and returns their attempts.
 func (l *Link) TryPorts(ctx context.Context, request *agentv1.TryPortsRequest) (*agentv1.TryPortsResponse, error) {
 	return call(ctx, l, agentv1.AgentServiceClient.TryPorts, request)

@@ -103,10 +103,10 @@ func TestBackupsOfPostgreSQL(t *testing.T) {
 	d.WaitReady("postgres-drill", 0)
 	corrupt.Store(false)
 
-	// A wrong password and an unreachable repository are reported, but do not halt the pool's rollout.
+	// The password changes, and changes back. An unreachable repository is then reported, but halts no rollout.
 	d.SetSecret("repository", "another-password")
-	d.WaitForOutput("the password is wrong", "status")
 	d.CLI("wait", "postgres")
+	d.CLI("backup", "list", "postgres")
 	d.SetSecret("repository", "password-of-the-repository")
 	d.CLI("wait", "postgres")
 	d.ExpectOutput("no errors were found", "backup", "restic", "postgres-1", "--", "check", "--read-data")

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -75,7 +76,7 @@ spec:
 `
 
 // TestRebootStartsNothingEmpty reboots a new machine whose initial restore is failing. Redis must not start with an empty database, and
-// must get its data once the repository's password is corrected.
+// must get its data once the repository answers again.
 func TestRebootStartsNothingEmpty(t *testing.T) {
 	d := harness.StartCluster(t)
 	l, err := net.Listen("tcp", d.Subnet.Gateway()+":18102")
@@ -83,20 +84,28 @@ func TestRebootStartsNothingEmpty(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	go http.Serve(l, &memoryRepository{})
+	var refuses atomic.Bool
+	repository := &memoryRepository{}
+	go http.Serve(l, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if refuses.Load() {
+			w.WriteHeader(http.StatusForbidden)
+			return
+		}
+		repository.ServeHTTP(w, r)
+	}))
 	d.SetSecret("kvb", "the-right-password")
 	d.ApplyAndWait(d.Subnet.Fill(redisFromBackup))
 	d.CLI(harness.ShellArgs("kv-1", "redis-cli set word saved")...)
 	d.CLI("backup", "run", "kv")
 
-	d.SetSecret("kvb", "another-password")
+	refuses.Store(true)
 	d.CLI("delete", "machine", "kv-1", "--yes")
 	d.WaitForOutput("enabled", harness.ShellArgs("kv-1", "[ ! -e /var/lib/redis/dump.rdb ]; systemctl is-enabled redis-server")...)
 	d.WaitForOutput("backup/restore", "status", "--full")
 	d.CLI(harness.ShellArgs("kv-1", "touch /run/first-boot; systemd-run sh -c 'sleep 1; systemctl reboot'")...)
 	d.WaitForOutput("ConditionResult=no\ninactive", harness.ShellArgs("kv-1", `[ ! -e /run/first-boot ]; systemctl is-active -q multi-user.target
 		systemctl show -p ConditionResult redis-server; systemctl is-active redis-server || true`)...)
-	d.SetSecret("kvb", "the-right-password")
+	refuses.Store(false)
 	d.WaitForOutput("saved", harness.ShellArgs("kv-1", "redis-cli get word")...)
 }
 

@@ -2,10 +2,11 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"maps"
 	"path/filepath"
-	"strings"
+	"slices"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
@@ -26,7 +27,7 @@ func (s *clusterService) SetDefaultRepository(
 	ctx context.Context, req *provisionrv1.SetDefaultRepositoryRequest,
 ) (*provisionrv1.WriteResponse, error) {
 	if req.Repository != nil {
-		if err := s.checkDefaultRepository(ctx, req.Repository); err != nil {
+		if err := s.checkDefaultRepository(ctx, req.Repository, req.Move); err != nil {
 			return nil, err
 		}
 	}
@@ -35,8 +36,9 @@ func (s *clusterService) SetDefaultRepository(
 	}})
 }
 
-// checkDefaultRepository validates d, and checks that no pool can read or guess its secret.
-func (s *clusterService) checkDefaultRepository(ctx context.Context, d *provisionrv1.DefaultRepository) error {
+// checkDefaultRepository validates d, and checks that no pool can read or guess its secret, and that none of the pools to move is
+// locked out of its repository.
+func (s *clusterService) checkDefaultRepository(ctx context.Context, d *provisionrv1.DefaultRepository, move []string) error {
 	if err := spec.CheckDefaultRepository(d); err != nil {
 		return err
 	}
@@ -48,12 +50,26 @@ func (s *clusterService) checkDefaultRepository(ctx context.Context, d *provisio
 		return errs.New(errs.Conflict, "pool %s has secret %s, and could derive every pool's password from it", p.Metadata.Name, d.Secret).
 			WithHint("use a secret that serves no other purpose")
 	}
-	key, err := s.secretValue(snapshot, nil, d.Secret)
-	if err == nil && len(bytes.TrimSpace(key)) < minRepositoryKey {
-		return errs.New(errs.Invalid, "secret %s has fewer than %d characters, so a pool could guess it", d.Secret, minRepositoryKey).
-			WithHint("give `provisionr secret set %s` the output of `openssl rand -hex 32`", d.Secret)
+	for _, name := range move {
+		has := snapshot.Pool(name).GetDefaultRepository()
+		if has != nil && has.Secret != d.Secret && spec.RepositoryBelow(has, name) == spec.RepositoryBelow(d, name) {
+			return errs.New(errs.Conflict, "cannot move pool %s: its repository stays the same, and secret %s does not open it", name, d.Secret).
+				WithHint("change the password with `provisionr secret set %s`", has.Secret)
+		}
 	}
-	return err
+	key, err := s.secretValue(snapshot, nil, d.Secret)
+	if err != nil {
+		return err
+	}
+	return checkRepositoryKey(d.Secret, key)
+}
+
+func checkRepositoryKey(secret string, value []byte) error {
+	if len(bytes.TrimSpace(value)) < minRepositoryKey {
+		return errs.New(errs.Invalid, "secret %s has fewer than %d characters, so a pool could guess it", secret, minRepositoryKey).
+			WithHint("give `provisionr secret set %s` the output of `openssl rand -hex 32`", secret)
+	}
+	return nil
 }
 
 // secretValue returns the value of a secret that pool revision r uses, or the secret's current value if r is nil.
@@ -90,6 +106,9 @@ func (s *clusterService) RevealRepository(
 	if out.Environment, err = s.resticEnvironment(snapshot, p); err != nil {
 		return nil, err
 	}
+	if err := s.addPasswords(out, snapshot, p); err != nil {
+		return nil, err
+	}
 	if out.Server != "" {
 		out.Environment["RESTIC_REPOSITORY"] = filepath.Join(s.LocalBackups, req.Pool)
 	}
@@ -97,7 +116,8 @@ func (s *clusterService) RevealRepository(
 	return out, nil
 }
 
-// resticEnvironment returns restic's environment variables for a pool, with templates rendered as for the pool's first machine.
+// resticEnvironment returns restic's environment variables for a pool apart from the password, with templates rendered as for the
+// pool's first machine.
 func (s *clusterService) resticEnvironment(snapshot *state.Snapshot, p *provisionrv1.Pool) (map[string]string, error) {
 	b := repository.Backups(snapshot, p)
 	data := tmpl.Sample(p.Metadata.Name, snapshot.Zone(snapshot.ZoneName(p)).GetSpec().GetDomain(), 1, p.Spec.Variables)
@@ -121,15 +141,25 @@ func (s *clusterService) resticEnvironment(snapshot *state.Snapshot, p *provisio
 		}
 		environment[name] = string(value)
 	}
-	var err error
-	password := "provisionr" // The agent uses it for a pool without a secret.
-	if own := repository.Own(snapshot, p); own != nil {
-		var key []byte
-		key, err = s.secretValue(snapshot, nil, own.Default.Secret)
-		password = string(own.Password(key))
-	} else if b.Secret != "" {
-		password, err = data.Secret(b.Secret)
+	return environment, nil
+}
+
+// addPasswords adds the present and the earlier passwords of a pool.
+func (s *clusterService) addPasswords(out *provisionrv1.RevealRepositoryResponse, snapshot *state.Snapshot, p *provisionrv1.Pool) error {
+	present, ok := repository.PasswordOf(snapshot, p)
+	if !ok {
+		name := cmp.Or(p.Spec.Backups.Secret, p.DefaultRepository.GetSecret())
+		return errs.New(errs.Conflict, "the secret %q is not set", name).WithHint("set it with `provisionr secret set %s`", name)
 	}
-	environment["RESTIC_PASSWORD"] = strings.TrimSpace(password)
-	return environment, err
+	earlier := slices.DeleteFunc(repository.Passwords(snapshot, p), func(other repository.Password) bool { return other == present })
+	var texts []string
+	for _, password := range append([]repository.Password{present}, earlier...) {
+		value, err := password.Value(s.Authority.OpenSecret)
+		if err != nil {
+			return err
+		}
+		texts = append(texts, string(bytes.TrimSpace(value)))
+	}
+	out.Environment["RESTIC_PASSWORD"], out.EarlierPasswords = texts[0], texts[1:]
+	return nil
 }

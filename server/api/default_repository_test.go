@@ -68,6 +68,22 @@ func TestDefaultRepositoryHasThePasswordsOfTheManual(t *testing.T) {
 	c.wantResticEnv("db", "AWS_SECRET_ACCESS_KEY", "credential")
 }
 
+// Safeguard: A new key of the default repository locks no pool out, not even one that has no machine to change its password.
+func TestEarlierPasswordsOutliveTheKey(t *testing.T) {
+	c := withDefaultRepository(t)
+	reveal := func() *provisionrv1.RevealRepositoryResponse {
+		r, err := provisionrv1.NewClusterServiceClient(c.dialAs(admin)).RevealRepository(t.Context(), &provisionrv1.RevealRepositoryRequest{Pool: "db"})
+		c.must(err)
+		return r
+	}
+	before := reveal().Environment["RESTIC_PASSWORD"]
+	c.mustDo(deleteObject("pools", "db"))
+	c.must(c.setSecret("key", "fedcba9876543210fedcba9876543210"))
+	if r := reveal(); r.Environment["RESTIC_PASSWORD"] == before || len(r.EarlierPasswords) != 1 || r.EarlierPasswords[0] != before {
+		t.Errorf("got %v, want a new password and the earlier one, %s", r, before)
+	}
+}
+
 func TestDefaultRepositoryKeepsItsKeyFromMachines(t *testing.T) {
 	c := withDefaultRepository(t)
 	id := c.addRunningMachine("db", 1)
@@ -104,6 +120,7 @@ func TestRepositoryOfADeletedPoolIsRemembered(t *testing.T) {
 func TestDefaultRepositoryRefusesMistakes(t *testing.T) {
 	c := withDefaultRepository(t)
 	c.must(c.setSecret("short", "guess"))
+	c.must(c.setSecret("second", "fedcba9876543210fedcba9876543210"))
 	_, deletion := c.Do(t.Context(), nil, newID(), deleteObject("secrets", "s3"))
 	for mistake, err := range map[string]error{
 		"a directory":             c.setDefaultRepo("/mnt/backups", "key"),
@@ -112,7 +129,8 @@ func TestDefaultRepositoryRefusesMistakes(t *testing.T) {
 		"a short key":             c.setDefaultRepo("s3:host/first", "short"),
 		"a missing key":           c.setDefaultRepo("s3:host/first", "missing"),
 		"a key that machines get": c.setDefaultRepo(`rest:https://me:{{ secret "key" }}@host`, "key"),
-		"a new value of the key":  c.setSecret("key", "another"),
+		"a short new key":         c.setSecret("key", "another"),
+		"another key for a pool":  c.setDefaultRepo("s3:host/first", "second", "db"),
 		"deleting the credential": deletion,
 	} {
 		if !errs.Is(err, errs.Invalid) && !errs.Is(err, errs.Conflict) {

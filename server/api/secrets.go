@@ -13,6 +13,7 @@ import (
 	"github.com/provisionr/provisionr/server/access/auth"
 	"github.com/provisionr/provisionr/server/plan/why"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/repository"
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
@@ -70,6 +71,11 @@ func (s *secretService) PutSecret(ctx context.Context, req *provisionrv1.PutSecr
 		snapshot, err := s.read(ctx, consistency)
 		if err != nil {
 			return nil, err
+		}
+		if repository.IsKey(snapshot, req.Name) {
+			if err := checkRepositoryKey(req.Name, req.Value); err != nil {
+				return nil, err
+			}
 		}
 		secret := &provisionrv1.Secret{
 			Metadata: &provisionrv1.Metadata{Name: req.Name}, Revision: snapshot.LastSecret(req.Name).GetRevision() + 1,

@@ -41,7 +41,7 @@ func newResources(s *desired.State, h *host.Host) (all []converge.Resource) {
 		return all
 	}
 	j := &Job{Host: h, State: s, Out: io.Discard}
-	return append(all, gate{j}, restorer{j}, loader{j})
+	return append(all, gate{j}, restorer{j}, loader{j}, newPassword{j})
 }
 
 // proofs has the proof data, whose failure takes a machine out of its pool's names.

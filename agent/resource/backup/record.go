@@ -99,11 +99,14 @@ func (j *Job) Report() *agentv1.BackupReport {
 	if !r.Lost {
 		report.Suspect, report.Notes = r.Suspect, r.Notes
 	}
+	if note := j.loadKeys().Note; note != "" {
+		report.Notes = append(report.Notes, note)
+	}
 	return report
 }
 
 // Tend does the running agent's housekeeping between backups. It cleans up after a backup that was killed. It also opens the repository
-// when its settings have changed, so that a mistake is reported at once and not at the next backup.
+// when its settings have changed, so that a mistake is reported at once and not at the next backup, and looks after its keys.
 func (j *Job) Tend(ctx context.Context) error {
 	if j.config() == nil || j.State.Pool.GetAudit() {
 		return nil
@@ -127,7 +130,7 @@ func (j *Job) Tend(ctx context.Context) error {
 		case r.Tried != repo.settings(), r.OpenError != "" && time.Since(r.Opened) > reopenEvery:
 			_ = repo.open(ctx) // open stores its error in the record.
 		}
-		return nil
+		return repo.tendKeys(ctx)
 	})
 	if errors.Is(err, errBusy) {
 		return nil

@@ -33,8 +33,8 @@ const (
 // repository runs restic commands against a job's repository. It requires nothing newer than restic 0.11, the version in Debian 11.
 type repository struct {
 	*Job
-	url string
-	env []string
+	url, password string
+	env           []string
 }
 
 func resticInstalled() bool {
@@ -51,10 +51,15 @@ func (j *Job) repository(ctx context.Context) (*repository, error) {
 			err = fmt.Errorf("the password is missing: run `provisionr secret set %s` (%w)", name, err)
 		}
 	}
-	// restic trims a password file in the same way.
-	env = append(env, "RESTIC_REPOSITORY="+string(url), "RESTIC_PASSWORD="+strings.TrimSpace(string(password)))
+	env = append(env, "RESTIC_REPOSITORY="+string(url))
 	defaults := []string{"RESTIC_CACHE_DIR=" + filepath.Join(j.Host.Root, "/var/cache/restic"), "RESTIC_PROGRESS_FPS=0.1"}
-	return &repository{j, string(url), append(defaults, env...)}, err
+	// restic trims a password file in the same way.
+	return &repository{j, string(url), strings.TrimSpace(string(password)), append(defaults, env...)}, err
+}
+
+// variables returns restic's environment.
+func (r *repository) variables() []string {
+	return append(slices.Clone(r.env), "RESTIC_PASSWORD="+r.password)
 }
 
 // name returns a hash of the repository's URL, which identifies it without revealing a password in the URL.
@@ -70,7 +75,7 @@ func (r *repository) mayCreate() bool {
 
 // settings returns a hash of all settings that affect whether the repository can be opened.
 func (r *repository) settings() string {
-	own := slices.DeleteFunc(slices.Clone(r.env), func(v string) bool { return strings.HasPrefix(v, "PATH=") })
+	own := slices.DeleteFunc(r.variables(), func(v string) bool { return strings.HasPrefix(v, "PATH=") })
 	return starts.Sum(fmt.Appendf(nil, "%q", own))
 }
 
@@ -138,7 +143,7 @@ func (e *resticError) Error() string {
 // refreshed for 30 minutes, and those of this host whose process is gone.
 func (r *repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer, args ...string) error {
 	for attempt := 0; ; attempt++ {
-		e, cmd := &resticError{}, command(ctx, r.env, append([]string{"restic"}, args...)...)
+		e, cmd := &resticError{}, command(ctx, r.variables(), append([]string{"restic"}, args...)...)
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, &e.stderr
 		cmd.SysProcAttr.Credential = r.resticCredential()
 		if e.error = wait(ctx, cmd); e.error == nil {
@@ -163,8 +168,17 @@ func (r *repository) run(ctx context.Context, stdin io.Reader, stdout io.Writer,
 	}
 }
 
-// checkAccess returns an error unless the repository responds and accepts the password.
+// checkAccess returns an error unless the repository responds and accepts the password. The running agent, which can ask the servers for
+// the pool's other passwords, adds a missing key.
 func (r *repository) checkAccess(ctx context.Context) error {
+	err := r.tryPassword(ctx)
+	if stderrMatches(err, wrongPasswordPattern) && r.State.Passwords != nil && r.config().DrillOf == "" {
+		return r.addKey(ctx, err)
+	}
+	return err
+}
+
+func (r *repository) tryPassword(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, openWithin, fmt.Errorf("no answer within %s", openWithin))
 	defer cancel()
 	err := r.checkMounted(r.url)
@@ -191,6 +205,9 @@ func (r *repository) open(ctx context.Context) error {
 		for end := time.Now().Add(createdWithin); stderrMatches(err, missingPattern) && time.Now().Before(end) && times.Sleep(ctx, retryEvery); {
 			err = r.checkAccess(ctx)
 		}
+	}
+	if err == nil {
+		err = r.noteOpened()
 	}
 	return cmp.Or(err, r.updateRecord(func(n *record) {
 		n.Lost = n.Lost || lost
@@ -223,7 +240,7 @@ func (j *Job) runRestic(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	cmd := command(ctx, r.env, append([]string{"restic"}, args...)...)
+	cmd := command(ctx, r.variables(), append([]string{"restic"}, args...)...)
 	cmd.Stdout, cmd.Stderr = j.Out, os.Stderr
 	return wrapError("restic", wait(ctx, cmd))
 }

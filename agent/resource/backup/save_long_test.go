@@ -122,7 +122,7 @@ func TestLockIsRemovedOnlyOnceItsProcessIsGone(t *testing.T) {
 	repo, err := r.repository(t.Context())
 	r.must(err)
 	// Another restic process locks the repository, so pruning times out and deletes nothing.
-	other := command(t.Context(), repo.env, "restic", "backup", "--stdin")
+	other := command(t.Context(), repo.variables(), "restic", "backup", "--stdin")
 	input, _ := other.StdinPipe()
 	r.must(other.Start())
 	_, err = input.Write(make([]byte, 1<<20)) // It reads once it has its lock.

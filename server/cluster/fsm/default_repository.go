@@ -156,8 +156,11 @@ func (a *applier) defaultsInUse() (all []*provisionrv1.DefaultRepository) {
 	return all
 }
 
-// checkRepositorySecretChange refuses a new value for a secret from which passwords are derived.
+// checkRepositorySecretChange refuses a new value for a secret from which passwords are derived, until agents can change their keys.
 func (a *applier) checkRepositorySecretChange(secret string) *errs.Error {
+	if !a.Replays(replay.RepositoryKeysAreFixed) {
+		return nil
+	}
 	for _, d := range a.defaultsInUse() {
 		if d.Secret == secret && a.Secret(secret) != nil {
 			return errs.New(errs.Conflict, "cannot change secret %s: the pools could no longer open their backups in %s", secret, d.Url).

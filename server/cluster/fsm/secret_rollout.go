@@ -10,6 +10,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replay"
+	"github.com/provisionr/provisionr/server/state/repository"
 )
 
 // maxEarlierValues limits the stored earlier values of one secret. At the limit, the oldest value that neither machines nor an undo
@@ -47,10 +48,12 @@ func (a *applier) pinSecret(secret *provisionrv1.Secret) (pinned bool) {
 
 // earlierValues returns the values to keep of a secret that is about to get a new one.
 func (a *applier) earlierValues(secret *provisionrv1.Secret) ([]*provisionrv1.Secret, *errs.Error) {
-	if !a.pinSecret(secret) {
+	name := secret.GetMetadata().GetName()
+	// A repository keeps its password until a machine changes it, and a pool may have no machine for a long time.
+	opensRepositories := secret != nil && !a.Replays(replay.RepositoryKeysAreFixed) && repository.IsKey(&a.Snapshot, name)
+	if !a.pinSecret(secret) && !opensRepositories {
 		return secret.GetEarlier(), nil
 	}
-	name := secret.GetMetadata().GetName()
 	values := append(slices.Clone(secret.GetEarlier()), &provisionrv1.Secret{
 		Metadata: &provisionrv1.Metadata{Name: name}, Revision: secret.GetRevision(),
 		Ciphertext: secret.GetCiphertext(), KeyVersion: secret.GetKeyVersion(), Restore: secret.GetRestore(),

@@ -128,7 +128,7 @@ var kinds = []kind{
 	},
 	{
 		title: "Passwords of backup repositories that the user read", name: Repository,
-		methods: "RevealRepository", fields: "RevealRepositoryResponse.environment",
+		methods: "RevealRepository", fields: "RevealRepositoryResponse.environment RevealRepositoryResponse.earlier_passwords",
 		description: "the password and storage credentials for the backups of pool NAME, which USER read",
 		remedy:      "replace the credentials at the storage, and store the new ones with `provisionr secret set`",
 	},

@@ -150,4 +150,6 @@ const (
 	ZonesHaveNoAge Rule = 9
 	// PortsUntried is the rule that a revision does not record whether it must leave all ports reachable from outside.
 	PortsUntried Rule = 9
+	// RepositoryKeysAreFixed is the rule that the secret of a default repository cannot get a new value while it is in use.
+	RepositoryKeysAreFixed Rule = 9
 )

@@ -78,6 +78,9 @@ and may have been deleted. The command needs the role admin, and is recorded in 
 			for _, name := range slices.Sorted(maps.Keys(r.Environment)) {
 				fmt.Fprintf(o.Streams.Out, "export %s=%s\n", name, text.ShellQuote(r.Environment[name]))
 			}
+			for _, password := range r.EarlierPasswords {
+				fmt.Fprintf(o.Streams.Out, "# If no machine has changed the repository's password yet, it may be %q.\n", password)
+			}
 			return nil
 		}),
 	})
@@ -105,6 +108,13 @@ func listDirectly(ctx context.Context, c *session.Client, t target.Name, machine
 		args = append(args, "--host="+slot)
 	}
 	listing, err := runRestic(ctx, r.Environment, args)
+	for _, password := range r.EarlierPasswords { // Only a machine changes the repository's password.
+		if err == nil || !strings.Contains(err.Error(), "wrong password") {
+			break
+		}
+		r.Environment["RESTIC_PASSWORD"] = password
+		listing, err = runRestic(ctx, r.Environment, args)
+	}
 	if err != nil {
 		hint := "run restic where the storage can be reached, with the variables from `provisionr backup env " + pool + "`"
 		if slot != "" {
