@@ -8,6 +8,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/backup"
 	"github.com/provisionr/provisionr/agent/resource/firewall"
+	"github.com/provisionr/provisionr/agent/resource/service"
 	"github.com/provisionr/provisionr/internal/times"
 )
 
@@ -26,7 +27,11 @@ func Backup(ctx context.Context, h *host.Host, out io.Writer, verb string, args 
 	if err != nil {
 		return err
 	}
-	job := backup.Job{Host: h, State: s, Out: out, Isolate: func(ctx context.Context) error { return firewall.Isolate(ctx, s, h) }}
+	job := backup.Job{
+		Host: h, State: s, Out: out,
+		Isolate:    func(ctx context.Context) error { return firewall.Isolate(ctx, s, h) },
+		Initialize: func(ctx context.Context, unit string) error { return service.InitializeAlone(ctx, s, h, unit) },
+	}
 	return job.Do(ctx, verb, args...)
 }
 

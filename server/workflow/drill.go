@@ -150,7 +150,11 @@ func drillSpec(p *provisionrv1.PoolSpec, slot string) *provisionrv1.PoolSpec {
 	d.Backups.Drill.Schedule, d.Backups.Drill.Of = "", slot
 	d.Commands = slices.DeleteFunc(d.Commands, func(c *provisionrv1.Command) bool { return len(c.After) > 0 || c.OncePer == "pool" })
 	for _, s := range d.Services {
-		s.WaitFor, s.Initialize = nil, nil
+		s.WaitFor = nil
+		// A successor gets the data that was created once for the pool from the backup, unless it needs an empty database to load that.
+		if s.Initialize.GetOncePer() != "machine" && len(d.Backups.Paths) > 0 {
+			s.Initialize = nil
+		}
 	}
 	for _, disk := range append(d.Hardware.GetDisks(), d.Hardware.GetRootDisk()) {
 		if disk != nil {

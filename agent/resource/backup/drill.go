@@ -70,7 +70,7 @@ func (j *Job) failedCommands() (names []string, err error) {
 	return names, nil
 }
 
-func (j *Job) restoreAndVerify(ctx context.Context, id string, r *drill.Result) error {
+func (j *Job) restoreAndVerify(ctx context.Context, id string, r *drill.Result) (err error) {
 	began := time.Now()
 	n, err := j.fetch(ctx, id)
 	if err != nil {
@@ -79,12 +79,17 @@ func (j *Job) restoreAndVerify(ctx context.Context, id string, r *drill.Result) 
 	if err := j.Isolate(ctx); err != nil {
 		return wrapError("cannot cut the machine off", err)
 	}
-	defer func() { _ = j.stop(context.WithoutCancel(ctx), j.config().Services) }() // The machine is deleted anyway.
+	defer func() {
+		if err != nil {
+			j.printJournals(context.WithoutCancel(ctx))
+		}
+		_ = j.stop(context.WithoutCancel(ctx), j.config().Services) // The machine is deleted anyway.
+	}()
 	if len(j.config().Paths) > 0 {
 		err = j.restore(ctx, id)
 	}
 	if err == nil {
-		err = j.start(ctx, j.config().Services)
+		err = j.startAsSuccessor(ctx)
 	}
 	if err == nil && len(j.config().Paths) == 0 {
 		err = j.load(ctx, n.Places[0].fetched(dumpName))

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/agent/converge/vitals"
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/internal/machine/drill"
+	"github.com/provisionr/provisionr/internal/text"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -19,7 +20,50 @@ const (
 	stayUpFor = 10 * time.Second
 	// servicePollInterval is well below [vitals.Steady], so that no restart is missed.
 	servicePollInterval = 500 * time.Millisecond
+	// A failed drill prints the last journalLines lines, each cut to maxJournalLine bytes, of up to maxJournals units.
+	journalLines, maxJournalLine, maxJournals = 30, 300, 4
+	journalTimeout                            = 10 * time.Second
 )
+
+// startAsSuccessor initializes and starts the services, as the agent would on a new machine with the restored data.
+func (j *Job) startAsSuccessor(ctx context.Context) error {
+	for _, name := range j.config().Services {
+		if err := j.Initialize(ctx, name); err != nil {
+			return wrapError("cannot initialize "+name, err)
+		}
+		if err := j.start(ctx, []string{name}); err != nil {
+			// systemd's own error only refers to the journal, which is deleted with the machine.
+			if s, _ := j.State.Monitor(j.Host).Look(ctx, name); s.Failure != nil {
+				return fmt.Errorf("%s does not start with the restored data: %s", name, s.Failure.Cause)
+			}
+			return fmt.Errorf("%s does not start with the restored data: the drill's output has its journal", name)
+		}
+	}
+	return nil
+}
+
+// printJournals prints the end of the services' journals, for a drill that has failed. The services that are down come first.
+func (j *Job) printJournals(ctx context.Context) {
+	units := append(j.down(ctx, j.config().Services), j.running(ctx, j.config().Services)...)
+	masks := j.Host.Masks()
+	journalctl := func(args ...string) string {
+		// A journal that cannot be read must not hide the drill's own error.
+		out, _ := j.Host.Commands.Run(ctx, host.Command{Path: "journalctl", Args: args, Timeout: journalTimeout})
+		return masks.Replace(string(out.Stdout))
+	}
+	journalctl("--sync")
+	for _, name := range units[:min(len(units), maxJournals)] {
+		instances := strings.TrimSuffix(name, ".service") + "@*"
+		journal := journalctl("--unit="+name, "--unit="+instances, fmt.Sprint("--lines=", journalLines), "--output=cat", "--all", "--quiet")
+		if journal != "" {
+			j.printf("the journal of %s ends with:", name)
+		}
+		lines := slices.Collect(strings.Lines(journal)) // An entry may have several.
+		for _, line := range lines[max(0, len(lines)-journalLines):] {
+			j.printf("  %s", text.Clip(strings.TrimSpace(line), maxJournalLine))
+		}
+	}
+}
 
 // serviceWatch checks that the services stay up in a drill, which is a test restore on a temporary machine. It uses the same monitor as
 // the agent does in production.
@@ -93,9 +137,6 @@ func (w *serviceWatch) poll(ctx context.Context, name string, overdue bool) erro
 	switch {
 	// Waiting will not help: time is up, the service is in a crash loop, or systemd will not restart it.
 	case fails && (overdue || s.Loops() || len(s.Down) > 0):
-		for _, line := range s.Failure.Evidence {
-			w.printf("%s", line)
-		}
 		w.printf("if %s cannot run without other machines, let backups.drill.check stop it, reset its failure and test the data instead", name)
 		return fmt.Errorf("%s does not stay up with the restored data: %s", name, s.Failure.Cause)
 	// The service is steady and has not restarted since the last poll.

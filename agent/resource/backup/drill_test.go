@@ -67,3 +67,16 @@ func TestDrillSaysWhatItHasShown(t *testing.T) {
 		})
 	}
 }
+
+// Safeguard: The journal in the output of a failed drill is masked.
+func TestJournalOfAFailedDrillIsMaskedAndBounded(t *testing.T) {
+	h, commands, _ := hosttest.New(t)
+	hosttest.Write(t, h, host.SecretsDir+"/s-db.1", "the-password")
+	commands.Answer("journalctl", strings.Repeat(strings.Repeat("x", 1000)+"\n", 100)+"cannot log in with the-password\n")
+	var out strings.Builder
+	pool := &agentv1.PoolComponent{Backups: &agentv1.Backups{Services: []string{"db.service"}}}
+	(&Job{Host: &h, Out: &out, State: &desired.State{Pool: pool}}).printJournals(t.Context())
+	if got := out.String(); !strings.HasSuffix(got, "cannot log in with [secret db]\n") || len(got) > 10<<10 {
+		t.Errorf("got %d bytes that end with %q", len(got), got[max(0, len(got)-50):])
+	}
+}

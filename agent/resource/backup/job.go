@@ -39,6 +39,8 @@ type Job struct {
 	Out io.Writer
 	// Isolate blocks all traffic except to the servers. It is used in a drill, which is a test restore on a temporary machine.
 	Isolate func(context.Context) error
+	// Initialize runs a service's initialize command in a drill, unless its data exists.
+	Initialize func(ctx context.Context, unit string) error
 
 	// runName is the workflow run that requested a restore, if any.
 	runName string

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/agent/converge"
 	"github.com/provisionr/provisionr/agent/desired"
 	"github.com/provisionr/provisionr/agent/host"
@@ -35,6 +37,19 @@ func (s *service) addStartup(state *desired.State) []converge.Resource {
 			after: s.appendStartup(slices.Clone(s.prerequisites))})
 	}
 	return s.startup
+}
+
+// InitializeAlone runs a unit's initialize command, unless its data exists. It does not involve the servers, because it is for the
+// isolated machine of a drill (a test restore), whose services the agent keeps stopped.
+func InitializeAlone(ctx context.Context, state *desired.State, h *host.Host, unit string) error {
+	services, broken := renderServices(state)
+	i := slices.IndexFunc(services, func(s *agentv1.Service) bool { return s.Name == unit && s.Initialize != nil })
+	if i < 0 || broken[unit] != nil {
+		return broken[unit]
+	}
+	want := proto.CloneOf(services[i].Initialize)
+	want.PerMachine = true
+	return (&initializer{service: &service{host: h, want: services[i]}, want: want, version: initializerVersion(state, unit)}).Apply(ctx)
 }
 
 // initializerVersion identifies a unit's initialize command by its text before rendering. Its variables may describe the present, such as

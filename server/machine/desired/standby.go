@@ -15,7 +15,10 @@ func makeStandby(c *agentv1.PoolComponent) {
 		if s.Running && !isSystemUnit(s.Name) {
 			s.Running, s.Enabled = false, false
 		}
-		s.WaitFor, s.Initialize = nil, nil
+		s.WaitFor = nil
+		if c.Backups.GetDrillOf() == "" { // A drill initializes a service when it starts it.
+			s.Initialize = nil
+		}
 	}
 	// Remove the commands that run after a service has started, and those that run only once for the whole pool.
 	c.Commands = slices.DeleteFunc(c.Commands, func(v *agentv1.Command) bool { return len(v.After) > 0 || v.FirstOnly })
