@@ -76,6 +76,7 @@ func (t *term) balance(ctx context.Context) {
 // and actual membership in one group. It returns when the pool names no group and its machines have left all groups.
 func (c executor) balancePool(ctx context.Context, pool string) {
 	var last time.Time
+	var busy map[seatKey]bool
 	for provider.Sleep(ctx, balanceChanging) == nil {
 		changed := c.Store.Watch(state.TablePools, state.TableMachines, state.TableSlots)
 		s := c.Store.Read()
@@ -88,7 +89,7 @@ func (c executor) balancePool(ctx context.Context, pool string) {
 			rest = min(rest, c.balancePace(seat)-time.Since(last))
 		}
 		if rest <= 0 {
-			c.balanceGroups(ctx, seats)
+			busy = c.balanceGroups(ctx, seats, busy)
 			c.recordSeats(ctx, seats)
 			last = time.Now()
 			continue
@@ -117,17 +118,24 @@ func (c executor) balancePace(seat poolview.Seat) (pace time.Duration) {
 	return pace + balanceChanging
 }
 
-// balanceGroups takes each group one step further, and brings the seats' memberships up to date.
-func (c executor) balanceGroups(ctx context.Context, seats []poolview.Seat) {
+// seatKey identifies a seat by its machine's ID and its group's name.
+type seatKey struct{ machine, group string }
+
+// balanceGroups takes each group one step further, and brings the seats' memberships up to date. It returns the seats that wait for a busy
+// balancer, and is given those of the previous round.
+func (c executor) balanceGroups(ctx context.Context, seats []poolview.Seat, wasBusy map[seatKey]bool) map[seatKey]bool {
 	type key struct{ provider, group string }
 	groups := map[key][]driver.Member{}
 	for _, seat := range seats {
 		m, status, choice := seat.Machine, seat.Machine.GetStatus(), seat.Machine.GetStatus().GetLaunch().GetChoice()
 		k := key{m.GetSpec().GetProvider(), spec.GroupName(seat.Group)}
-		groups[k] = append(groups[k], driver.Member{Wanted: seat.Wanted, Membership: seat.Membership, Target: &provisionrv1.BalancerTarget{
+		target := &provisionrv1.BalancerTarget{
 			MachineId: m.GetMetadata().GetName(), ProviderId: status.GetProviderId(), Address: status.GetAddress(),
 			Zone: choice.GetZone(), Subnet: choice.GetSubnet(),
-		}})
+		}
+		groups[k] = append(groups[k], driver.Member{
+			Target: target, Wanted: seat.Wanted, Membership: seat.Membership, Busy: wasBusy[seatKey{target.MachineId, k.group}],
+		})
 	}
 	ctx, cancel := context.WithTimeout(ctx, poolview.BalanceTimeout)
 	defer cancel()
@@ -144,6 +152,15 @@ func (c executor) balanceGroups(ctx context.Context, seats []poolview.Seat) {
 	}
 	calls.Wait()
 	c.Hook("balance.called")
+	busy := map[seatKey]bool{}
+	for k, members := range groups {
+		for _, m := range members {
+			if m.Busy {
+				busy[seatKey{m.Target.MachineId, k.group}] = true
+			}
+		}
+	}
+	return busy
 }
 
 // recordSeats commits the memberships that have changed. The seats of a machine are adjacent.

@@ -2,7 +2,6 @@ package driver
 
 import (
 	"context"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -21,6 +20,8 @@ type Member struct {
 	Wanted bool
 	// Membership is a copy of the machine's stored membership record, which [Balance] updates.
 	*provisionrv1.Membership
+	// Busy is set while the balancer is too busy to take the member's change. The caller passes it on to the next call of [Balance].
+	Busy bool
 }
 
 // Balance reads the state of a group, and moves each member one step towards being in or out of the group, as Member.Wanted says. The
@@ -34,9 +35,8 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 		targets = append(targets, m.Target)
 	}
 	report, readErr := api.Targets(ctx, group, targets)
-	for _, m := range members {
+	for i, m := range members {
 		err := readErr
-		wasBusy := strings.HasPrefix(m.Detail, busyPrefix)
 		switch {
 		case provider.KindOf(readErr) == provider.NotFound:
 			m.setState(provisionrv1.Membership_STATE_NO_GROUP)
@@ -48,8 +48,11 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 		default:
 			err = m.leave(ctx, api, report)
 		}
-		if provider.KindOf(err) == provider.Held {
-			err = m.tolerateBusy(err, wasBusy)
+		switch {
+		case provider.KindOf(err) == provider.Held:
+			members[i].Busy, err = true, m.tolerateBusy(err)
+		case readErr == nil:
+			members[i].Busy = false
 		}
 		m.Error = ""
 		if err != nil {
@@ -58,16 +61,13 @@ func Balance(ctx context.Context, api provider.Balancer, group *provisionrv1.Loa
 	}
 }
 
-// busyPrefix begins the Detail of a member whose last API call returned Held, which means that the balancer was busy.
-const busyPrefix = "waiting: "
-
 // tolerateBusy records that the balancer is busy. It returns busyErr only once the balancer has been busy for longer than another
 // machine's joining and draining could explain.
-func (m Member) tolerateBusy(busyErr error, wasBusy bool) error {
-	if !wasBusy && m.State != provisionrv1.Membership_STATE_DRAINING {
+func (m Member) tolerateBusy(busyErr error) error {
+	if !m.Busy && m.State != provisionrv1.Membership_STATE_DRAINING {
 		m.Since = timestamppb.Now()
 	}
-	m.Detail = busyPrefix + busyErr.Error()
+	m.Detail = "waiting: " + busyErr.Error()
 	if time.Since(m.Since.AsTime()) < joinTimeout+provider.DrainTimeout(m.Group) {
 		return nil
 	}

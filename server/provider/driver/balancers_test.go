@@ -52,7 +52,7 @@ func TestBalanceTakesOneStep(t *testing.T) {
 	} {
 		api := &fakeBalancer{reported: state(c.reported)}
 		record := &provisionrv1.Membership{State: state(c.recorded), Since: timestamppb.New(time.Now().Add(-c.age))}
-		Balance(t.Context(), api, nil, []Member{{&provisionrv1.BalancerTarget{MachineId: "m"}, c.wanted, record}})
+		Balance(t.Context(), api, nil, []Member{{Target: &provisionrv1.BalancerTarget{MachineId: "m"}, Wanted: c.wanted, Membership: record}})
 		if record.State != state(c.wantState) || api.requested.String() != "TARGET_CHANGE_"+c.wantCall {
 			t.Errorf("%s: got %s after %s, want %s after %s", name, record.State, api.requested, c.wantState, c.wantCall)
 		}
