@@ -12,6 +12,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -180,7 +181,7 @@ func (c *Conn) invoke(ctx context.Context, method string, req, resp any, options
 			lastServerErr = err
 		}
 		if attempt == max(minAttempts, len(c.channels)) {
-			return errs.FromRPC(cmp.Or(lastServerErr, err))
+			return errs.FromRPC(cmp.Or(lastServerErr, unreachable(err)))
 		}
 		if err := c.failOver(ctx, used, attempt); err != nil {
 			return err
@@ -200,7 +201,31 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	}
 	c.activeCalls.Add(1)
 	ended := grpc.OnFinish(func(error) { c.activeCalls.Add(-1) })
-	return channel.NewStream(ctx, desc, method, append(slices.Clip(options), ended)...)
+	stream, err := channel.NewStream(ctx, desc, method, append(slices.Clip(options), ended)...)
+	if status.Code(err) == codes.Unavailable { // A server's errors arrive later, through the stream.
+		return nil, unreachable(err)
+	}
+	return stream, err
+}
+
+// UnreachableError is the cause of a failed call that has reached no server. Find it with [errors.AsType].
+type UnreachableError struct {
+	// Reason says why the latest connection failed.
+	Reason string
+}
+
+func (e *UnreachableError) Error() string { return "cannot reach a server: " + e.Reason }
+
+// unreachable returns the error of a call for which gRPC found no connection. gRPC passes on the reason only as text, which is shortened
+// for display. A dialer of our own could record the reason, but would turn off gRPC's use of proxies.
+func unreachable(err error) error {
+	reason := status.Convert(err).Message()
+	if _, quoted, ok := strings.Cut(reason, `desc = "transport: `); ok {
+		if text, err := strconv.Unquote(`"` + quoted); err == nil {
+			reason = text
+		}
+	}
+	return errs.New(errs.Unavailable, "%w", &UnreachableError{reason})
 }
 
 // Busy reports whether a call or a stream is in progress.

@@ -1,12 +1,13 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 
@@ -109,25 +110,19 @@ func (c *Client) Explain(err error) error {
 	}
 	err = errs.FromRPC(err)
 	hint := errs.HintOf(err)
+	unreachable, isUnreachable := errors.AsType[*apiclient.UnreachableError](err)
 	// The number of gRPC retries does not help the user.
 	if _, last, tried := strings.Cut(err.Error(), " attempts: rpc error: code = Unavailable desc = "); tried {
-		err = errs.New(errs.Unavailable, "%s", last).WithHint("%s", hint)
+		err = &errs.Error{Kind: errs.KindOf(err), Message: last, Hint: hint, Err: err}
 	}
-	_, reason, unreachable := strings.Cut(err.Error(), "connection error: desc = ")
-	// An error that starts with "cannot" comes from a server that failed to reach another one.
-	unreachable = unreachable && !strings.HasPrefix(err.Error(), "cannot ")
 	switch {
 	case errs.Is(err, errs.Canceled), errors.Is(err, context.Canceled):
 		return ExitInterrupted
-	case unreachable:
-		if text, err := strconv.Unquote(reason); err == nil {
-			reason = text
-		}
-		if hint == "" {
-			hint = "is the server running? `provisionr context list` shows the configured addresses, and --server tries another"
-		}
-		return errs.New(errs.Unavailable, "cannot reach a server of context %s at %s: %s", c.Context.Name,
-			strings.Join(c.Context.Servers, ", "), strings.TrimPrefix(reason, "transport: ")).WithHint("%s", hint)
+	case isUnreachable:
+		detailed := fmt.Sprintf("cannot reach a server of context %s at %s: %s",
+			c.Context.Name, strings.Join(c.Context.Servers, ", "), unreachable.Reason)
+		hint = cmp.Or(hint, "is the server running? `provisionr context list` shows the configured addresses, and --server tries another")
+		return &errs.Error{Kind: errs.Unavailable, Message: strings.Replace(err.Error(), unreachable.Error(), detailed, 1), Hint: hint}
 	case hint != "":
 		return err
 	case errs.Is(err, errs.Unsupported) && (strings.Contains(err.Error(), "unknown method") || strings.Contains(err.Error(), "unknown service")):

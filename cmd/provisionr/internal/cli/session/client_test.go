@@ -20,3 +20,11 @@ func TestUnknownMethodHintsAtUpgrading(t *testing.T) {
 		}
 	}
 }
+
+// A server passes on gRPC's words when it cannot reach another server. The user's own connection is fine then.
+func TestServersFailureToConnectIsNotTheUsers(t *testing.T) {
+	const message = `server s3 does not answer: connection error: desc = "transport: connection refused"`
+	if err := new(Client).Explain(status.Error(codes.Unavailable, message)); err.Error() != message || errs.HintOf(err) != "" {
+		t.Errorf("got %q with the hint %q, want the server's message", err, errs.HintOf(err))
+	}
+}
