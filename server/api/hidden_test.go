@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -176,6 +178,30 @@ func TestStoredPlanHidesNamesAndKeepsLosses(t *testing.T) {
 	wantLines(t, "effects", step.Changes[1].Effects, "a pool that you cannot see is affected")
 	wantLines(t, "losses", step.Changes[1].Losses, "web-1 loses its disk, which (hidden) reads")
 	wantLines(t, "notes", step.Notes, "it may collide with (hidden)")
+}
+
+// Safeguard: The reasons of a run do not name another team's pool or run, wherever they are repeated.
+func TestReasonsOfARunHideNames(t *testing.T) {
+	c := twoTeams(t)
+	session := auth.RunSession(&provisionrv1.Caller{Kind: "user", Name: "owner"}, state.RightsOf(c.store.Read().User("owner")))
+	ctx, filter := auth.NewContext(t.Context(), session), visible.NewFilter(c.store.Read)
+	withReason := func(reason string) []proto.Message {
+		machines := []*provisionrv1.MachineRun{{Reason: reason}}
+		return []proto.Message{
+			&provisionrv1.WorkflowRun{Reason: reason, Steps: []*provisionrv1.StepRun{{Reason: reason, Warnings: []string{reason}, Machines: machines}}},
+			&provisionrv1.Workflow{Status: &provisionrv1.WorkflowStatus{Failure: &provisionrv1.TriggerFailure{Reason: reason}}},
+			&provisionrv1.Event{Reason: "WorkflowFailed", Run: "web-1", Message: reason},
+		}
+	}
+	want := withReason("web-1 waits for run (hidden)")
+	for i, stored := range withReason("web-1 waits for run backups-payroll-save-1") {
+		if got := filter.Redacted(ctx, stored); !proto.Equal(got, want[i]) {
+			t.Errorf("got %v, want %v", got, want[i])
+		}
+		if !strings.Contains(fmt.Sprint(stored), "payroll") {
+			t.Errorf("the stored record has changed to %v", stored)
+		}
+	}
 }
 
 // Safeguard: The reason of a failed step does not name a pool that is hidden from the run's starter.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/server/workflow"
 )
 
@@ -41,11 +42,15 @@ func (r callerView) isHidden(name string) bool {
 
 func (r callerView) hidesPool(name string) bool { return r.snapshot.Pool(name) != nil && !r.sees(name) }
 
-// visibleDefinitions returns the names and specs of the pools and workflows that the caller may see.
+// visibleDefinitions returns the names and specs of the pools and workflows that the caller may see. The pool of a drill counts
+// as part of the pool that it tests.
 func (r callerView) visibleDefinitions() (all []any) {
 	for p := range r.snapshot.Pools() {
 		if name := p.GetMetadata().GetName(); r.sees(name) {
 			all = append(all, name, p.GetSpec())
+			if drill := spec.DrillPool(name); r.snapshot.IsDrill(drill) {
+				all = append(all, drill)
+			}
 		}
 	}
 	for w := range r.snapshot.Workflows() {

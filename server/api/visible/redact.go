@@ -9,11 +9,12 @@ import (
 	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/plan"
+	"github.com/provisionr/provisionr/server/state"
 )
 
 // redactable reports whether redact may change messages of a type.
 func redactable(d protoreflect.MessageDescriptor) bool {
-	return slices.Contains([]protoreflect.Name{"Caller", "Event", "StepPlan"}, d.Name())
+	return slices.Contains([]protoreflect.Name{"Caller", "Event", "StepPlan", "WorkflowRun", "TriggerFailure"}, d.Name())
 }
 
 // redact returns a part of a response without the details that are hidden from the caller, who is not an admin. It does not modify m.
@@ -25,11 +26,55 @@ func (r callerView) redact(m proto.Message) proto.Message {
 			return &provisionrv1.Caller{Name: m.GetName(), Kind: m.GetKind(), TraceParent: m.GetTraceParent()}
 		}
 	case *provisionrv1.Event:
-		return event.Redacted(m)
+		return r.redactEvent(m)
 	case *provisionrv1.StepPlan:
 		return r.redactStoredPlan(m)
+	case *provisionrv1.WorkflowRun:
+		if !r.sees("") {
+			return r.redactRun(m)
+		}
+	case *provisionrv1.TriggerFailure:
+		if !r.sees("") {
+			m = state.ShallowCopy(m)
+			m.Reason = r.runNameHider(r.snapshot.Run(m.GetRun()))(m.GetReason())
+			return m
+		}
 	}
 	return m
+}
+
+// redactEvent also hides names in the event of a workflow run, which may repeat the run's reason.
+func (r callerView) redactEvent(e *provisionrv1.Event) *provisionrv1.Event {
+	e = event.Redacted(e)
+	if e.GetRun() != "" && !r.sees("") {
+		e = state.ShallowCopy(e)
+		e.Message = r.runNameHider(r.snapshot.Run(e.GetRun()))(e.GetMessage())
+	}
+	return e
+}
+
+// redactRun hides names in the reasons of a run. They are written with the rights of the run's starter, and can name whatever a step waits
+// for or collides with.
+func (r callerView) redactRun(run *provisionrv1.WorkflowRun) *provisionrv1.WorkflowRun {
+	hide := r.runNameHider(run)
+	run = proto.CloneOf(run)
+	run.Reason = hide(run.Reason)
+	for _, step := range run.GetSteps() {
+		step.Reason = hide(step.Reason)
+		replaceLines(step, hide)
+		for _, m := range step.GetMachines() {
+			m.Reason = hide(m.Reason)
+		}
+	}
+	return run
+}
+
+// runNameHider is nameHider for a text about a run, which may be nil. If the caller sees the run, its own names are not hidden.
+func (r callerView) runNameHider(run *provisionrv1.WorkflowRun) func(text string) string {
+	if run == nil || !r.rights.SeesRun(run) {
+		return r.nameHider(nil)
+	}
+	return r.nameHider([]any{run.GetWorkflow(), run.GetSpec(), run.GetParameters()})
 }
 
 // HiddenUserChange returns the placeholder that non-admins see instead of a planned change to a user. Its action is always "update", so
