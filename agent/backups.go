@@ -21,7 +21,7 @@ func (a *Agent) backupPollInterval() time.Duration {
 	return 10 * time.Second
 }
 
-// Backup runs one of the backup subcommands listed in [backup.Usage], using the cached desired state.
+// Backup carries out an operation on the backups, as [backup.Job.Do] does, using the cached desired state.
 func Backup(ctx context.Context, h *host.Host, out io.Writer, verb string, args ...string) error {
 	s, err := readCachedState(h)
 	if err != nil {

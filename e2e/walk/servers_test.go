@@ -186,11 +186,6 @@ func newFakeAgentState() fakeAgentState {
 // agents fakes the agents' responses to the servers' requests, such as running a command, rebooting or evaluating a check.
 type agents struct{ *walk }
 
-func (a agents) HasSession(id string) bool {
-	connected, _ := a.Connected()
-	return connected[id]
-}
-
 // Refresh has nothing to do, because the simulated list of sessions is always current.
 func (agents) Refresh(context.Context) {}
 

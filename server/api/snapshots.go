@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/access/auth"
@@ -21,7 +21,7 @@ const (
 )
 
 // ListSnapshots lists a machine's restic backups. It runs the listing on the machine, because the servers may have no access to the
-// repository.
+// repository. It is not a task, because an agent stores the results of tasks, and viewers could crowd out those of workflows.
 func (s *machineService) ListSnapshots(ctx context.Context, req *provisionrv1.GetMachineRequest) (*provisionrv1.ListSnapshotsResponse, error) {
 	m, err := s.find(ctx, req.Consistency, req.Name)
 	if err != nil {
@@ -39,7 +39,8 @@ func (s *machineService) ListSnapshots(ctx context.Context, req *provisionrv1.Ge
 	ctx, cancel := context.WithTimeout(ctx, listingTimeout+execGrace)
 	defer cancel()
 	var listing, errorOutput []byte
-	listCommand := &provisionrv1.ExecRequest{Selector: id, Command: spec.BackupCommand("list"), Timeout: durationpb.New(listingTimeout)}
+	list := backupop.Op{Action: backupop.List}
+	listCommand := &provisionrv1.ExecRequest{Selector: id, Command: list.Command(), Timeout: durationpb.New(listingTimeout)}
 	err = s.Agents.Exec(ctx, id, slot, listCommand, func(r *provisionrv1.ExecResponse) error {
 		listing = append(listing, r.GetStdout()...)
 		errorOutput = append(errorOutput, r.GetStderr()...)

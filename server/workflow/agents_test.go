@@ -60,11 +60,6 @@ func (w *testEnv) killAgent(slot string) {
 	w.Connect(w.machineID(slot), false)
 }
 
-func (w *testEnv) HasSession(id string) bool {
-	connected, _ := w.Connected()
-	return connected[id]
-}
-
 func (w *testEnv) Verify(ctx context.Context, id string) error {
 	if !times.Sleep(ctx, w.Tick+time.Millisecond) || !w.HasSession(id) { // Agents report once a tick.
 		return errs.New(errs.Unavailable, "no session")

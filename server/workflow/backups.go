@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -91,8 +92,9 @@ type backupWorkflowBuilder struct {
 	*provisionrv1.Backups
 	pool *provisionrv1.Pool
 	name string
-	// marksSteps means that the cluster's feature level has the field nonDisruptive. Below it, only steps with waves take turns anyway.
-	marksSteps bool
+	// upgraded means that the cluster's feature level has the fields backup and nonDisruptive. Below it, a backup step is stored as its
+	// command, and only steps with waves take turns anyway.
+	upgraded bool
 }
 
 func backupWorkflows(s *state.Snapshot, p *provisionrv1.Pool) []*provisionrv1.Object {
@@ -108,9 +110,25 @@ func (f backupWorkflowBuilder) object(verb string, definition *provisionrv1.Work
 	return o
 }
 
-// backupStep returns a step that runs the agent's backup command with args.
-func (f backupWorkflowBuilder) backupStep(args ...string) []*provisionrv1.MachineStep {
-	return []*provisionrv1.MachineStep{{Run: spec.BackupCommand(args...), Timeout: durationpb.New(f.Timeout.AsDuration() + backupSlack)}}
+const chosenSnapshot = "{{ .Params.snapshot }}"
+
+// steps returns a machine step for each action. Those that need a snapshot take the workflow's parameter.
+func (f backupWorkflowBuilder) steps(actions ...backupop.Action) (steps []*provisionrv1.MachineStep) {
+	for _, action := range actions {
+		backup := &provisionrv1.BackupStep{Action: string(action)}
+		if action.TakesSnapshot() {
+			backup.Snapshot = chosenSnapshot
+		}
+		if action == backupop.Fetch {
+			backup.Pool = f.name
+		}
+		s := &provisionrv1.MachineStep{Backup: backup, Timeout: durationpb.New(f.Timeout.AsDuration() + backupSlack)}
+		if !f.upgraded {
+			s.Run, s.Backup = spec.StepCommand(s), nil
+		}
+		steps = append(steps, s)
+	}
+	return steps
 }
 
 // triggers returns a trigger for schedule, or nil if there is no schedule or the pool is empty or in audit mode.
@@ -122,7 +140,7 @@ func (f backupWorkflowBuilder) triggers(schedule string) []*provisionrv1.Workflo
 }
 
 func (f backupWorkflowBuilder) save(s *state.Snapshot) *provisionrv1.WorkflowSpec {
-	work := &provisionrv1.MachineWork{Pool: f.name, Steps: f.backupStep("run"), NonDisruptive: f.marksSteps}
+	work := &provisionrv1.MachineWork{Pool: f.name, Steps: f.steps(backupop.Run), NonDisruptive: f.upgraded}
 	if f.OncePer == "pool" {
 		for first := range poolview.BackedUp(s, f.pool) {
 			work.Pool, work.Names = "", []string{first.GetMetadata().GetName()}
@@ -132,8 +150,8 @@ func (f backupWorkflowBuilder) save(s *state.Snapshot) *provisionrv1.WorkflowSpe
 	if len(f.Stop) > 0 {
 		// This backup stops services, so it takes turns. A failure on one machine must not prevent the others' backups, so the first
 		// step tolerates all failures. The second step interrupts no service, and reports them.
-		prune := &provisionrv1.MachineWork{Pool: work.Pool, Names: work.Names, Steps: f.backupStep("prune"), NonDisruptive: f.marksSteps}
-		work.Steps = f.backupStep("save")
+		prune := &provisionrv1.MachineWork{Pool: work.Pool, Names: work.Names, Steps: f.steps(backupop.Prune), NonDisruptive: f.upgraded}
+		work.Steps = f.steps(backupop.Save)
 		work.Waves, work.NonDisruptive = []string{"100%"}, false
 		work.MaxFailed = maxMachines
 		w.Steps = append(w.Steps, &provisionrv1.WorkflowStep{Name: "finish", Machines: prune})
@@ -142,25 +160,26 @@ func (f backupWorkflowBuilder) save(s *state.Snapshot) *provisionrv1.WorkflowSpe
 	return w
 }
 
-const chosenSnapshot = "{{ .Params.snapshot }}"
-
 func (f backupWorkflowBuilder) restore() *provisionrv1.WorkflowSpec {
 	machine := []string{"{{ .Params.machine }}"}
-	fetch := &provisionrv1.MachineWork{
-		Names: machine, Steps: f.backupStep("fetch", chosenSnapshot, f.name), Undo: f.backupStep("discard"), NonDisruptive: f.marksSteps,
+	fetch := &provisionrv1.MachineWork{Names: machine, Steps: f.steps(backupop.Fetch), Undo: f.steps(backupop.Discard), NonDisruptive: f.upgraded}
+	// Stopping is slow, so it is a separate command. A command keeps running while its agent is down, and cannot be cancelled then. The
+	// split lets the servers check for a cancellation before any data is replaced.
+	replace := &provisionrv1.MachineWork{
+		Names: machine, Waves: []string{"1"}, Steps: f.steps(backupop.Stop, backupop.Restore), Undo: f.steps(backupop.PutBack),
 	}
 	return &provisionrv1.WorkflowSpec{
 		Description: "Replace the data of a machine of pool " + f.name + " with a snapshot",
 		Parameters: []*provisionrv1.WorkflowParameter{
 			{Name: "machine", Type: "machine"}, {Name: "snapshot", Description: "An ID from provisionr backup list, or latest"},
 		},
-		Steps: []*provisionrv1.WorkflowStep{{Name: "fetch", Machines: fetch}, {Name: "restore", Machines: f.replaceData(machine)}},
+		Steps: []*provisionrv1.WorkflowStep{{Name: "fetch", Machines: fetch}, {Name: "restore", Machines: replace}},
 	}
 }
 
 func (f backupWorkflowBuilder) drill() *provisionrv1.WorkflowSpec {
 	// The turn puts the machine on hold, so the agent does not revert the drill's changes to services and the firewall.
-	work := &provisionrv1.MachineWork{Names: []string{`{{ output "launch.machine" }}`}, Waves: []string{"1"}, Steps: f.backupStep("drill", chosenSnapshot)}
+	work := &provisionrv1.MachineWork{Names: []string{`{{ output "launch.machine" }}`}, Waves: []string{"1"}, Steps: f.steps(backupop.Drill)}
 	return &provisionrv1.WorkflowSpec{
 		Description: "Restore a backup of pool " + f.name + " onto a temporary machine, and check it", Triggers: f.triggers(f.Drill.GetSchedule()),
 		Parameters: []*provisionrv1.WorkflowParameter{

@@ -2,30 +2,25 @@ package workflow
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/provisionr/provisionr/internal/errs"
-	"github.com/provisionr/provisionr/internal/status/findings"
-	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text/mask"
-	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/machine/agenttask"
 )
 
 const (
 	// longPoll is how long an agent delays its response while a command is still running. askTimeout limits any request to an agent.
 	longPoll   = 20 * time.Second
 	askTimeout = longPoll + 15*time.Second
-	// resultGrace is how long a machine has to report a command that is overdue or cancelled, before the result counts as unknown.
-	resultGrace = 2 * time.Minute
 )
 
-// command is the operation that runs one command of a workflow on one machine. It sends the command to the machine's agent as a task.
-// The agent deduplicates tasks by ID, so the same request both starts the task and polls for its result.
+// command is the operation that runs one command of a workflow on one machine. It is a task of the machine's agent.
 type command struct {
 	machine string
 	task    *agentv1.Task
@@ -42,8 +37,7 @@ func (c command) abort(ctx context.Context, x *executor) outcome {
 	return x.saveLog(ctx, c.machine, c.poll(ctx, x, time.Now(), true))
 }
 
-// poll sends the task until the agent reports its result. After the deadline it sends a cancellation instead, which starts nothing and
-// still returns the result of a finished task. maybeSent is true if the agent may already have the task.
+// poll runs the task with its secrets, and returns its result. See [agenttask.Call] for deadline and maybeSent.
 func (c command) poll(ctx context.Context, x *executor, deadline time.Time, maybeSent bool) outcome {
 	task := proto.CloneOf(c.task)
 	task.Id, task.Wait = x.key, durationpb.New(longPoll)
@@ -60,42 +54,15 @@ func (c command) poll(ctx context.Context, x *executor, deadline time.Time, mayb
 		}
 		task.Environment[variable] = value
 	}
-	giveUp := time.Now().Add(max(0, time.Until(deadline)) + resultGrace)
-	for ctx.Err() == nil {
-		overdue := !time.Now().Before(deadline)
-		m := x.Store.Read().Machine(c.machine)
-		switch {
-		case isTerminated(m):
-			return outcome{problem: "the machine was terminated", unknown: maybeSent}
-		case time.Now().After(giveUp):
-			return outcome{problem: "the machine did not report a result in time", unknown: maybeSent}
-		// The agent is connected. The cases below apply only while it is not.
-		case x.Agents.HasSession(c.machine):
-			request := proto.CloneOf(task)
-			if request.Cancel = overdue; overdue {
-				request.Environment = nil // A cancellation needs no secrets.
-			}
-			answer, err := x.ask(ctx, c.machine, askTimeout, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: request}})
-			if err == nil && answer.GetTask().GetState() != runstate.Running {
-				return taskOutcome(answer.GetTask(), used)
-			}
-			if errs.Is(err, errs.Conflict) && !maybeSent { // Refusing a later poll says nothing about the command.
-				return outcomeOf(err)
-			}
-			maybeSent = true
-		case findings.Stopped(m):
-			// In a turn, an earlier command may have powered the machine off. An unknown result pauses the run, which keeps
-			// the machine on hold.
-			return outcome{problem: machineStopped, unknown: maybeSent || task.GetHeld()}
-		case findings.Unlisted(m) && maybeSent:
-			return outcome{problem: "the provider no longer lists the machine", unknown: true}
-		// The agent never got the task, so the command has certainly not run. If no case matches, wait for the agent to reconnect.
-		case !maybeSent && (overdue || m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_UNREACHABLE):
-			return outcome{problem: "unreachable: its agent is not connected"}
-		}
-		times.Sleep(ctx, retryInterval)
+	call := agenttask.Call{Agents: x.Agents, Store: x.Store, Machine: c.machine, Task: task, Deadline: deadline, MaybeSent: maybeSent}
+	result, err := call.Follow(ctx)
+	if none, ok := errors.AsType[*agenttask.NoResult](err); ok {
+		return outcome{problem: none.Reason, unknown: none.MayHaveRun} // An unknown result pauses the run, which keeps its hold.
 	}
-	return outcome{}
+	if err != nil {
+		return outcomeOf(err)
+	}
+	return taskOutcome(result, used)
 }
 
 func (x *executor) ask(ctx context.Context, machine string, timeout time.Duration, ask *agentv1.Ask) (*agentv1.Answer, error) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -71,10 +72,10 @@ func (p *planner) describe(index uint32) string {
 func (p *planner) describeCommands(work *provisionrv1.MachineWork) string {
 	var commands []string
 	for _, s := range work.GetSteps() {
-		switch {
-		case len(s.GetRun()) > 0:
+		switch command := spec.StepCommand(s); {
+		case len(command) > 0:
 			var words []string
-			for _, word := range s.GetRun() {
+			for _, word := range command {
 				words = append(words, p.renderIfKnown(word))
 			}
 			commands = append(commands, shellQuote(words))

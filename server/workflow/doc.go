@@ -29,7 +29,7 @@
 // This package and its subpackages form a room (a layer of the server), which is responsible for workflow runs, their triggers and
 // their output.
 //
-// May import the rooms: state, pool, plan.
+// May import the rooms: state, machine, pool, plan.
 package workflow
 
 //test:run race

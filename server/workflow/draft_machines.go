@@ -151,7 +151,7 @@ func (s *stepDraft) draftCommands(steps []*provisionrv1.MachineStep, names []str
 
 // templatesOf returns a step with only the fields that are rendered as templates. Scripts are not rendered.
 func templatesOf(step *provisionrv1.MachineStep) *provisionrv1.MachineStep {
-	return &provisionrv1.MachineStep{Run: step.GetRun(), Wait: step.GetWait(), Secrets: step.GetSecrets()}
+	return &provisionrv1.MachineStep{Run: spec.StepCommand(step), Wait: step.GetWait(), Secrets: step.GetSecrets()}
 }
 
 // mergeIfEqual adds machine to into.Machines if the two actions differ only in their machines, and reports whether it did.

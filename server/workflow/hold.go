@@ -13,9 +13,6 @@ import (
 	"github.com/provisionr/provisionr/server/state/brake"
 )
 
-// machineStopped is the reason recorded for a machine that was powered off during its steps.
-const machineStopped = "the machine has stopped"
-
 // stoppedInTurn reports whether the machine was powered off while the run was waiting for it. The run then pauses instead of timing
 // out, which keeps the machine on hold. Commands are excluded because they detect this themselves. So are reboots that are not overdue,
 // because some providers list a rebooting machine as stopped.

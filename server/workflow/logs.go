@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/machine/drill"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
@@ -66,7 +67,7 @@ func (p *machinePlanner) replaceOutputWithLogID(result *provisionrv1.CommandResu
 		return
 	}
 	result.Output, result.Log, result.Printed = "", out.log, out.printed.GetPrinted()
-	if shown := drill.Parse(out.output); shown.Shown != nil && isBackupWorkflow(p.snapshot.Workflow(p.run.GetWorkflow())) {
+	if shown := drill.Parse(out.output); shown.Shown != nil && p.current().GetBackup().GetAction() == string(backupop.Drill) {
 		result.Output = shown.String() // The pool's status shows the result of a backup drill.
 	}
 	if out.exit != 0 || out.problem != "" || !p.outputIsNeeded() {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/times"
-	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/machine/agenttask"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
@@ -27,10 +27,7 @@ const (
 
 // Agents reaches machines through whichever member holds their session.
 type Agents interface {
-	// HasSession reports whether Ask could reach the machine now.
-	HasSession(machineID string) bool
-	// Ask fails with kind Conflict if the agent refuses. After any other error the request may or may not have arrived.
-	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
+	agenttask.Agents
 	// Verify returns once the machine has converged and its fresh facts and proofs are committed.
 	Verify(ctx context.Context, machineID string) error
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/machine/agenttask"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
@@ -128,7 +129,7 @@ func (p *machinePlanner) attemptID() string {
 
 func (p *machinePlanner) advance() {
 	if p.stoppedInTurn() {
-		p.end(runstate.Unknown, machineStopped)
+		p.end(runstate.Unknown, agenttask.MachineStopped)
 		return
 	}
 	switch p.m.GetState() {
@@ -412,14 +413,14 @@ func (p *machinePlanner) recordResult(out outcome) {
 	p.edit().Results = []*provisionrv1.CommandResult{result}
 }
 
-// command renders the current step, which is a command or a script.
+// command renders the current step, which is a command, a script or a backup step.
 func (p *machinePlanner) command() (command, error) {
 	s, r := p.current(), p.unmaskingRenderer(p.record)
 	env := map[string]string{"MACHINE": p.record.GetSpec().GetSlot()}
 	if lock := spec.EffectiveLock(p.snapshot.Pool(p.record.GetSpec().GetPool()).GetSpec()); lock != "" {
 		env["PACKAGE_LOCK"] = lock
 	}
-	task := &agentv1.Task{Command: r.list(s.GetRun()), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
+	task := &agentv1.Task{Command: r.list(spec.StepCommand(s)), Environment: env, Collect: s.GetCollect(), Timeout: durationpb.New(p.timeout())}
 	if script := s.GetScript(); script != "" {
 		if err := shebang.Check(script); err != nil {
 			return command{}, fmt.Errorf("cannot run the script: %w", err)
@@ -449,5 +450,5 @@ func (p *machinePlanner) commandText() string {
 	}
 	r := p.renderer(p.record) // advanceCommand reports its error.
 	r.forDisplay = true
-	return text.Clip(shellQuote(r.list(p.current().GetRun())), maxCommand)
+	return text.Clip(shellQuote(r.list(spec.StepCommand(p.current()))), maxCommand)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
+	"github.com/provisionr/provisionr/server/machine/agenttask"
 	"github.com/provisionr/provisionr/server/state"
 )
 
@@ -66,7 +67,7 @@ func TestResultOutlivesAnOutage(t *testing.T) {
 		w.startWorkflowWithSteps(stepOnWeb(`steps: [{run: [change], timeout: 5s}]`))
 		w.waitForCommand("web-1 change")
 		w.stopLeader()
-		time.Sleep(2 * resultGrace)
+		time.Sleep(2 * agenttask.ResultGrace)
 		w.Connect(w.machineID("web-1"), false)
 		w.startLeader()
 		w.waitForRun(runstate.Succeeded, "")

@@ -68,6 +68,10 @@ type planner struct {
 // A run advances over many calls, or passes. Each pass sees the change that the previous pass committed, and the latest outcomes of the
 // operations that it requested.
 func planRun(v view, run *provisionrv1.WorkflowRun) decision {
+	if v.snapshot.FeatureLevel() < state.LevelSafeDefaults { // The stored run is converted when the upgrade is finished.
+		run = state.ShallowCopy(run)
+		run.Spec = state.WithBackupSteps(run.GetSpec())
+	}
 	p := &planner{view: v, run: run, step: state.CurrentStep(run)}
 	switch {
 	case run.GetRestoredState() != "": // Paused by a restore of the cluster, which also suspends the current step.

@@ -4,8 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/status/runstate"
+	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -15,10 +16,12 @@ import (
 //
 // A restore runs the agent's commands fetch (download the backup), stop (stop the services) and restore (replace the data). Its undo
 // commands are put-back, which reinstates the previous data and runs only after a cancellation, and discard, which deletes the
-// download.
+// download. All of this holds before, during and after an upgrade from the previous release.
+//
+// Safeguard: The earlier data is put back only after a cancellation.
 func TestRestoreSaysWhatBecameOfTheData(t *testing.T) {
 	const run = "backups-web-restore-1"
-	commandPrefix := "web-1 " + strings.Join(spec.BackupCommand(), " ") + " "
+	commandPrefix := "web-1 " + backupop.Program + " backup "
 	for name, c := range map[string]struct {
 		cancelAt, failing     string // the backup command during which the run is cancelled, and the one that fails
 		wantVerbs, wantReason string
@@ -34,25 +37,49 @@ func TestRestoreSaysWhatBecameOfTheData(t *testing.T) {
 		},
 		"failed": {failing: "restore latest " + run, wantVerbs: "fetch stop restore discard", wantReason: "exit 3"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			withWebPoolOfSize(t, 2, func(w *testEnv) {
-				w.setBackups(&provisionrv1.Backups{Paths: []string{"/srv"}})
-				w.Until("the workflow exists", func(s *state.Snapshot) bool { return s.Workflow("backups-web-restore") != nil })
-				w.failCommands(commandPrefix + c.failing)
-				w.must(w.startWorkflow("backups-web-restore", map[string]string{"machine": "web-1", "snapshot": "latest"}))
-				if c.cancelAt != "" {
-					w.waitForCommand(commandPrefix + c.cancelAt)
-					cancel := &raftlogv1.SteerRun{Run: run, Action: "cancel"}
-					w.must(w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: cancel}}))
-				}
-				w.Until("the run has ended", func(s *state.Snapshot) bool { return runstate.Final(s.Run(run).GetState()) })
-				var verbs []string
-				for _, command := range w.commands() {
-					verbs = append(verbs, strings.Fields(strings.TrimPrefix(command, commandPrefix))[0])
-				}
-				w.wantContains(strings.Join(verbs, " "), c.wantVerbs)
-				w.wantContains(w.Read().Run(run).GetReason(), c.wantReason)
+		for _, levels := range []string{"upgraded", "not upgraded", "upgraded meanwhile"} {
+			t.Run(name+"/"+levels, func(t *testing.T) {
+				withWebPoolOfSize(t, 2, func(w *testEnv) {
+					if levels != "upgraded" {
+						w.returnToPreviousLevel()
+					}
+					w.setBackups(&provisionrv1.Backups{Paths: []string{"/srv"}})
+					w.Until("the workflow exists", func(s *state.Snapshot) bool { return s.Workflow("backups-web-restore") != nil })
+					w.failCommands(commandPrefix + c.failing)
+					w.must(w.startWorkflow("backups-web-restore", map[string]string{"machine": "web-1", "snapshot": "latest"}))
+					w.waitForCommand(commandPrefix + "stop latest")
+					if levels == "upgraded meanwhile" {
+						raise := &raftlogv1.SetFeatureLevel{Level: version.Current.Level}
+						w.must(w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_SetFeatureLevel{SetFeatureLevel: raise}}))
+					}
+					if c.cancelAt != "" {
+						w.waitForCommand(commandPrefix + c.cancelAt)
+						cancel := &raftlogv1.SteerRun{Run: run, Action: "cancel"}
+						w.must(w.DoAs(admin("ann"), &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRun{SteerRun: cancel}}))
+					}
+					w.Until("the run has ended", func(s *state.Snapshot) bool { return runstate.Final(s.Run(run).GetState()) })
+					var verbs []string
+					for _, command := range w.commands() {
+						verbs = append(verbs, strings.Fields(strings.TrimPrefix(command, commandPrefix))[0])
+					}
+					if got := strings.Join(verbs, " "); got != c.wantVerbs {
+						t.Errorf("the machine ran %q, want %q", got, c.wantVerbs)
+					}
+					w.wantContains(w.Read().Run(run).GetReason(), c.wantReason)
+				})
 			})
-		})
+		}
 	}
+}
+
+// returnToPreviousLevel makes the cluster one whose upgrade is not finished.
+func (w *testEnv) returnToPreviousLevel() {
+	w.Edit(func(store *state.Store) {
+		tx := store.Begin()
+		cluster := state.ShallowCopy(tx.Cluster())
+		cluster.FeatureLevel = version.Previous.Level
+		tx.PutCluster(cluster)
+		w.must(tx.Commit())
+		store.Publish()
+	})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/agent/host"
 	"github.com/provisionr/provisionr/agent/resource/internal/conffile"
 	"github.com/provisionr/provisionr/agent/resource/internal/once"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 )
@@ -26,10 +27,6 @@ const (
 	// stagger is the time between the scheduled backups of consecutive machines of a pool.
 	stagger = 3 * time.Second
 )
-
-// Usage lists the subcommands (verbs) of `provisionr-agent backup`.
-const Usage = "run | save | last | prune | accept | list | fetch ID [POOL] | stop ID | restore ID [RUN] | put-back RUN | " +
-	"discard | drill ID | restic ARGUMENTS"
 
 // Job runs one backup operation on this machine with restic, such as saving, pruning or restoring.
 type Job struct {
@@ -63,49 +60,48 @@ func (j *Job) shouldBackUp() bool {
 	return !j.config().FirstOnly || once.Predecessor(j.State) == nil
 }
 
-// Do carries out a verb of [Usage]. Its error is one line without secrets.
+// Do carries out the operation that [backupop.Parse] reads from verb and args. Its error is one line without secrets.
 func (j *Job) Do(ctx context.Context, verb string, args ...string) error {
+	op, err := backupop.Parse(verb, args...)
+	if err != nil {
+		return err
+	}
 	if j.config() == nil {
 		return fmt.Errorf("%s has no backups yet: see `provisionr rollout status %s`", j.State.Machine.GetName(), j.State.Machine.GetPool())
 	}
-	id := cmp.Or(cmp.Or(args...), latest) // the first argument, by default "latest"
 	var work func(context.Context) error
-	switch verb {
-	case "list":
+	switch op.Action {
+	case backupop.List:
 		return j.maskError(j.list(ctx))
-	case "restic":
-		return j.maskError(j.runRestic(ctx, args))
-	case "run":
+	case backupop.Restic:
+		return j.maskError(j.runRestic(ctx, op.Arguments))
+	case backupop.Run:
 		times.Sleep(ctx, j.startDelay())
 		work = func(ctx context.Context) error { return cmp.Or(j.save(ctx), j.prune(ctx)) }
-	case "save":
+	case backupop.Save:
 		work = j.save
-	case "accept":
+	case backupop.Accept:
 		work = j.accept
-	case "last":
+	case backupop.Last:
 		work = j.saveFinal
-	case "prune":
+	case backupop.Prune:
 		work = j.prune
-	case "fetch":
-		if m := j.State.Machine; len(args) > 1 && args[1] != m.Pool {
-			return fmt.Errorf("%s is not in pool %s: run `provisionr backup restore %[1]s`", m.Name, args[1])
+	case backupop.Fetch:
+		if m := j.State.Machine; op.Pool != "" && op.Pool != m.Pool {
+			return fmt.Errorf("%s is not in pool %s: run `provisionr backup restore %[1]s`", m.Name, op.Pool)
 		}
-		work = func(ctx context.Context) error { return j.fetchAnew(ctx, id) }
-	case "stop":
-		work = func(ctx context.Context) error { return j.stopForRestore(ctx, id) }
-	case "put-back":
-		work = func(ctx context.Context) error { return j.putBack(ctx, id) }
-	case "restore":
-		if len(args) > 1 {
-			j.runName = args[1]
-		}
-		work = func(ctx context.Context) error { return j.restore(ctx, id) }
-	case "discard":
+		work = func(ctx context.Context) error { return j.fetchAnew(ctx, op.Snapshot) }
+	case backupop.Stop:
+		work = func(ctx context.Context) error { return j.stopForRestore(ctx, op.Snapshot) }
+	case backupop.PutBack:
+		work = func(ctx context.Context) error { return j.putBack(ctx, op.Run) }
+	case backupop.Restore:
+		j.runName = op.Run
+		work = func(ctx context.Context) error { return j.restore(ctx, op.Snapshot) }
+	case backupop.Discard:
 		work = func(context.Context) error { return j.discard() }
-	case "drill":
-		work = func(ctx context.Context) error { return j.drill(ctx, id) }
-	default:
-		return errors.New("usage: provisionr-agent backup " + Usage)
+	case backupop.Drill:
+		work = func(ctx context.Context) error { return j.drill(ctx, op.Snapshot) }
 	}
 	// Retry every second while another job has the backup lock, and print the reason once.
 	for waited := false; ; waited = true {

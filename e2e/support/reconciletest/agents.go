@@ -81,6 +81,13 @@ func (w *World) Connected() (map[string]bool, bool) {
 	return maps.Clone(w.sessions), !w.behind
 }
 
+// HasSession implements reconcile.Agents.
+func (w *World) HasSession(id string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.sessions[id]
+}
+
 // Behind implements reconcile.Sessions for every server.
 func (w *World) Behind() bool {
 	w.mu.Lock()

@@ -147,6 +147,9 @@ func (s *Server) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1
 	return s.world.Ask(ctx, id, ask)
 }
 
+// HasSession implements reconcile.Agents.
+func (s *Server) HasSession(id string) bool { return s.world.HasSession(id) }
+
 // MachineToken implements reconcile.Tokens.
 func (s *Server) MachineToken(id string, attempt uint32) (string, error) {
 	return token(id, attempt, "join"), nil

@@ -2,11 +2,13 @@ package spec
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/machine/job"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -30,9 +32,20 @@ func BackupWorkflow(pool, verb string) string { return "backups-" + pool + "-" +
 // DrillPool returns the name of the temporary pool for a drill of the given pool.
 func DrillPool(pool string) string { return pool + "-drill" }
 
-// BackupCommand returns the command line of the agent's backup subcommand.
-func BackupCommand(args ...string) []string {
-	return append([]string{"/usr/local/lib/provisionr/provisionr-agent", "backup"}, args...)
+// StepCommand returns the words of the command that a step runs, each a template. It returns nil for a step that has neither run nor
+// backup.
+func StepCommand(s *provisionrv1.MachineStep) []string {
+	b := s.GetBackup()
+	if b == nil {
+		return s.GetRun()
+	}
+	snapshot := cmp.Or(b.GetSnapshot(), backupop.Latest)
+	return backupop.Op{Action: backupop.Action(b.GetAction()), Snapshot: snapshot, Pool: b.GetPool(), Run: "{{ .Run }}"}.Command()
+}
+
+// IndexOfBackup returns the position of the first of steps that does this to the backups, or -1.
+func IndexOfBackup(steps []*provisionrv1.MachineStep, action backupop.Action) int {
+	return slices.IndexFunc(steps, func(s *provisionrv1.MachineStep) bool { return s.GetBackup().GetAction() == string(action) })
 }
 
 // BackedUp reports whether a pool makes backups. The temporary pool of a drill does not.

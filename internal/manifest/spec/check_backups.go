@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -70,7 +71,7 @@ func checkBackupSource(d *document, spec *provisionrv1.PoolSpec) {
 // checkBackupPaths rejects paths that a restore could not replace: patterns, and directories that contain files which the restore
 // needs, another backup path or a mount point.
 func checkBackupPaths(d *document, spec *provisionrv1.PoolSpec) {
-	needed := []string{"/etc/passwd", "/usr/bin", "/usr/lib", BackupCommand()[0], "/var/lib/provisionr-agent", Backups(spec).Repository}
+	needed := []string{"/etc/passwd", "/usr/bin", "/usr/lib", backupop.Program, "/var/lib/provisionr-agent", Backups(spec).Repository}
 	nested := slices.Clone(spec.Backups.Paths)
 	for _, f := range spec.Filesystems {
 		nested = append(nested, f.Path)

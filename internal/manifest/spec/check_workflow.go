@@ -11,6 +11,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/event"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/manifest/schedule"
 	"github.com/provisionr/provisionr/internal/manifest/spec/wording"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
@@ -172,12 +173,20 @@ func (f *workflowChecker) checkMachineWork(path string, m *provisionrv1.MachineW
 			f.checkMachineStep(indexPath(join(path, field), i), s)
 		}
 	}
+	if IndexOfBackup(m.GetSteps(), backupop.Restore) >= 0 && IndexOfBackup(m.GetUndo(), backupop.PutBack) < 0 {
+		f.addProblem(join(path, "undo"), "add backup: {action: put-back}, or run the workflow backups-POOL-restore instead",
+			"must put the earlier data back, because the step restores a backup")
+	}
 }
 
 func (f *workflowChecker) checkMachineStep(path string, s *provisionrv1.MachineStep) {
-	command := len(s.GetRun()) > 0 || s.GetScript() != ""
-	f.checkExactlyOne(path, "the step", map[string]bool{"run": len(s.GetRun()) > 0, "script": s.GetScript() != "", "wait": s.GetWait() != nil, "action": s.GetAction() != ""})
+	command := len(StepCommand(s)) > 0 || s.GetScript() != ""
+	f.checkExactlyOne(path, "the step", map[string]bool{
+		"run": len(s.GetRun()) > 0, "script": s.GetScript() != "", "wait": s.GetWait() != nil, "action": s.GetAction() != "",
+		"backup": s.GetBackup() != nil,
+	})
 	f.checkCommandTemplate(join(path, "run"), s.GetRun())
+	f.checkBackupStep(join(path, "backup"), s.GetBackup())
 	if workflowTemplate.MatchString(s.GetScript()) {
 		f.addProblem(join(path, "script"), "write $PARAM_pool for the parameter pool, and $MACHINE for the machine's name",
 			"is not a template: values are passed as environment variables")
@@ -193,6 +202,18 @@ func (f *workflowChecker) checkMachineStep(path string, s *provisionrv1.MachineS
 	}
 	if s.GetWait() != nil {
 		f.checkWait(join(path, "wait"), s.GetWait(), true)
+	}
+}
+
+func (f *workflowChecker) checkBackupStep(path string, b *provisionrv1.BackupStep) {
+	action := backupop.Action(b.GetAction())
+	f.checkText(join(path, "snapshot"), b.GetSnapshot())
+	f.checkText(join(path, "pool"), b.GetPool())
+	if b.GetSnapshot() != "" && !action.TakesSnapshot() {
+		f.addProblem(join(path, "snapshot"), "remove it", "has no effect on the action %s", action)
+	}
+	if b.GetPool() != "" && action != backupop.Fetch {
+		f.addProblem(join(path, "pool"), "remove it", "has no effect on the action %s", action)
 	}
 }
 

@@ -40,6 +40,7 @@ func (a *applier) migrate() {
 		a.storeProofResults(m.GetMetadata().GetName())
 	}
 	a.runs().MigrateMeanings()
+	a.storeBackupSteps()
 	a.RewriteEvents(withFieldsFromMessage)
 }
 
@@ -99,6 +100,24 @@ func (a *applier) storeProofResults(machine string) {
 			proof = state.ShallowCopy(proof)
 			proof.Holds = new(answer == "yes")
 			a.Put(proof)
+		}
+	}
+}
+
+// storeBackupSteps converts the backup commands of workflows and active runs into backup steps.
+func (a *applier) storeBackupSteps() {
+	for w := range a.Workflows() {
+		if converted := state.WithBackupSteps(w.GetSpec()); converted != w.GetSpec() {
+			w = state.ShallowCopy(w)
+			w.Spec = converted
+			a.Put(w)
+		}
+	}
+	for r := range a.ActiveRuns() {
+		if converted := state.WithBackupSteps(r.GetSpec()); converted != r.GetSpec() {
+			r = state.ShallowCopy(r)
+			r.Spec = converted
+			a.Put(r)
 		}
 	}
 }

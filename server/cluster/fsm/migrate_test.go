@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -118,6 +119,37 @@ func TestMigrationStoresFieldsOfEvents(t *testing.T) {
 	for e := range before.Events(1) {
 		if e.GetSubject() != "" {
 			t.Errorf("the migration has changed an event of an earlier snapshot: %v", e)
+		}
+	}
+}
+
+// The commands are those of the workflows that release 0.5.0 generates, and two that only resemble them.
+func TestMigrationStoresBackupSteps(t *testing.T) {
+	command := func(words string) *provisionrv1.MachineStep {
+		return &provisionrv1.MachineStep{Run: strings.Split("/usr/local/lib/provisionr/provisionr-agent,backup,"+words, ",")}
+	}
+	backup := func(action, snapshot, pool string) *provisionrv1.MachineStep {
+		return &provisionrv1.MachineStep{Backup: &provisionrv1.BackupStep{Action: action, Snapshot: snapshot, Pool: pool}}
+	}
+	specOf := func(undo *provisionrv1.MachineStep, steps ...*provisionrv1.MachineStep) *provisionrv1.WorkflowSpec {
+		steps = append(steps, command("restore,latest"), command("restic,check"))
+		work := &provisionrv1.MachineWork{Pool: "db", Steps: steps, Undo: []*provisionrv1.MachineStep{undo}}
+		return &provisionrv1.WorkflowSpec{Steps: []*provisionrv1.WorkflowStep{{Name: "restore", Machines: work}}}
+	}
+	const id = "{{ .Params.snapshot }}"
+	old := specOf(command("put-back,{{ .Run }}"), command("run"), command("fetch,"+id+",db"), command("restore,"+id+",{{ .Run }}"))
+	want := specOf(backup("put-back", "", ""), backup("run", "", ""), backup("fetch", id, "db"), backup("restore", id, ""))
+
+	w := clusterUnder(t, state.LevelSafeDefaults)
+	w.mustApply(put(state.ObjectOf(&provisionrv1.Workflow{Metadata: &provisionrv1.Metadata{Name: "flow"}, Spec: old})))
+	start := &raftlogv1.StartRun{Run: &provisionrv1.WorkflowRun{Workflow: "flow"}, Generation: 1}
+	w.mustApply(&raftlogv1.Command{Kind: &raftlogv1.Command_StartRun{StartRun: start}})
+	w.mustApply(raiseTo(Level))
+
+	s := w.store.Read()
+	for _, got := range []*provisionrv1.WorkflowSpec{s.Workflow("flow").GetSpec(), s.Run("flow-1").GetSpec()} {
+		if diff := cmp.Diff(want.GetSteps(), got.GetSteps(), protocmp.Transform()); diff != "" {
+			t.Errorf("steps (-want +got):\n%s", diff)
 		}
 	}
 }

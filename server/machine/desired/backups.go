@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl"
 	"github.com/provisionr/provisionr/internal/manifest/tmpl/sites"
@@ -50,7 +51,7 @@ func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 		makeStandby(c)
 	case len(b.Stop) == 0:
 		// The agent reports a failure with its cause, so the job need not.
-		run := strings.Join(spec.BackupCommand("run"), " ") + " || true"
+		run := strings.Join(backupop.Op{Action: backupop.Run}.Command(), " ") + " || true"
 		return addTimers(c, &provisionrv1.Timer{Name: spec.BackupTimer, Schedule: b.Schedule, Run: run})
 	}
 	return nil

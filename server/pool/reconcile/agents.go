@@ -16,6 +16,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/machine/agenttask"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -30,10 +31,7 @@ const (
 )
 
 // Agents sends a request to an agent through the server that the agent is connected to.
-type Agents interface {
-	// Ask fails with kind Canceled if the session ends before the answer, which a reboot can cause.
-	Ask(ctx context.Context, machineID string, ask *agentv1.Ask) (*agentv1.Answer, error)
-}
+type Agents = agenttask.Agents
 
 // reboot commits a new reboot, or sends the request for a recorded one to the agent.
 func (c executor) reboot(ctx context.Context, a planner.Action) result {

@@ -3,6 +3,7 @@ package reconcile
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,13 +11,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/status/runstate"
 	"github.com/provisionr/provisionr/internal/text"
-	"github.com/provisionr/provisionr/internal/times"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
+	"github.com/provisionr/provisionr/server/machine/agenttask"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/state"
 )
@@ -51,43 +52,37 @@ func (c executor) backUp(ctx context.Context, a planner.Action) error {
 	return record(&raftlogv1.RecordLastBackup{Id: a.Machine, Latest: m.GetStatus().GetLastBackup().GetStarted(), Error: failure})
 }
 
-// runLastBackup returns why a machine's present attempt failed, or "". The backup is a task of the agent that is named after the attempt,
-// so a broken session or a new leader neither kills nor repeats it.
+// runLastBackup returns why a machine's present attempt failed, or "". The backup is a task that is named after the attempt.
 func (c executor) runLastBackup(ctx context.Context, m *provisionrv1.Machine) (failure string, err error) {
 	id, attempt := m.GetMetadata().GetName(), m.GetStatus().GetLastBackup()
-	ask := func(cancelTask bool) (*agentv1.TaskResult, error) {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
-		defer cancel()
-		answer, err := c.Agents.Ask(ctx, id, &agentv1.Ask{Kind: &agentv1.Ask_Task{Task: &agentv1.Task{
-			Id: fmt.Sprintf("last-backup-%s-%d", id, attempt.GetStarted().AsTime().UnixMilli()), Command: spec.BackupCommand("last"),
-			Timeout: durationpb.New(max(time.Second, time.Until(attempt.GetDeadline().AsTime()))), Wait: durationpb.New(askTimeout / 3),
-			Held: c.Store.Read().LastBackupHold(m) != nil, Cancel: cancelTask,
-		}}})
-		return answer.GetTask(), err
+	deadline := attempt.GetDeadline().AsTime()
+	task := &agentv1.Task{
+		Id: fmt.Sprintf("last-backup-%s-%d", id, attempt.GetStarted().AsTime().UnixMilli()), Command: backupop.Op{Action: backupop.Last}.Command(),
+		Timeout: durationpb.New(max(time.Second, time.Until(deadline))), Wait: durationpb.New(askTimeout / 3),
 	}
-	for lastAnswer := time.Now(); ; {
-		current := c.Store.Read().Machine(id)
-		canceled := !state.LastBackupRuns(current) || !proto.Equal(current.GetStatus().GetLastBackup(), attempt)
-		late := time.Now().After(attempt.GetDeadline().AsTime())
-		r, err := ask(canceled || late)
-		switch ended := r != nil && r.GetState() != runstate.Running; {
-		case ctx.Err() != nil: // The next leader collects the result.
-			return "", ctx.Err()
-		case canceled:
-			return "", errMachineChanged
-		// Success is accepted even after the deadline. In the Unknown state, the exit code proves nothing.
-		case ended && r.GetState() != runstate.Unknown && r.GetError() == "" && r.GetExit() == 0:
-			return "", nil
-		case late:
-			return "it was not done within backups.timeout", nil
-		case ended:
-			return cmp.Or(r.GetError(), text.LastLine(string(r.GetOutput())), fmt.Sprintf("exit %d", r.GetExit())), nil
-		// The agent answered, and the backup is still running.
-		case err == nil:
-			lastAnswer = time.Now()
-		case time.Since(lastAnswer) > backupSilence:
-			return "the agent does not answer: " + err.Error(), nil
+	call := agenttask.Call{Agents: c.Agents, Store: c.Store, Machine: id, Task: task, Deadline: deadline, MaybeSent: true}
+	call.BeforePoll = func(silence time.Duration) error {
+		s := c.Store.Read()
+		task.Held = s.LastBackupHold(m) != nil
+		switch current := s.Machine(id); {
+		case !state.LastBackupRuns(current) || !proto.Equal(current.GetStatus().GetLastBackup(), attempt):
+			return errMachineChanged
+		case silence > backupSilence:
+			return errors.New("the agent does not answer")
 		}
-		times.Sleep(ctx, time.Second)
+		return nil
+	}
+	switch r, err := call.Follow(ctx); {
+	case ctx.Err() != nil, errors.Is(err, errMachineChanged): // After a change of leader, the next one collects the result.
+		return "", cmp.Or(ctx.Err(), err)
+	// Success is accepted even after the deadline. In the Unknown state, the exit code proves nothing.
+	case err == nil && r.GetState() != runstate.Unknown && r.GetError() == "" && r.GetExit() == 0:
+		return "", nil
+	case !time.Now().Before(deadline):
+		return "it was not done within backups.timeout", nil
+	case err != nil:
+		return err.Error(), nil
+	default:
+		return cmp.Or(r.GetError(), text.LastLine(string(r.GetOutput())), fmt.Sprintf("exit %d", r.GetExit())), nil
 	}
 }

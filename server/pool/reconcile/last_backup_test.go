@@ -84,9 +84,12 @@ func (b *backupWorld) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*ag
 		b.started[task.Id], b.tasks = time.Now(), append(b.tasks, line)
 	}
 	result := &agentv1.TaskResult{State: "ended"}
-	if time.Since(b.started[task.Id]) < 20*time.Second {
+	switch runs := time.Since(b.started[task.Id]) < 20*time.Second; {
+	case runs && task.Cancel:
+		result.Error = "killed"
+	case runs:
 		result.State = "running"
-	} else if b.failing.Load() {
+	case b.failing.Load():
 		result.Exit, result.Output = 1, []byte("the repository is full\n")
 	}
 	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: result}}, nil
@@ -349,6 +352,18 @@ func TestDeletingTheMachineGoesOnWithoutALateLastBackup(t *testing.T) {
 		b.untilStatusSays("backups.timeout; the servers keep trying, and `provisionr delete machine " + b.id)
 		b.Remove("machines", b.id)
 		b.wantGoneAfterTasks("last ready 1")
+	})
+}
+
+func TestLastBackupFailsWhenItsAgentFallsSilent(t *testing.T) {
+	withBackups(t, func(s *provisionrv1.PoolSpec) { s.Safety.SilentAfter = durationpb.New(10 * time.Minute) }, func(b *backupWorld) {
+		b.replace()
+		b.Until("the backup runs", func(s *state.Snapshot) bool { return state.LastBackupRuns(s.Machine(b.id)) })
+		b.disconnect()
+		time.Sleep(3 * time.Minute)
+		if attempt := b.Read().Machine(b.id).GetStatus().GetLastBackup(); attempt.GetError() != "the agent does not answer" {
+			t.Errorf("the attempt is %v, want it to have failed", attempt)
+		}
 	})
 }
 

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/provisionr/provisionr/internal/manifest/spec"
 	"github.com/provisionr/provisionr/internal/version"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -114,11 +115,22 @@ func (m *member) expectObjects(stored rows, mayChange ...*regexp.Regexp) {
 	}
 }
 
+// spellOutBackupSteps replaces each backup step with the command that it runs, which is how releases up to 0.5.0 store it.
+func spellOutBackupSteps(w *provisionrv1.WorkflowSpec) {
+	for _, step := range w.GetSteps() {
+		for _, s := range slices.Concat(step.GetMachines().GetSteps(), step.GetMachines().GetUndo()) {
+			s.Run, s.Backup = spec.StepCommand(s), nil
+		}
+	}
+}
+
 // objects lists the values of each row, under its kind and its name. Rows without a name are numbered within their kind.
 func (all rows) objects(t *testing.T) surface {
 	t.Helper()
 	s, count := surface{}, map[string]int{}
 	for _, row := range all[1 : len(all)-1] {
+		spellOutBackupSteps(row.GetObject().GetWorkflow().GetSpec())
+		spellOutBackupSteps(row.GetObject().GetWorkflowRun().GetSpec())
 		r := row.ProtoReflect()
 		if row.GetObject() != nil {
 			r = row.GetObject().ProtoReflect()

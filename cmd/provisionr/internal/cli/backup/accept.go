@@ -10,7 +10,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/object"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
-	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 )
 
 // newAccept returns the command `backup accept`.
@@ -25,7 +25,7 @@ func newAccept(o *session.Options) *cobra.Command {
 new machines take it. The last snapshot before the data shrank is still kept for its 30 days.`,
 		Example: "  provisionr backup accept db-1", ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return machine.Exec(ctx, c, o.Streams, args[0], spec.BackupCommand("accept"), time.Hour)
+			return machine.Exec(ctx, c, o.Streams, args[0], backupop.Op{Action: backupop.Accept}.Command(), time.Hour)
 		}),
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/workflow"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
@@ -86,7 +87,8 @@ func newRestic(o *session.Options) *cobra.Command {
   provisionr backup restic db-1 -- restore 4f2a91c0 --include /srv/app/one-file --target /tmp/found`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			return machine.Exec(ctx, c, o.Streams, args[0], append(spec.BackupCommand("restic"), args[1:]...), time.Hour)
+			restic := backupop.Op{Action: backupop.Restic, Arguments: args[1:]}
+			return machine.Exec(ctx, c, o.Streams, args[0], restic.Command(), time.Hour)
 		}),
 	})
 }

@@ -14,11 +14,12 @@ import (
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/target"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
 const (
-	latest        = "latest"
+	latest        = backupop.Latest
 	snapshotUsage = `the ID of a snapshot, from "provisionr backup list"`
 )
 
