@@ -61,7 +61,7 @@ func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, 
 	sent := time.Now()
 	hello := &agentv1.Hello{
 		AgentVersion: l.AgentVersion, BootId: l.BootID, Have: l.Store.Have(), Clock: timestamppb.New(sent), Program: l.Program,
-		TakesTurns: true, TakesUpdates: true, Level: version.Current.Level, Receipt: l.Identity.Receipt(),
+		TakesTurns: true, TakesUpdates: true, Level: version.Current.Level, Receipt: l.Identity.Receipt(), Takeover: l.Identity.Takeover(),
 	}
 	// If Send fails, Recv returns the cause (grpc.ClientStream).
 	_ = stream.Send(&agentv1.AgentMessage{Kind: &agentv1.AgentMessage_Hello{Hello: hello}})
@@ -76,10 +76,12 @@ func (l *Link) session(ctx context.Context, conn *grpc.ClientConn) (began bool, 
 	if !welcome.Stop() {
 		return false, context.Cause(ctx)
 	}
+	if err := s.trust(w.Trust); err != nil {
+		return false, err
+	}
 	if w.ServerTime != nil {
 		l.Identity.Observe(w.ServerTime.AsTime(), sent)
 	}
-	s.trust(w.Trust)
 	l.Logger.Info("session began", "server", w.Server, "clock_skew", l.Identity.Skew().Round(time.Millisecond))
 	l.conn.Store(conn)
 	defer l.conn.Store(nil)
@@ -195,7 +197,7 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 		}
 		s.Outbox.ack(m.ReportAck.Sequence)
 	case *agentv1.ServerMessage_Trust:
-		s.trust(m.Trust)
+		return s.trust(m.Trust)
 	case *agentv1.ServerMessage_SshAccess:
 		if s.SSHAccess != nil {
 			s.SSHAccess(m.SshAccess)
@@ -209,11 +211,15 @@ func (s *session) handle(ctx context.Context, m *agentv1.ServerMessage) error {
 	return nil
 }
 
-// trust installs a trust bundle. If that fails, the old one stays in use.
-func (s *session) trust(t *agentv1.Trust) {
+// trust installs a trust bundle. If that fails, the old one stays in use. It returns an error only if the server is superseded.
+func (s *session) trust(t *agentv1.Trust) error {
+	if err := s.Identity.Obey(t.GetTakeover()); err != nil {
+		return err
+	}
 	if err := s.Identity.SetTrust(t); err != nil {
 		s.Logger.Error("cannot install the trust bundle", "error", err)
 	}
+	return nil
 }
 
 // handleDesired asks for the components that are missing. A newer desired state replaces one that is not complete yet.

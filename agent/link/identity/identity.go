@@ -48,6 +48,7 @@ type Identity struct {
 
 	mu       sync.Mutex
 	state    state
+	takeover *agentv1.Takeover
 	sessions tls.ClientSessionCache
 }
 
@@ -57,9 +58,10 @@ type state struct {
 	MachineID string `json:"machine_id"`
 	// Attempt is the launch attempt whose token obtained the certificate.
 	Attempt uint32 `json:"attempt"`
-	// TrustVersion and Endpoints come from the newest trust bundle. Its roots are stored with the certificate.
-	TrustVersion uint64   `json:"trust_version"`
-	Endpoints    []string `json:"endpoints"`
+	// TrustTakeover, TrustVersion and Endpoints come from the newest trust bundle. Its roots are stored with the certificate.
+	TrustTakeover int64    `json:"trust_takeover,omitempty"`
+	TrustVersion  uint64   `json:"trust_version"`
+	Endpoints     []string `json:"endpoints"`
 	// ClockOffset is the servers' time less the machine's, in nanoseconds.
 	ClockOffset time.Duration `json:"clock_offset_ns"`
 }
@@ -84,6 +86,7 @@ func Open(c Config) (*Identity, error) {
 	if err := i.loadState(); err != nil {
 		return nil, err
 	}
+	i.loadTakeover()
 	if i.store, err = pki.OpenStore(i.dir()); err != nil {
 		return nil, err
 	}
@@ -191,7 +194,7 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 	roots := r.Trust.GetRoots()
 	next := i.state
 	// Keep the current roots if the response has no trust bundle, or an older one.
-	if r.Trust == nil || r.Trust.Version < i.state.TrustVersion {
+	if r.Trust == nil || i.compareTrust(r.Trust) < 0 {
 		roots = pki.EncodeCerts(i.store.Roots()...)
 	} else if err := i.applyTrust(&next, r.Trust); err != nil {
 		return err
@@ -212,7 +215,7 @@ func (i *Identity) Accept(r *agentv1.JoinResponse, sent time.Time) error {
 func (i *Identity) SetTrust(t *agentv1.Trust) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if t == nil || t.Version <= i.state.TrustVersion {
+	if t == nil || i.compareTrust(t) <= 0 {
 		return nil
 	}
 	cert, err := i.store.Certificate()
@@ -244,7 +247,7 @@ func (i *Identity) applyTrust(next *state, t *agentv1.Trust) error {
 	if len(t.Endpoints) == 0 || len(t.Endpoints) > maxEndpoints {
 		return errs.New(errs.Internal, "cannot accept trust bundle: it has %d endpoints", len(t.Endpoints))
 	}
-	next.TrustVersion, next.Endpoints = t.Version, slices.Clone(t.Endpoints)
+	next.TrustTakeover, next.TrustVersion, next.Endpoints = t.GetTakeover().GetId(), t.Version, slices.Clone(t.Endpoints)
 	return checkEndpoints(t.Endpoints)
 }
 

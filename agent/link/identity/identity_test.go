@@ -173,6 +173,35 @@ func TestOnlyNewerValidTrustBundlesAreAccepted(t *testing.T) {
 	}
 }
 
+// A restore repeats the versions of trust bundles, so the takeover decides. Only a signed one rules out the earlier cluster.
+func TestTrustFollowsTakeovers(t *testing.T) {
+	h, _, _ := hosttest.New(t)
+	s := agenttest.New(t, nil)
+	s.Bootstrap(t, h, agenttest.Token)
+	s.Trust.Version = 5
+	i := open(t, h)
+	if err := i.Accept(issue(t, s, i), time.Now()); err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		takeover       *agentv1.Takeover
+		endpoint, want string
+	}{
+		{&agentv1.Takeover{Id: 1}, "unconfirmed:1", "unconfirmed:1"},
+		{nil, "old:1", "old:1"},
+		{&agentv1.Takeover{Id: 2, Signature: []byte("signed")}, "new:1", "new:1"},
+		{nil, "old:1", "new:1"},
+	} {
+		refused := i.Obey(step.takeover)
+		err := i.SetTrust(&agentv1.Trust{
+			Version: 1, ClusterId: agenttest.Cluster, Roots: s.Trust.Roots, Endpoints: []string{step.endpoint}, Takeover: step.takeover,
+		})
+		if got := i.Endpoints()[0]; err != nil || got != step.want || (refused == nil) != (step.endpoint == step.want) {
+			t.Errorf("after %s: endpoint %s, refusal %v, error %v; want %s", step.endpoint, got, refused, err, step.want)
+		}
+	}
+}
+
 func TestAcceptRefuses(t *testing.T) {
 	h, _, _ := hosttest.New(t)
 	s := agenttest.New(t, nil)
