@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	memberv1 "github.com/provisionr/provisionr/proto/member/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/cluster/filestore"
@@ -27,8 +28,8 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	s.node = s.member.Node
 	s.hub, err = session.New(session.Config{
 		Member: s.config.Name, Cluster: s.clusterID(), State: s.store, Consensus: servingNode{s.node, s.store}, Tokens: s.ca, Authority: s.ca, Keys: s.ca,
-		Peers: func() session.Peers { return s.router }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca, Programs: s.agents,
-		Dial: s.config.Simulation.Dial, Differs: s.reportMissedChange, Logger: s.config.Logger.With("part", "session"),
+		Fence: s.member.Fence, Peers: func() session.Peers { return s.router }, Secrets: s.ca, HostSigner: s.ca, ServiceSigner: s.ca,
+		Programs: s.agents, Dial: s.config.Simulation.Dial, Differs: s.reportMissedChange, Logger: s.config.Logger.With("part", "session"),
 	})
 	if err != nil {
 		return err
@@ -37,6 +38,7 @@ func (s *Server) serveMembers(ctx context.Context, group *errgroup.Group, listen
 	service.ReadCopy = s.runLogCopies().Read
 	service.Trail = s.trail
 	rpc := transport.NewServer(service, options...)
+	memberv1.RegisterFenceServiceServer(rpc, s.member.Fence)
 	c := &s.config
 	disk, err := filestore.OpenDisk(c.DataDir, c.Name, c.Logger.With("part", "files"))
 	if err != nil {

@@ -113,6 +113,10 @@ func (s *Server) serveAgents(ctx context.Context, group *errgroup.Group, hosts [
 		case <-s.member.CaughtUp():
 		case <-time.After(maxAgentWait):
 		}
+		// An agent that found a trial would not look for its real servers.
+		if s.store.Read().Cluster().GetTakeover().GetTrial() {
+			return listener.Close()
+		}
 		serveGRPC(ctx, group, rpc, listener)
 		return nil
 	})
@@ -147,7 +151,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Agents: s.router, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, NewHasher: s.newHasher,
 		AgentProgram: s.agents.Agent, LocalBackups: local.BackupsDir(s.config.DataDir),
-		SignInLink: sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
+		FormerServers: s.member.Fence.FormerServersRunning, SignInLink: sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: newConsole, Version: s.config.Version, Logger: log,
 	})
 	if err != nil {

@@ -172,6 +172,7 @@ func TestClusterChanges(t *testing.T) {
 	r.expectSuccess(clusterUp, "start it on the data that is there")
 	r.expectServers(1, 3, 4)
 	r.WaitForOutput("witness", "token", "list")
+	r.CLI("cluster", "resume", "--yes")
 }
 
 // setUpServers installs an earlier release on three hosts, at the paths of its package, and creates a cluster with its own commands.

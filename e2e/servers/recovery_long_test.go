@@ -48,6 +48,8 @@ func TestGuideToRecovery(t *testing.T) {
 	printed := d.CLI(append(restore, "--yes", "--data", serverData(d))...)
 	d.RunLine(t, d.Dir, "rm -r unpacked")
 	startByHand(d, doctest.Fill(t, regexp.MustCompile(`server --data .* HOST`).FindString(printed), "HOST", "127.0.0.1"))
+	d.ExpectFailure("access is suspended", "status")
+	d.CLI(append(doctest.Args(t, "how-to/servers/recover.md: server admin"), "--yes", "--data", serverData(d))...)
 
 	t.Log("the newer machines are back in their slots, and the cluster waits for the newer manifest")
 	awaitStatus(d, "postgres-1", "postgres-standby-2", "provisionr cluster resume")
@@ -73,6 +75,39 @@ func TestGuideToRecovery(t *testing.T) {
 	if containers, err := os.ReadDir(filepath.Join(serverData(d), "local", "machines")); len(containers) != 4 {
 		t.Errorf("the host has the containers %v, want four (%v)", containers, err)
 	}
+}
+
+// The snapshot predates a service with initialize, and the manifest that is applied again has a further change.
+// Safeguard: A restore of the cluster does not make a machine's successor initialize a service again.
+func TestRestoreFormatsNothingTwice(t *testing.T) {
+	const (
+		pool = `
+apiVersion: provisionr/v1
+kind: Pool
+metadata: {name: ledger}
+spec:
+  size: 1
+  os: {distribution: debian, release: "12"}
+  bake: false
+`
+		service = `  services:
+    - name: db
+      content: "[Service]\nExecStart=/bin/sleep infinity\n"
+      initialize: {command: [sh, -c, "mkdir -p /var/lib/db; date >/var/lib/db/formatted"], creates: /var/lib/db}
+`
+	)
+	d := harness.StartCluster(t)
+	d.ApplyAndWait(pool)
+	snapshot := filepath.Join(d.Dir, "state.snapshot")
+	d.CLI("cluster", "snapshot", "save", snapshot)
+	d.ApplyAndWait(pool + service)
+	d.CLI("cluster", "snapshot", "restore", snapshot, "--yes")
+	d.CLI("apply", "--yes", "--no-wait", "-f", d.WriteManifest(pool+service+"  files: [{path: /etc/motd, content: a later commit}]\n"))
+	awaitStatus(d, "ledger-1")
+	d.CLI("cluster", "resume", "--yes")
+	d.CLI("machine", "replace", "ledger-1", "--yes")
+	d.WaitForOutput("already initialized", "describe", "machine", "ledger-1")
+	d.CLI("exec", "ledger-1", "--", "test", "!", "-e", "/var/lib/db/formatted")
 }
 
 func serverData(d *harness.Cluster) string { return filepath.Join(d.DataDir(), "s1") }

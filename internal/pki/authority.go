@@ -10,6 +10,8 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/errs"
@@ -37,6 +39,9 @@ type Leaf struct {
 	// Holder distinguishes successive owners of the same name, and can be read back with [Holder]. It may be empty if the name is
 	// sufficient.
 	Holder string
+	// Takeover is the ID of the issuing cluster's latest takeover, or 0. It tells the certificate from those of the servers that were
+	// taken over, which sign with the same key, and can be read back with [Takeover].
+	Takeover int64
 	// Key is the subject's public key, P-256.
 	Key crypto.PublicKey
 	// TTL counts from now and must be positive. It is capped at the authority's expiry.
@@ -89,6 +94,9 @@ func (a *Authority) Issue(l Leaf, now time.Time) (*x509.Certificate, error) {
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 		URIs:        []*url.URL{l.ID.URI()},
 	}
+	if l.Takeover != 0 {
+		template.Subject.Locality = []string{strconv.FormatInt(l.Takeover, 10)}
+	}
 	if l.ID.Kind == Server {
 		template.ExtKeyUsage = append(template.ExtKeyUsage, x509.ExtKeyUsageServerAuth)
 	}
@@ -127,6 +135,12 @@ func RenewAt(cert *x509.Certificate) time.Time {
 
 // Holder returns the Leaf.Holder that a certificate was issued with, or "".
 func Holder(cert *x509.Certificate) string { return cert.Subject.SerialNumber }
+
+// Takeover returns the Leaf.Takeover that a certificate was issued with, or 0.
+func Takeover(cert *x509.Certificate) int64 {
+	id, _ := strconv.ParseInt(strings.Join(cert.Subject.Locality, ""), 10, 64)
+	return id
+}
 
 // Issued returns when a certificate was signed, by the issuer's clock.
 func Issued(cert *x509.Certificate) time.Time { return cert.NotBefore.Add(Backdate) }

@@ -132,10 +132,12 @@ type Config struct {
 	Raft      Raft
 	Archive   Archive
 	Agents    Agents
-	Consoles  Consoles
-	Locks     Locks
-	Providers providercheck.Providers
-	Logs      *runlog.Logs
+	// FormerServers describes the servers that a takeover has replaced and that still run. It is required only after a takeover.
+	FormerServers func(context.Context) []string
+	Consoles      Consoles
+	Locks         Locks
+	Providers     providercheck.Providers
+	Logs          *runlog.Logs
 	// Seed returns the server addresses and pins for the user-data of a network's machines.
 	Seed func(*state.Snapshot, *provisionrv1.Network) (*provisionrv1.Seed, error)
 	// Adoption returns the location of a static machine's join script.

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -22,17 +24,36 @@ func (s *clusterService) ResumeCluster(ctx context.Context, req *provisionrv1.Re
 		return nil, err
 	}
 	resp := &provisionrv1.ResumeClusterResponse{
-		Recovery: snapshot.Cluster().GetRecovery(), Fingerprint: restored.Fingerprint(snapshot), Version: snapshot.Version(),
+		Recovery: currentRecovery(snapshot), Fingerprint: restored.Fingerprint(snapshot), Version: snapshot.Version(),
 	}
 	neverRecovered := !snapshot.Recovering() && snapshot.Cluster().GetLastRecovery() == nil
 	if req.DryRun || neverRecovered {
 		return resp, nil
+	}
+	if err := s.checkTakeover(ctx, snapshot.Cluster()); err != nil {
+		return nil, err
 	}
 	end := &raftlogv1.EndRecovery{Fingerprint: cmp.Or(req.Fingerprint, resp.Fingerprint)}
 	if resp.Version, err = s.write(ctx, "", &raftlogv1.Command{Kind: &raftlogv1.Command_EndRecovery{EndRecovery: end}}); err != nil {
 		return nil, err
 	}
 	return resp, nil
+}
+
+// checkTakeover refuses to confirm a takeover while one of the former servers runs. That server may be the one in use, which the
+// confirmation would stop.
+func (s *clusterService) checkTakeover(ctx context.Context, c *provisionrv1.Cluster) error {
+	if !state.Unconfirmed(c) {
+		return nil
+	}
+	if err := restored.RefuseResume(c, auth.CallerOf(ctx)); err != nil {
+		return err
+	}
+	if running := s.FormerServers(ctx); len(running) > 0 {
+		return errs.New(errs.Conflict, "cannot resume while servers of the snapshot's cluster are running: %s", strings.Join(running, ", ")).
+			WithHint("stop them if this cluster is to replace theirs; otherwise stop this server and delete its data directory")
+	}
+	return nil
 }
 
 // comparisonTime is how long the servers get to compare machines with a pool's new generation before the cluster can be resumed.
@@ -56,6 +77,16 @@ func (s *clusterService) readAfterComparison(ctx context.Context) (*state.Snapsh
 	}
 	times.Sleep(ctx, min(wait, comparisonTime))
 	return s.read(ctx, provisionrv1.Consistency_CONSISTENCY_LEADER)
+}
+
+// currentRecovery returns the recovery that has not ended, with the access that its end confirms, or nil.
+func currentRecovery(s *state.Snapshot) *provisionrv1.Recovery {
+	if !s.Recovering() {
+		return nil
+	}
+	recovery := state.ShallowCopy(s.Cluster().GetRecovery())
+	recovery.Review = restored.AccessToConfirm(s, time.Now())
+	return recovery
 }
 
 // lastRecovery returns the latest recovery that has ended, or nil. It recomputes the remaining differences, because an agent may

@@ -74,6 +74,9 @@ func (c *Config) check(id *identity) error {
 		return errs.New(errs.Invalid, "cannot start as %s: %s belongs to member %s", c.Name, c.DataDir, id.member.Name).
 			WithHint("give --name %s or another data directory", id.member.Name)
 	}
+	if takeover := id.supersededBy(); takeover != nil {
+		return errSuperseded(takeover, c.DataDir)
+	}
 	if Removed(c.DataDir) {
 		return errs.New(errs.Conflict, "cannot start: this server was removed from the cluster").
 			WithHint("to rejoin, remove %s and start it with --join TOKEN --join-address HOST:PORT", c.DataDir)

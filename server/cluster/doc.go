@@ -6,6 +6,7 @@
 // Invariants:
 //   - Writing identity/member.json is the last step of joining or creating a cluster. Only the log of an unfinished creation is deleted.
 //   - Servers trust each other by key, so expiry alone locks none out. A removed server is rejected, stops and does not start again.
+//   - Of two clusters with one ID, the one with the later confirmed takeover goes on, and the other's servers stop: see [Fence].
 //   - The loops act on the current state, not on events, so work that a crash interrupted is finished later.
 //   - Exactly the members can decrypt the data key. No CA is retired while a server may not know its successor.
 //

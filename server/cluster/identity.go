@@ -10,9 +10,11 @@ import (
 	"sync"
 
 	"golang.org/x/sys/unix"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	"github.com/provisionr/provisionr/server/state/seal"
 )
 
@@ -112,10 +114,27 @@ func (i *identity) saveMembership(w memberID, chain, roots []byte) error {
 	return i.clearBootstrapMark()
 }
 
-// removedMark is the file of DATA/identity that keeps a removed server from starting again.
+// removedMark is the file of DATA/identity that keeps a removed server from starting again. It is empty, or contains the takeover that
+// has superseded the server's cluster.
 const removedMark = "removed"
 
-func (i *identity) markRemoved() error { return pki.WriteFile(filepath.Join(i.dir, removedMark), nil) }
+// markRemoved writes the mark. by is nil if the server's own cluster has removed it.
+func (i *identity) markRemoved(by *agentv1.Takeover) error {
+	data, err := proto.Marshal(by)
+	if err != nil {
+		return err
+	}
+	return pki.WriteFile(filepath.Join(i.dir, removedMark), data)
+}
+
+// supersededBy returns the takeover that has stopped this server, or nil.
+func (i *identity) supersededBy() *agentv1.Takeover {
+	data, _ := os.ReadFile(filepath.Join(i.dir, removedMark))
+	if t := (&agentv1.Takeover{}); proto.Unmarshal(data, t) == nil && t.GetId() != 0 {
+		return t
+	}
+	return nil
+}
 
 // clearRemoved lets a removed server start again, after it has recreated the cluster.
 func (i *identity) clearRemoved() error {

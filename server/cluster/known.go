@@ -15,6 +15,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/pki"
+	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/cluster/transport"
 	"github.com/provisionr/provisionr/server/state"
@@ -98,8 +99,7 @@ func (r *knownServers) acceptsExpired(id pki.ID, cert *x509.Certificate) bool {
 	if known == nil {
 		return true
 	}
-	m := known.Member(id.Name)
-	return m != nil && (m.GetKeyFingerprint() == "" || m.GetKeyFingerprint() == pki.CertFingerprint(cert))
+	return hasKey(known.Member(id.Name), cert)
 }
 
 func (r *knownServers) revoked(cert *x509.Certificate) bool {
@@ -107,9 +107,29 @@ func (r *knownServers) revoked(cert *x509.Certificate) bool {
 	return known != nil && known.Revocation(state.RevokedKey(pki.CertFingerprint(cert))) != nil
 }
 
-// removed reports whether a certificate is that of a server whose removal is complete.
+// removed reports whether a certificate is that of a server whose removal is complete, or that a takeover has left behind.
 func (r *knownServers) removed(cert *x509.Certificate) bool {
-	return r.revoked(cert) && !r.leaving(cert)
+	if r.revoked(cert) {
+		return !r.leaving(cert)
+	}
+	// A restore cannot revoke the servers that joined after its snapshot. As leaders, they would overwrite the restored log.
+	s := r.store.Read()
+	id, err := pki.FromCert(cert)
+	return err == nil && pki.Takeover(cert) < s.Cluster().GetTakeover().GetId() && !hasKey(s.Member(id.Name), cert)
+}
+
+// hasKey reports whether a certificate may be that of a member, which may be nil.
+func hasKey(m *provisionrv1.Member, cert *x509.Certificate) bool {
+	return m != nil && (m.GetKeyFingerprint() == "" || m.GetKeyFingerprint() == pki.CertFingerprint(cert))
+}
+
+// memberAddresses returns the member address of each server, by its name.
+func memberAddresses(s *state.Snapshot) map[string]string {
+	addresses := map[string]string{}
+	for m := range s.Members() {
+		addresses[m.GetMetadata().GetName()] = m.GetRaftAddress()
+	}
+	return addresses
 }
 
 // leaving reports whether a server has just lost its record but is still in the Raft configuration. It must stay connected, because

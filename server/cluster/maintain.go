@@ -38,6 +38,11 @@ func (m *Member) Maintain(ctx context.Context, group *errgroup.Group, hooks Hook
 		if m.becomeReady(ctx, group, hooks.Ready); ctx.Err() != nil {
 			return nil
 		}
+		// A server that returns after its cluster was rebuilt must find that out before it acts.
+		if m.Fence.look(ctx) {
+			return nil
+		}
+		group.Go(func() error { return m.Fence.watch(ctx) })
 		if err := hooks.Start(); err != nil {
 			return err
 		}

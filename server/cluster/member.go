@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/ca"
 	"github.com/provisionr/provisionr/server/cluster/consensus"
@@ -19,7 +20,8 @@ import (
 
 // Member manages this server's membership of its cluster: its identity, its Raft node and its connections to the other servers.
 type Member struct {
-	CA *ca.CA
+	CA    *ca.CA
+	Fence *Fence
 	// Node and Conns, the connections to the other members, are set by [Member.Start].
 	Node  *consensus.Node
 	Conns *transport.Conns
@@ -67,11 +69,12 @@ func Open(c Config) (_ *Member, err error) {
 		return nil, err
 	}
 	m.trust = &trust{id: id, ca: m.CA, known: m.known}
+	m.Fence = &Fence{member: m, superseding: make(chan *agentv1.Takeover, 1)}
 	return m, nil
 }
 
 // Start creates a cluster, joins one, or restarts as an existing member. Once Node is open it calls serve, which must start a gRPC
-// server for the other members with the given listener and options. group gets [ErrRemoved] when the member is removed.
+// server for the other members with the given listener and options. group gets [ErrRemoved] when the member is removed or superseded.
 func (m *Member) Start(ctx context.Context, group *errgroup.Group, serve func(net.Listener, ...grpc.ServerOption) error) error {
 	joining := joiner{config: m.config, id: m.id, self: m.self}
 	material, err := joining.prepare(ctx)
@@ -95,6 +98,7 @@ func (m *Member) Start(ctx context.Context, group *errgroup.Group, serve func(ne
 	}
 	watch := &strayWatch{config: m.config, id: m.id, self: m.self, known: m.known, node: m.Node, conns: m.Conns}
 	group.Go(func() error { return watch.run(ctx) })
+	group.Go(func() error { return m.Fence.stopWhenSuperseded(ctx) })
 	return nil
 }
 

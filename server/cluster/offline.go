@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/event"
@@ -94,57 +96,65 @@ func othersOf(s *state.Snapshot, self string) []string {
 	return names
 }
 
-// Running returns the other members that answer at their recorded address.
-func (o *Offline) Running(ctx context.Context) ([]string, error) {
+// Superseded reports whether the member has stopped because its cluster was rebuilt elsewhere.
+func (o *Offline) Superseded() bool { return o.id.supersededBy() != nil }
+
+// Running describes the other members that answer at their recorded address.
+func (o *Offline) Running(ctx context.Context) []string {
+	others := memberAddresses(o.disk.State().Read())
+	delete(others, o.Name)
+	return running(ctx, o.Cluster, others)
+}
+
+// running describes those of the named addresses at which a server of the cluster answers.
+func running(ctx context.Context, cluster string, addresses map[string]string) (found []string) {
 	ctx, cancel := context.WithTimeout(ctx, strayTimeout)
 	defer cancel()
-	members := o.disk.State().Read()
-	conns, err := transport.NewConns(transport.ConnsConfig{
-		Address: func(name string) string { return members.Member(name).GetRaftAddress() },
-		TLS: func(name, protocol string) (*tls.Config, error) {
-			return pki.ClientTLS(pki.ClientConfig{
-				Certificate: o.id.store.Certificate, Roots: o.id.store.Roots, Cluster: o.Cluster, Name: name, Protocols: []string{protocol},
-				Late: func(pki.ID, *x509.Certificate) bool { return true },
-			})
-		},
-	})
-	if err != nil {
-		return nil, err
-	}
-	defer conns.Close()
+	// The certificate is not verified, because the cluster may have replaced its authority since. Nothing is sent, and a false answer
+	// can only cause a refusal.
+	dialer := tls.Dialer{Config: &tls.Config{MinVersion: tls.VersionTLS13, InsecureSkipVerify: true, NextProtos: []string{transport.ProtocolGRPC}}}
 	var mu sync.Mutex
 	var group sync.WaitGroup
-	var running []string
-	for _, name := range o.Others() {
+	for name, address := range addresses {
 		group.Go(func() {
-			// A server that presents its certificate is running, even if it no longer admits this member.
-			conn, err := conns.DialRaft(ctx, name, members.Member(name).GetRaftAddress())
+			conn, err := dialer.DialContext(ctx, "tcp", address)
 			if err != nil {
 				return
 			}
-			_ = conn.Close()
-			mu.Lock()
-			defer mu.Unlock()
-			running = append(running, name)
+			defer conn.Close()
+			if id, err := pki.FromCert(conn.(*tls.Conn).ConnectionState().PeerCertificates[0]); err == nil && id.Cluster == cluster {
+				mu.Lock()
+				defer mu.Unlock()
+				found = append(found, name+" at "+address)
+			}
 		})
 	}
 	group.Wait()
-	slices.Sort(running)
-	return running, nil
+	slices.Sort(found)
+	return found
 }
 
 // GoAlone makes this member the cluster's only one, using its local state. The others are removed.
 func (o *Offline) GoAlone() error {
-	return o.recreate(o.disk.State(), fmt.Sprintf("server %s goes on alone; removed: %s", o.Name, strings.Join(o.Others(), ", ")))
+	s := o.disk.State()
+	// The lost servers know this one, and ask it when they return. A restore that awaits its confirmation still does so.
+	takeover := &provisionrv1.Takeover{Confirmed: timestamppb.Now()}
+	if cluster := s.Read().Cluster(); state.Unconfirmed(cluster) {
+		takeover = proto.CloneOf(cluster.GetTakeover())
+	}
+	return o.recreate(s, takeover, fmt.Sprintf("server %s goes on alone; removed: %s", o.Name, strings.Join(o.Others(), ", ")))
 }
 
-// recreate starts a new log from a state, with this member as the only server.
-func (o *Offline) recreate(from *state.Store, message string) error {
+// recreate starts a new log from a state, with this member as the only server. It gives the takeover its ID and server.
+func (o *Offline) recreate(from *state.Store, takeover *provisionrv1.Takeover, message string) error {
 	self := from.Read().Member(o.Name)
 	if self == nil {
 		return errs.New(errs.Conflict, "%s is not a member of the cluster in this data", o.Name)
 	}
-	founded, err := o.disk.Found(self, from, event.ClusterRecovered.New(message))
+	// Only the clock can order two restores that know nothing of each other.
+	known := max(from.Read().Cluster().GetTakeover().GetId(), o.id.supersededBy().GetId())
+	takeover.Id, takeover.Server = max(time.Now().UnixNano(), known+1), o.Name
+	founded, err := o.disk.Found(self, from, takeover, event.ClusterRecovered.New(message))
 	if err != nil {
 		return err
 	}
@@ -172,7 +182,9 @@ func (m *Member) Export() (snapshot []byte, identity map[string][]byte, err erro
 
 // Restore recreates a cluster from a snapshot, in a data directory that has none. To decrypt the secrets it needs the identity
 // directory, from, of a server that was a member at the time. It returns that server's name, under which the new one must run.
-func Restore(dir, from string, snapshot io.Reader, logger *slog.Logger) (name string, err error) {
+//
+// It is refused while one of the snapshot's servers runs, unless it is a trial: a cluster that can only be looked at.
+func Restore(ctx context.Context, dir, from string, snapshot io.Reader, trial bool, logger *slog.Logger) (name string, err error) {
 	saved := state.New()
 	if err := saved.Restore(snapshot); err != nil {
 		return "", errs.New(errs.Invalid, "cannot restore: %w", err).WithHint("the file must be one that `provisionr cluster snapshot save` wrote")
@@ -186,6 +198,15 @@ func Restore(dir, from string, snapshot io.Reader, logger *slog.Logger) (name st
 	}
 	if err := checkCanDecrypt(id, saved.Read()); err != nil {
 		return "", err
+	}
+	takeover := &provisionrv1.Takeover{Trial: trial}
+	if !trial {
+		takeover.FormerServers = memberAddresses(saved.Read())
+	}
+	if found := running(ctx, id.cluster, takeover.FormerServers); len(found) > 0 {
+		return "", errs.New(errs.Conflict, "cannot restore while servers of the cluster are running: %s", strings.Join(found, ", ")).
+			WithHint("use `provisionr cluster snapshot restore` if the cluster works, and `provisionr server recover` if it has lost its " +
+				"majority; to try out the backup, add --trial; to replace these servers, stop them")
 	}
 	undo, err := copyIdentity(from, dir)
 	if err != nil {
@@ -202,7 +223,7 @@ func Restore(dir, from string, snapshot io.Reader, logger *slog.Logger) (name st
 	}
 	message := fmt.Sprintf("server %s recreated the cluster from a snapshot of entry %d; removed: %s", o.Name,
 		saved.Read().Version().GetIndex(), strings.Join(othersOf(saved.Read(), o.Name), ", "))
-	err = o.recreate(saved, message)
+	err = o.recreate(saved, takeover, message)
 	return o.Name, errors.Join(err, o.Close())
 }
 

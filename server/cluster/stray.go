@@ -26,7 +26,7 @@ const (
 	strayTimeout = 3 * time.Second
 )
 
-// ErrRemoved ends a member that the others have removed. It is not a failure, since a restart would only stop again.
+// ErrRemoved ends a member that was removed or superseded. It is not a failure, since a restart would only stop again.
 var ErrRemoved = errors.New("this server was removed from the cluster")
 
 // strayWatch detects that this server has lost its place in the cluster. If the server was removed, strayWatch stops it. If the other
@@ -57,7 +57,7 @@ func (s *strayWatch) run(ctx context.Context) error {
 		if removed && ctx.Err() == nil {
 			s.config.Logger.Warn("this server was removed from the cluster and stops", "member", s.config.Name)
 			s.config.Progress("this server was removed from the cluster: it stops. To rejoin, remove " + s.config.DataDir + " first")
-			return errors.Join(ErrRemoved, s.id.markRemoved())
+			return errors.Join(ErrRemoved, s.id.markRemoved(nil))
 		}
 		select {
 		case <-ctx.Done():

@@ -11,6 +11,9 @@ const LevelSafeDefaults = 9
 // LevelHandOver is the feature level from which a machine in its turn leaves its pool's shared names, and a reboot can wait for a turn.
 const LevelHandOver = 9
 
+// LevelTakeover is the feature level from which a rebuilt cluster records its takeover, and receipts contain facts about data.
+const LevelTakeover = 9
+
 // FeatureLevel returns the cluster's committed feature level, at least that of the first release.
 //
 // Feature levels let members of two releases share one log. The level rises only once every member supports a higher one; until then

@@ -3,7 +3,6 @@ package attention
 import (
 	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -12,7 +11,8 @@ import (
 const resumeCommand = "provisionr cluster resume"
 
 // recoveryConcerns returns what an operator must decide or review after the cluster was restored from a snapshot: whether to resume the
-// cluster, each difference between the snapshot and reality, and who has access. The last two remain after the cluster has resumed.
+// cluster, each difference between the snapshot and reality, and whose access is suspended. Differences remain after the cluster
+// has resumed.
 func recoveryConcerns(cluster *provisionrv1.Cluster) (concerns []Concern) {
 	recovery := cluster.GetRecovery()
 	if recovery != nil {
@@ -20,6 +20,12 @@ func recoveryConcerns(cluster *provisionrv1.Cluster) (concerns []Concern) {
 			State: "paused", Title: "The cluster was restored from a snapshot, and changes no machine until it resumes",
 			Detail: "Apply your newest manifests. It resumes by itself once nothing differs.",
 			Since:  recovery.GetStarted(), URL: "/cluster#recovery", Command: resumeCommand + " --dry-run",
+		}
+		switch takeover := cluster.GetTakeover(); {
+		case takeover.GetTrial():
+			c.Detail = "It is a trial, so no agent connects to it, and it cannot be resumed."
+		case takeover != nil && takeover.GetConfirmed() == nil:
+			c.Detail = "Apply your newest manifests, and then resume it."
 		}
 		if !recovery.GetCompared() {
 			c.Detail = "Not all providers and agents have reported yet. " + c.Detail
@@ -44,15 +50,14 @@ func recoveryConcerns(cluster *provisionrv1.Cluster) (concerns []Concern) {
 		}
 		concerns = append(concerns, c)
 	}
-	if len(latest.GetReview()) > 0 {
+	if len(recovery.GetReview()) > 0 {
 		var names []string
-		// The list begins with keys. It is reversed because tokens and users are more informative.
-		for _, d := range slices.Backward(latest.GetReview()) {
+		for _, d := range recovery.GetReview() {
 			names = append(names, d.GetKind()+" "+d.GetName())
 		}
 		concerns = append(concerns, Concern{
-			State: Warning, Title: "Review who has access, because revocations after the snapshot are lost", Detail: text.Few(names),
-			Since: latest.GetStarted(), URL: "/cluster#review", Command: resumeCommand,
+			State: "waiting", Title: "Users and tokens are suspended until you confirm them", Detail: text.Few(names),
+			Since: recovery.GetStarted(), URL: "/cluster#review", Command: resumeCommand,
 		})
 	}
 	return concerns

@@ -7,14 +7,21 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
-// After a restored cluster has resumed, its differences from the snapshot and the credentials to review are still reported.
-func TestDifferencesAndReviewOutlastTheRecovery(t *testing.T) {
+func TestDifferencesOutlastTheRecovery(t *testing.T) {
 	got := recoveryConcerns(&provisionrv1.Cluster{LastRecovery: &provisionrv1.Recovery{
 		Differences: []*provisionrv1.RecoveryDifference{{Kind: "machine", Name: "db-1"}},
-		Review:      []*provisionrv1.RecoveryDifference{{Kind: "token", Name: "ci"}},
 	}})
-	if len(got) != 2 || !strings.Contains(got[0].Title, "db-1") || got[0].Command != resumeCommand || got[1].Detail != "token ci" {
-		t.Errorf("concerns = %+v, want db-1 with the resume command, and a review of token ci", got)
+	if len(got) != 1 || !strings.Contains(got[0].Title, "db-1") || got[0].Command != resumeCommand {
+		t.Errorf("concerns = %+v, want db-1 with the resume command", got)
+	}
+}
+
+func TestSuspendedAccessIsAConcern(t *testing.T) {
+	got := recoveryConcerns(&provisionrv1.Cluster{Takeover: &provisionrv1.Takeover{}, Recovery: &provisionrv1.Recovery{
+		Review: []*provisionrv1.RecoveryDifference{{Kind: "token", Name: "ci"}},
+	}})
+	if len(got) != 2 || strings.Contains(got[0].Detail, "by itself") || got[1].Detail != "token ci" {
+		t.Errorf("concerns = %+v, want a cluster that waits for a person, and token ci", got)
 	}
 }
 

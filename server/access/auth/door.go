@@ -3,6 +3,7 @@ package auth
 import (
 	"cmp"
 	"crypto/x509"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"time"
@@ -158,6 +159,9 @@ func (d *Door) certSession(chain []*x509.Certificate) (*Session, error) {
 func holderSession(records Records, id pki.ID, cert *x509.Certificate) (*Session, error) {
 	switch id.Kind {
 	case pki.User:
+		if cluster := records.Cluster(); state.Unconfirmed(cluster) && pki.Takeover(cert) != cluster.GetTakeover().GetId() {
+			return nil, state.ErrSuspended(fmt.Sprintf("the certificate of user %q", id.Name))
+		}
 		s, err := userSession(records, id.Name)
 		if err == nil && !ownsCertificate(records.User(id.Name), cert) {
 			return nil, errs.New(errs.Denied, "cannot let user %q in: the certificate belongs to a deleted user of the same name", id.Name).
@@ -197,6 +201,9 @@ func (d *Door) tokenSession(name string, sum [32]byte, link bool) (*Session, err
 	// An unknown name and a wrong secret get the same answer.
 	if !sameHash(token.GetSecretSha256(), sum) || link != (token.GetLink() != nil) {
 		return nil, errs.New(errs.Unauthenticated, "cannot accept token: it is unknown or wrong").WithHint(renew)
+	}
+	if state.SuspendsToken(records.Cluster(), token) {
+		return nil, state.ErrSuspended(fmt.Sprintf("token %q", name))
 	}
 	var expires time.Time
 	if token.GetExpires() != nil {

@@ -106,6 +106,7 @@ func (a *CA) issue(leaf pki.Leaf) ([]byte, error) {
 	if cluster := records.Cluster(); cluster == nil || cluster.GetId() != leaf.ID.Cluster {
 		return nil, errs.New(errs.Invalid, "cannot issue certificate for %s: it belongs to another cluster", leaf.ID)
 	}
+	leaf.Takeover = records.Cluster().GetTakeover().GetId()
 	signer, err := a.signer(records, leaf.ID.Kind)
 	if err != nil {
 		return nil, err

@@ -87,7 +87,9 @@ func (d *Disk) Written() time.Time { return d.written }
 //
 // Unless saved is the directory's own state, it is a restored snapshot that may be out of date, and the cluster starts in recovery
 // mode, in which it changes no machines.
-func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *provisionrv1.Event) (*state.Snapshot, error) {
+func (d *Disk) Found(
+	member *provisionrv1.Member, saved *state.Store, takeover *provisionrv1.Takeover, event *provisionrv1.Event,
+) (*state.Snapshot, error) {
 	// d.store is the directory's own state, so any other store comes from a snapshot.
 	restores, level := saved != d.store, saved.Read().FeatureLevel()
 	if restores {
@@ -113,6 +115,11 @@ func (d *Disk) Found(member *provisionrv1.Member, saved *state.Store, event *pro
 	caller := &provisionrv1.Caller{Name: member.GetMetadata().GetName(), Kind: "server"}
 	if err := amend(scratch, caller, commands); err != nil {
 		return nil, err
+	}
+	if level >= state.LevelTakeover {
+		if err := setTakeover(scratch, takeover); err != nil {
+			return nil, err
+		}
 	}
 	if restores {
 		if err := BeginRecovery(scratch, nil, caller); err != nil {

@@ -2,9 +2,9 @@ package consensus
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -13,31 +13,57 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/lasting"
+	"github.com/provisionr/provisionr/server/state/restored"
 )
 
 // maxAccessListed bounds the users, tokens and keys that a recovery lists by name.
 const maxAccessListed = 100
 
 // BeginRecovery puts a snapshot that is about to be restored into recovery mode, in which the cluster changes no machines, because the
-// snapshot may be out of date. It also deals with the credentials that the restore would bring back: it revokes them again, or lists
-// them for review. For example, a token that was deleted after the snapshot was taken is deleted again.
+// snapshot may be out of date. It also deals with the credentials that the restore would bring back. For example, a token that was
+// deleted after the snapshot was taken is deleted again.
 //
 // scratch is a private copy of the snapshot, whose incarnation (a number that rises with each restore) has already been raised. before
-// is the state that the snapshot replaces, or nil if all servers were lost.
+// is the state that the snapshot replaces, or nil if all servers were lost. In that case the takeover suspends the credentials that the
+// API checks, and BeginRecovery ends the others.
 func BeginRecovery(scratch *state.Store, before *state.Snapshot, caller *provisionrv1.Caller) error {
 	saved, begin := scratch.Read(), &raftlogv1.BeginRecovery{}
+	commands := []*raftlogv1.Command{{Kind: &raftlogv1.Command_BeginRecovery{BeginRecovery: begin}}}
 	if before == nil {
-		begin.Review = truncateAccessList(accessToReview(saved))
+		commands = append(commands, revokeAllSSH(saved)...)
 		if err := renewJoinKey(scratch); err != nil {
 			return err
 		}
 	} else {
 		begin.Revived = slices.Concat(forgottenRuns(before, saved), lostProtections(before, saved), truncateAccessList(revivedAccess(before, saved)))
-		if err := keepAccessRevoked(scratch, before); err != nil {
+		// The servers are the same as before, whichever servers the snapshot was taken on.
+		if err := cmp.Or(keepAccessRevoked(scratch, before), setTakeover(scratch, before.Cluster().GetTakeover())); err != nil {
 			return err
 		}
 	}
-	return amend(scratch, caller, []*raftlogv1.Command{{Kind: &raftlogv1.Command_BeginRecovery{BeginRecovery: begin}}})
+	return amend(scratch, caller, commands)
+}
+
+// setTakeover replaces the takeover in a private state.
+func setTakeover(scratch *state.Store, takeover *provisionrv1.Takeover) error {
+	tx := scratch.Begin()
+	cluster := state.ShallowCopy(tx.Cluster())
+	cluster.Takeover = takeover
+	tx.PutCluster(cluster)
+	defer scratch.Publish()
+	return tx.Commit()
+}
+
+// revokeAllSSH returns the commands that revoke the SSH certificates of a snapshot's users. Machines accept those without asking a
+// server, so they cannot be suspended. A user who has access gets a new one automatically.
+func revokeAllSSH(saved *state.Snapshot) (commands []*raftlogv1.Command) {
+	for user := range saved.Users() {
+		if state.LosesSSH(user, nil) {
+			next, _ := saved.NextSSHRevocation(user)
+			commands = append(commands, &raftlogv1.Command{Kind: &raftlogv1.Command_Revoke{Revoke: &raftlogv1.Revoke{Revocation: next}}})
+		}
+	}
+	return commands
 }
 
 // keepAccessRevoked removes from a snapshot the permissions and tokens that were revoked after it was taken. A deleted user comes back
@@ -108,7 +134,7 @@ func revivedAccess(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryD
 		expiresSinceSnapshot := current.GetUntil() != nil && key.GetUntil() == nil
 		ended := current == nil || current.GetState() == "retired" || expiresSinceSnapshot
 		if key.GetState() != "retired" && ended {
-			add("key", key.GetId(), "it had been replaced, and is trusted again; repeat "+rotateCommand(key), "it stays trusted")
+			add("key", key.GetId(), "it had been replaced, and is trusted again; repeat "+restored.RotateCommand(key), "it stays trusted")
 		}
 	}
 	for key := range saved.ZoneKeys() {
@@ -148,47 +174,10 @@ func forgottenRuns(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryD
 func lostProtections(before, saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
 	for pool := range saved.Pools() {
 		if name := pool.GetMetadata().GetName(); state.Protected(before.Pool(name)) && !state.Protected(pool) {
-			all = append(all, &provisionrv1.RecoveryDifference{
-				Kind: "protection", Name: name, Pool: name,
-				Message:  "the pool was protected after the snapshot; run `provisionr protect " + name + "` again",
-				OnResume: "the pool stays unprotected, so it can be deleted, shrink or expire",
-			})
+			all = append(all, restored.LostProtection(name))
 		}
 	}
 	return all
-}
-
-// accessToReview lists the keys, users, tokens and VPN peers that are valid in a snapshot.
-func accessToReview(saved *state.Snapshot) (all []*provisionrv1.RecoveryDifference) {
-	add := func(kind, name, message string) {
-		all = append(all, &provisionrv1.RecoveryDifference{Kind: kind, Name: name, Message: message})
-	}
-	for key := range saved.Authorities() {
-		if key.GetState() != "retired" {
-			add("key", fmt.Sprintf("%.16s", key.GetId()), rotateCommand(key)+" replaces it")
-		}
-	}
-	for user := range saved.Users() {
-		if !user.GetSpec().GetDisabled() {
-			add("user", user.GetMetadata().GetName(), "has the role "+state.RoleName(state.HighestRole(user)))
-		}
-	}
-	for token := range saved.Tokens() {
-		if token.GetExpires() == nil || token.GetExpires().AsTime().After(time.Now()) {
-			add("token", token.GetMetadata().GetName(), "acts as user "+token.GetUser())
-		}
-	}
-	for _, token := range saved.UnusedJoinTokens(time.Now()) {
-		add("join token", token.GetId(), "`provisionr cluster join-token delete "+token.GetId()+"` ends it")
-	}
-	for peer := range saved.VpnPeers() {
-		add("vpn peer", peer.GetMetadata().GetName(), "can connect to vpn "+peer.GetSpec().GetVpn())
-	}
-	return all
-}
-
-func rotateCommand(key *raftlogv1.Authority) string {
-	return "`" + strings.TrimSpace("provisionr cluster rotate-authority "+key.GetPurpose()) + "`"
 }
 
 // truncateAccessList replaces the entries beyond [maxAccessListed] with one that counts them.

@@ -39,8 +39,7 @@ func keepJoinTokensRevoked(tx *state.Tx, before *state.Snapshot) {
 }
 
 // renewJoinKey replaces a snapshot's join key when all servers were lost, because it is then unknown whether the key was rotated after
-// the snapshot. Unused adoption tokens, with which existing machines join a pool, stay valid. BeginRecovery lists them for the operator
-// to review.
+// the snapshot. It also ends the unused tokens of servers and adopted machines, which may have been used or deleted since.
 func renewJoinKey(scratch *state.Store) error {
 	saved := scratch.Read()
 	if saved.SealedKey() == nil {
@@ -48,12 +47,15 @@ func renewJoinKey(scratch *state.Store) error {
 	}
 	tx := scratch.Begin()
 	tx.ReplaceJoinKey(state.NewJoinSalt())
+	for token := range saved.JoinTokens() {
+		if !state.IsMachineToken(token) {
+			tx.EndJoinToken(token)
+		}
+	}
 	for m := range saved.Machines() {
 		id, status := m.GetMetadata().GetName(), m.GetStatus()
 		static := saved.Provider(m.GetSpec().GetProvider()).GetSpec().GetStatic() != nil
-		if token := saved.AdoptionToken(id); token != nil && !status.GetSessionSeen() {
-			tx.Put(token)
-		} else if !static && status.GetPhase() == provisionrv1.Phase_PHASE_PENDING {
+		if !static && status.GetPhase() == provisionrv1.Phase_PHASE_PENDING {
 			// The machine's launch may have begun after the snapshot. The retry must use the same user-data, so keep the old token
 			// valid.
 			tx.Put(&raftlogv1.JoinToken{Id: id, Attempt: status.GetAttempt() + 1, Salt: saved.SealedKey().GetJoinSalt()})

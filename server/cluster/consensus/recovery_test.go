@@ -69,8 +69,36 @@ func TestRecoveryRefusesDeletionsUntilResumed(t *testing.T) {
 		t.Errorf("resuming with an outdated list: %v, want Conflict", err)
 	}
 	must(t, resume(restored.Fingerprint(store.Read())))
-	if s := store.Read(); s.Recovering() || len(s.Cluster().GetLastRecovery().GetReview()) != 1 {
-		t.Errorf("want a resumed cluster with a user to review, got %v", s.Cluster())
+	if store.Read().Recovering() {
+		t.Error("the cluster has not resumed")
+	}
+}
+
+// Safeguard: A restore after the loss of all servers ends the join tokens and SSH certificates that it cannot suspend.
+func TestRestoreWithoutServersEndsJoinTokensAndSSHCertificates(t *testing.T) {
+	ann := userWith("ann", provisionrv1.Role_ROLE_ADMIN)
+	store := stateWithServers(t, map[string]string{"a": "key"}, "a")
+	tx := store.Begin()
+	tx.Put(ann)
+	tx.Put(&raftlogv1.JoinToken{Id: "server"})
+	must(t, tx.Commit())
+	store.Publish()
+	issued, _ := store.Read().NextSSHRevocation(ann)
+	must(t, BeginRecovery(store, nil, nil))
+	if s := store.Read(); s.JoinToken("server") != nil || s.Revocation(issued.GetId()) == nil {
+		t.Errorf("join token %v, revocations %v; want no token, and %s", s.JoinToken("server"), slices.Collect(s.Revocations()), issued.GetId())
+	}
+}
+
+// With the snapshot's takeover, the cluster would be older than its agents remember, and they would stop it.
+func TestRestoreIntoARunningClusterKeepsItsTakeover(t *testing.T) {
+	running, saved := stateWith(t), stateWith(t)
+	must(t, setTakeover(running, &provisionrv1.Takeover{Id: 2, Confirmed: timestamppb.Now()}))
+	must(t, setTakeover(saved, &provisionrv1.Takeover{Id: 1}))
+	s, _, err := simulateRestore(t, running, saved)
+	must(t, err)
+	if s.Cluster().GetTakeover().GetId() != 2 || state.Unconfirmed(s.Cluster()) {
+		t.Errorf("takeover = %v, want the confirmed one of the running cluster", s.Cluster().GetTakeover())
 	}
 }
 

@@ -255,6 +255,8 @@ func (a *applier) dispatch(c *raftlogv1.Command) *errs.Error {
 		return a.replaceMachine(kind.ReplaceMachine)
 	case *raftlogv1.Command_RemoveMachine:
 		return a.removeMachine(kind.RemoveMachine)
+	case *raftlogv1.Command_RecallData:
+		return a.recallData(kind.RecallData)
 	case *raftlogv1.Command_InitializeService:
 		return a.initializeService(kind.InitializeService)
 	case *raftlogv1.Command_Attribute:

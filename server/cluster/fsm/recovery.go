@@ -18,7 +18,7 @@ import (
 func (a *applier) beginRecovery(c *raftlogv1.BeginRecovery) {
 	a.rememberRestore()
 	cluster := state.ShallowCopy(a.Cluster())
-	cluster.Recovery, cluster.LastRecovery = &provisionrv1.Recovery{Started: a.now, Revived: c.GetRevived(), Review: c.GetReview()}, nil
+	cluster.Recovery, cluster.LastRecovery = &provisionrv1.Recovery{Started: a.now, Revived: c.GetRevived()}, nil
 	a.PutCluster(cluster)
 	a.runs().PauseRestored()
 }
@@ -35,12 +35,14 @@ func (a *applier) recordRecovery(c *raftlogv1.RecordRecovery) *errs.Error {
 	return nil
 }
 
-// endRecovery lets the cluster act again. If an operator sends the command, it also records that the operator has reviewed who has
-// access, and accepts that machines with a newer configuration get the restored one. That works even if the cluster has already
-// resumed.
+// endRecovery lets the cluster act again. If an operator sends the command, it also confirms a takeover, and accepts that machines with
+// a newer configuration get the restored one. That works even if the cluster has already resumed.
 func (a *applier) endRecovery(c *raftlogv1.EndRecovery) *errs.Error {
 	caller := a.request.GetCaller()
 	byPerson := caller.GetKind() != "server"
+	if err := restored.RefuseResume(a.Cluster(), caller); err != nil {
+		return err
+	}
 	remaining, _ := restored.Differences(&a.Snapshot)
 	// The fingerprint identifies the differences that the caller saw. Only a person may resume while differences remain.
 	stale := c.GetFingerprint() != restored.Fingerprint(&a.Snapshot) && (a.Recovering() || len(remaining) > 0)
@@ -71,6 +73,10 @@ func (a *applier) resume() {
 	cluster := state.ShallowCopy(a.Cluster())
 	ended := &provisionrv1.Recovery{Started: cluster.Recovery.GetStarted(), Ended: a.now, Review: cluster.Recovery.GetReview()}
 	cluster.Recovery, cluster.LastRecovery = nil, ended
+	if state.Unconfirmed(cluster) {
+		cluster.Takeover = state.ShallowCopy(cluster.Takeover)
+		cluster.Takeover.Confirmed = a.now
+	}
 	a.PutCluster(cluster)
 	for pool := range a.Pools() {
 		pool = state.ShallowCopy(pool)

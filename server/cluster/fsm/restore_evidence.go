@@ -154,8 +154,8 @@ func (a *applier) recordComparison(c *raftlogv1.RecordComparison) *errs.Error {
 	return nil
 }
 
-// restoreInitializations records the once-per-pool initializations of a serving machine's services as completed. The agent reported
-// each only once, perhaps after the snapshot, and without the record a replacement would start with an empty database.
+// restoreInitializations records the once-per-pool initializations of a serving machine's services as completed. It matters for a
+// machine whose receipt is from before feature level 9, and so does not list them.
 func (a *applier) restoreInitializations(m *provisionrv1.Machine) {
 	for _, service := range a.PoolOf(m).GetSpec().GetServices() {
 		runs := service.GetState() != "stopped" && !service.GetMasked()
@@ -166,6 +166,29 @@ func (a *applier) restoreInitializations(m *provisionrv1.Machine) {
 			})
 		}
 	}
+}
+
+// recallData records the facts about a pool's data that a machine's receipt has and the state has lost. A protection is a part of the
+// manifest, so its loss is only listed as a difference.
+func (a *applier) recallData(c *raftlogv1.RecallData) *errs.Error {
+	pool := proto.CloneOf(a.Pool(c.GetPool()))
+	if pool == nil {
+		return rules.NotFound("pool", c.GetPool())
+	}
+	for _, record := range c.GetLost().GetInitializations() {
+		if restored.LacksInitialization(pool, record) {
+			sameService := func(other *provisionrv1.Initialization) bool { return other.GetService() == record.GetService() }
+			pool.Initializations = append(slices.DeleteFunc(pool.Initializations, sameService), record)
+		}
+	}
+	pool.Metadata.Version = a.version
+	a.Put(pool)
+	if c.GetLost().GetProtected() && restored.OverlooksProtection(&a.Snapshot, pool) {
+		cluster := proto.CloneOf(a.Cluster())
+		cluster.Recovery.Revived = append(cluster.Recovery.Revived, restored.LostProtection(c.GetPool()))
+		a.PutCluster(cluster)
+	}
+	return nil
 }
 
 // overruleComparisons lets the restored configuration overwrite that of the machines that are known to have a newer one. Machines whose

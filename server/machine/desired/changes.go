@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/restored"
 )
 
 // Changes describes which machines' desired states may differ between two snapshots. It is used to invalidate the compiler's cache and
@@ -115,6 +116,8 @@ func (d *comparison) markWrite(w state.Write) {
 		// The record is also written with each change of DNS.
 		d.all = d.all || before.FeatureLevel() != after.FeatureLevel() || before.Paused(nil) != after.Paused(nil)
 		d.all = d.all || !proto.Equal(before.Cluster().GetDefaultRepository(), after.Cluster().GetDefaultRepository())
+		// Each state is sent with the takeover.
+		d.all = d.all || state.Unconfirmed(before.Cluster()) != state.Unconfirmed(after.Cluster())
 	default:
 		d.markRow(w.Row(before))
 		d.markRow(w.Row(after))
@@ -161,8 +164,10 @@ func (d *comparison) markPool(name string) {
 		return
 	}
 	d.pools[name] = true
+	// Desired states do not depend on these facts, but the receipts that are sent with them do.
+	factsChanged := !proto.Equal(restored.DataFacts(d.was.s, name), restored.DataFacts(d.is.s, name))
 	for m := range d.is.s.MachinesOf(name) {
-		if m.GetStatus().GetVpnAddress() != "" {
+		if factsChanged || m.GetStatus().GetVpnAddress() != "" {
 			d.markMachine(m.GetMetadata().GetName())
 		}
 	}

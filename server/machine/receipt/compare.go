@@ -31,6 +31,16 @@ func TakeBack(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
 	return &raftlogv1.Command{Kind: &raftlogv1.Command_TakeBack{TakeBack: &raftlogv1.TakeBack{Receipt: r}}}
 }
 
+// Recall returns the command that records the facts about data in a verified receipt that the state has lost, or nil.
+func Recall(s *state.Snapshot, r *raftlogv1.Receipt) *raftlogv1.Command {
+	lost := restored.LostDataFacts(s, r)
+	if lost == nil {
+		return nil
+	}
+	recall := &raftlogv1.RecallData{Pool: r.GetMachine().GetSpec().GetPool(), Lost: lost}
+	return &raftlogv1.Command{Kind: &raftlogv1.Command_RecallData{RecallData: recall}}
+}
+
 // Compare checks, after the cluster has been restored from a snapshot, whether sending machine id its desired state would roll the
 // machine back. For example, the pool's spec may have been changed after the snapshot was taken. The machine's actual configuration is
 // known from its receipt r or, if r is nil, from cached, the hashes of the components that its agent has.
@@ -42,6 +52,9 @@ func (n *Notary) Compare(s *state.Snapshot, id string, r *raftlogv1.Receipt, cac
 	// KeepsConfiguration is true only while a restore keeps the machine from being sent desired states.
 	if pool == nil || !s.KeepsConfiguration(m) {
 		return nil, nil
+	}
+	if recall := Recall(s, r); recall != nil {
+		return recall, nil
 	}
 	if record := lostMemberships(s, m, r); record != nil {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_RecordMemberships{RecordMemberships: record}}, nil

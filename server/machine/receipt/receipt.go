@@ -1,8 +1,8 @@
 // Package receipt lets servers recognise machines that are newer than a restored snapshot.
 //
 // An agent cannot be trusted to say which slot, address or disks its machine has. The servers therefore give each agent a signed
-// receipt, which contains the long-lived parts of the machine's record and digests of its configuration. The signing key is created
-// with the cluster, so a cluster restored from any snapshot can verify every receipt.
+// receipt, which contains the long-lived parts of the machine's record, digests of its configuration and facts about its pool's data.
+// The signing key is created with the cluster, so a cluster restored from any snapshot can verify every receipt.
 package receipt
 
 import (
@@ -51,6 +51,7 @@ func (n *Notary) Issue(s *state.Snapshot, id string, last *raftlogv1.Receipt) (*
 	r := &raftlogv1.Receipt{
 		Restore: s.RestoreID(), Index: last.GetIndex(), Machine: durableFields(m), Configuration: configuration,
 		Holder: s.Slot(m.GetSpec().GetSlot()).GetHolder() == id, Disks: replace.Data(s, m.GetSpec().GetSlot()),
+		Data: restored.DataFacts(s, m.GetSpec().GetPool()),
 	}
 	// In a rollout the digests differ, and they are much quicker to compare than the record.
 	if maps.EqualFunc(configuration, last.GetConfiguration(), bytes.Equal) && proto.Equal(r, last) {

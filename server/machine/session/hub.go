@@ -53,6 +53,14 @@ type Authority interface {
 	RootsPEM() []byte
 }
 
+// Fence keeps two clusters with the same ID from managing the same machines.
+type Fence interface {
+	// Takeover returns this cluster's latest takeover, or nil.
+	Takeover() *agentv1.Takeover
+	// Heed stops this server and returns an error if a takeover, which may be nil or forged, has superseded its cluster.
+	Heed(*agentv1.Takeover) error
+}
+
 // Peers reaches agents that are connected to any server.
 type Peers interface {
 	// IsConnected reports whether a machine has a session.
@@ -92,6 +100,8 @@ type Config struct {
 	Authority Authority
 	Keys      receipt.Keys
 	Logger    *slog.Logger
+	// Fence is optional for a cluster that has never been rebuilt.
+	Fence Fence
 	// Peers returns access to the agents of all servers. It is not called before agents are served, so the result may be built from
 	// this Hub. Default: only the agents of this server.
 	Peers func() Peers

@@ -231,10 +231,14 @@ func (h *Hub) lookUpMachine(ctx context.Context, id string, satisfies func(*prov
 func (h *Hub) trust(s *state.Snapshot, network string) *agentv1.Trust {
 	v := s.Version()
 	_, endpoints := s.Endpoints(network)
-	return &agentv1.Trust{
+	trust := &agentv1.Trust{
 		Version: v.GetIncarnation()<<48 | v.GetIndex()&(1<<48-1), Roots: h.cfg.Authority.RootsPEM(),
 		Endpoints: endpoints, ClusterId: h.cfg.Cluster,
 	}
+	if h.cfg.Fence != nil {
+		trust.Takeover = h.cfg.Fence.Takeover()
+	}
+	return trust
 }
 
 // logRefusal logs a refused call and its caller. The agent receives the same error.

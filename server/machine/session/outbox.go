@@ -7,6 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
@@ -153,7 +155,8 @@ func (o *outbox) offerReceipt(signed []byte) {
 }
 
 func sameTrust(a, b *agentv1.Trust) bool {
-	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints)
+	return a != nil && b != nil && bytes.Equal(a.Roots, b.Roots) && slices.Equal(a.Endpoints, b.Endpoints) &&
+		proto.Equal(a.Takeover, b.Takeover)
 }
 
 // want handles an agent's request for particular components, or for the whole state.

@@ -241,8 +241,8 @@ func (h *Hub) offer(snapshot *state.Snapshot, sessions []*session) (sent int) {
 	trusts := map[string]*agentv1.Trust{}
 	for _, s := range sessions {
 		m := snapshot.Machine(s.machine)
-		// The machine's record has changed, so make offerReceipt rebuild the receipt, the signed copy of that record.
-		if s.inputsWritten && m.GetMetadata().GetVersion() != s.receiptBasis.record {
+		// The machine's record or its pool has changed, so make offerReceipt rebuild the receipt, which has a signed copy of both.
+		if s.inputsWritten && receiptBasisOf(snapshot, m, s.receiptBasis.hash) != s.receiptBasis {
 			s.receiptBasis = receiptBasis{}
 		}
 		s.inputsWritten = false

@@ -42,7 +42,7 @@ func (h *Hub) readReceipt(ctx context.Context, id string, cert *x509.Certificate
 
 // offerReceipt queues the receipt for a session's compiled state, unless the agent has it.
 func (h *Hub) offerReceipt(snapshot *state.Snapshot, s *session, m *provisionrv1.Machine) error {
-	basis := receiptBasis{m.GetMetadata().GetVersion(), s.compiled.Hash()}
+	basis := receiptBasisOf(snapshot, m, s.compiled.Hash())
 	if basis.hash == s.receiptBasis.hash {
 		return nil
 	}
@@ -63,12 +63,16 @@ func (h *Hub) offerReceipt(snapshot *state.Snapshot, s *session, m *provisionrv1
 	return nil
 }
 
-// receiptBasis identifies the versions of the machine's record and desired state from which a receipt was made, so that the receipt is
-// not rebuilt on every pass. record is compared only after a write to the machine's inputs, because reports and resizes do not change
-// the fields that a receipt contains.
+// receiptBasis identifies the versions of the machine's record, its pool and its desired state from which a receipt was made, so that
+// the receipt is not rebuilt on every pass. record and pool are compared only after a write to the machine's inputs, because reports and
+// resizes do not change the fields that a receipt contains.
 type receiptBasis struct {
-	record *provisionrv1.Version
-	hash   string
+	record, pool *provisionrv1.Version
+	hash         string
+}
+
+func receiptBasisOf(s *state.Snapshot, m *provisionrv1.Machine, hash string) receiptBasis {
+	return receiptBasis{m.GetMetadata().GetVersion(), s.Pool(m.GetSpec().GetPool()).GetMetadata().GetVersion(), hash}
 }
 
 // updateWithheld records and reports whether the session's desired state must be withheld. After a restore it is withheld as long as

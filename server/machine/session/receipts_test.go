@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/errs"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
@@ -140,6 +142,56 @@ func TestRestoreSendsNoOlderConfiguration(t *testing.T) {
 	r.applyPool("db", 1, "Europe/Rome")
 	if got := a.receiveDesired(); !bytes.Equal(got.GetHash(), has.GetHash()) {
 		t.Errorf("the machine's first state, of generation %d, is not the one that it has", got.GetPoolGeneration())
+	}
+}
+
+// initializeDB has a connected machine initialize a service, and waits for the receipt that says so.
+func (r *restorable) initializeDB(a *fakeAgent) {
+	done := &raftlogv1.InitializeService{Machine: a.id, Service: "db.service", Completed: true}
+	r.log.mustCommit(r.t, &raftlogv1.Command{Kind: &raftlogv1.Command_InitializeService{InitializeService: done}})
+	a.receive(func(m *agentv1.ServerMessage) bool { return bytes.Contains(m.GetReceipt(), []byte("db.service")) })
+}
+
+// The agent either stays connected through the restore, or connects only after the cluster has resumed.
+// Safeguard: An initialization that the snapshot lacks is read back from any machine of the pool, and is not allowed again.
+func TestRestoreRecallsAnInitialization(t *testing.T) {
+	for _, away := range []bool{false, true} {
+		r := startRestorable(t)
+		a := r.addReadyMachine("m-a", "db", 1)
+		r.save()
+		r.applyPool("db", 1, "Europe/Rome")
+		r.update(a)
+		a.mustConnect(r.testServer)
+		a.receiveDesired()
+		r.initializeDB(a)
+		if away {
+			_ = a.stream.CloseSend()
+			_ = a.waitForEnd()
+		}
+		if r.restore(); away {
+			r.resume()
+			a.mustConnect(r.testServer)
+		}
+		r.awaitDifference(a, restored.PartSpec)
+		successor := &provisionrv1.Machine{Metadata: named("m-b"), Spec: &provisionrv1.MachineSpec{Pool: "db"}}
+		if r.read().RefuseInitialization(successor, "db.service", 0) == nil {
+			t.Errorf("away = %t: a successor may initialize the service again", away)
+		}
+	}
+}
+
+func TestRestoreRecallsAProtection(t *testing.T) {
+	r := startRestorable(t)
+	a := r.addReadyMachine("m-a", "db", 1)
+	r.save()
+	protected := proto.CloneOf(r.read().Pool("db").GetSpec())
+	protected.Safety = &provisionrv1.Safety{Protect: true}
+	r.log.mustCommit(t, apply(poolObject("db", protected)))
+	r.update(a)
+	r.restore()
+	a.mustConnect(r.testServer)
+	if got := r.read().Cluster().GetRecovery().GetRevived(); len(got) != 1 || got[0].GetKind() != "protection" {
+		t.Errorf("the recovery lists %v, want the protection of db", got)
 	}
 }
 

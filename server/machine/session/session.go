@@ -19,6 +19,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/machine/desired"
+	"github.com/provisionr/provisionr/server/machine/receipt"
 )
 
 // helloTimeout is how long a stream may be open without a Hello.
@@ -122,6 +123,9 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 		return nil, errs.New(errs.Unauthenticated, "the certificate of machine %s has expired: renew it", id)
 	}
 	hello, err := receiveHello(stream)
+	if err == nil && h.cfg.Fence != nil {
+		err = h.cfg.Fence.Heed(hello.GetTakeover())
+	}
 	if err != nil {
 		h.logRefusal(ctx, "session", id, err)
 		return nil, err
@@ -135,6 +139,12 @@ func (h *Hub) open(ctx context.Context, stream agentv1.AgentService_SessionServe
 	if err != nil {
 		h.logRefusal(ctx, "session", id, err)
 		return nil, err
+	}
+	// The agent's next receipt replaces this one, so the facts in it must be recorded first.
+	if recall := receipt.Recall(h.cfg.State.Read(), shown); recall != nil {
+		if err := h.commitAsMachine(ctx, id, recall); err != nil {
+			return nil, err
+		}
 	}
 	s := &session{
 		machine: id, slot: m.GetSpec().GetSlot(), network: m.GetSpec().GetNetwork(),

@@ -12,14 +12,15 @@ import (
 const comparisonTime = 2 * time.Minute
 
 // notifyRecovery sends one notice if a restored cluster needs an operator. After a restore from a snapshot, the cluster pauses and
-// compares the snapshot with the real machines, and resumes by itself only if they match. The notice is sent if there are differences
-// once the comparison has finished or comparisonTime has passed.
+// compares the snapshot with the real machines, and resumes by itself only if they match. The notice is sent if there are differences, or
+// a takeover to confirm, once the comparison has finished or comparisonTime has passed.
 func (n *Notifier) notifyRecovery(ctx context.Context, snapshot *state.Snapshot) {
 	const subject = "the cluster waits after a restore"
 	recovery := snapshot.Cluster().GetRecovery()
 	started := recovery.GetStarted().AsTime()
 	stillComparing := !recovery.GetCompared() && time.Since(started) < comparisonTime
-	if len(recovery.GetDifferences()) == 0 || stillComparing || n.notified(snapshot, "", subject, started) {
+	needsPerson := len(recovery.GetDifferences()) > 0 || state.Unconfirmed(snapshot.Cluster())
+	if !needsPerson || stillComparing || n.notified(snapshot, "", subject, started) {
 		return
 	}
 	n.send(ctx, subject, Notice{Subject: subject, Message: state.RecoveryWait, Remedies: []*provisionrv1.Remedy{

@@ -26,7 +26,8 @@ func termObsolete(began *provisionrv1.Cluster, s *state.Snapshot) bool {
 }
 
 // updateRecovery drives a recovery, the period after a restore from a snapshot in which the cluster does not act. It records how the
-// restored state differs from reality, and resumes the cluster once no difference is left. It returns when to retry, or zero.
+// restored state differs from reality, and resumes the cluster once no difference is left, unless an admin must confirm a
+// takeover. It returns when to retry, or zero.
 func (t *term) updateRecovery(ctx context.Context, s *state.Snapshot) (wake time.Time) {
 	ofMachines, compared := restored.Differences(s)
 	all := slices.Concat(ofMachines, restoredRuns(s), stillRevived(s))
@@ -43,7 +44,7 @@ func (t *term) updateRecovery(ctx context.Context, s *state.Snapshot) (wake time
 	switch {
 	case !isRecorded(s.Cluster().GetRecovery(), record):
 		command.Kind = &raftlogv1.Command_RecordRecovery{RecordRecovery: record}
-	case compared && len(all) == 0:
+	case compared && len(all) == 0 && !state.Unconfirmed(s.Cluster()):
 		command.Kind = &raftlogv1.Command_EndRecovery{EndRecovery: &raftlogv1.EndRecovery{Fingerprint: restored.Fingerprint(s)}}
 	default:
 		return wake

@@ -89,7 +89,9 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 	start := s.confirm(`provisionr server .* HOST`, s.manualCommand("how-to/servers/recover.md: server restore"), "--data", s.path("new"))
 	s.launch(strings.Replace(start, " HOST", " 127.0.0.1", 1), "s1", "127.0.0.1", "--data", s.path("new"))
 	s.awaitLog("s1", "serves")
-	s.checkIntact("from a backup", "--server", s.api("s1"))
+	s.confirm(`admin`, s.manualCommand("how-to/servers/recover.md: server admin"), "--data", s.path("new"))
+	s.checkIntact("from a backup")
+	s.confirm(`has resumed`, s.manualCommand("how-to/servers/recover.md: cluster resume"))
 }
 
 // Safeguard: Restoring a snapshot into a running cluster asks first, and brings a deleted user back.

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -70,22 +71,23 @@ of that server's last change. Confirm on the server with the highest number, sta
 servers to it.
 
 Changes that had not reached this server are lost. The other servers are removed from the cluster,
-and stop if they ever return. Machines and agents are not affected.`,
+and stop if they ever return. Machines and agents are not affected.
+
+The command also lets a server go on that has stopped because its cluster was rebuilt elsewhere.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return r.withOffline(func(o *cluster.Offline) error {
 				others := o.Others()
-				if len(others) == 0 {
+				if len(others) == 0 && !o.Superseded() {
 					r.printf("it is the only server of its cluster: there is nothing to recover; start it")
 					return nil
 				}
-				running, err := o.Running(cmd.Context())
-				if err != nil {
-					return err
-				}
-				if len(running) > 0 {
+				if running := o.Running(cmd.Context()); len(running) > 0 {
 					return errs.New(errs.Conflict, "cannot recover while other servers are running: %s", strings.Join(running, ", ")).
 						WithHint("if a majority can run, just start this server and nothing is lost; otherwise stop all servers first")
+				}
+				if o.Superseded() {
+					others = append(others, "the servers that superseded this one")
 				}
 				r.printf("%s will be removed from the cluster, and changes that had not reached this server will be lost", strings.Join(others, ", "))
 				if err := session.Confirm(cmd.Context(), s, r.yes, "are they permanently lost, and is this the server with the highest number?"); err != nil {
@@ -104,6 +106,7 @@ and stop if they ever return. Machines and agents are not affected.`,
 func newRestore(s render.Streams) *cobra.Command {
 	r := &repair{streams: s}
 	var identity string
+	var trial bool
 	cmd := r.flags(&cobra.Command{
 		Use:   "restore FILE",
 		Short: "Rebuild the cluster from a snapshot after losing all servers",
@@ -114,9 +117,13 @@ Pass the "identity" directory of such a server, from its data directory or a bac
 new server takes that server's name. Agents look for it at that server's address.
 The files of package locks are read from FILE.files.
 
-Changes made after the snapshot are lost. The cluster changes no machine until nothing differs from
-its state, or you run "provisionr cluster resume".
-The old servers must stay off, or two clusters would manage the same machines.`,
+The command is refused while one of the snapshot's servers answers. Changes made after the snapshot
+are lost. Start the server, get credentials with "provisionr server admin", and run "provisionr
+cluster resume". Until then the cluster changes no machine, and all other credentials are suspended.
+From then on, machines obey only this cluster, and an old server that returns stops.
+
+With --trial, the cluster can only be looked at. It serves no machine, cannot be resumed, and stops
+no other server.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if identity == "" {
@@ -127,19 +134,22 @@ The old servers must stay off, or two clusters would manage the same machines.`,
 				return errs.New(errs.NotFound, "cannot read the snapshot: %w", err)
 			}
 			defer file.Close()
-			if info, err := file.Stat(); err == nil {
-				r.printf("changes after the snapshot (saved %s) will be lost; after the start, `provisionr status` lists what differs",
-					info.ModTime().Local().Format(time.DateTime))
+			if !trial {
+				if err := r.confirmRestore(cmd.Context(), file); err != nil {
+					return err
+				}
 			}
-			if err := session.Confirm(cmd.Context(), s, r.yes, "are all servers of the cluster permanently stopped?"); err != nil {
-				return err
-			}
-			name, err := cluster.Restore(r.data, identity, file, r.log())
+			name, err := cluster.Restore(cmd.Context(), r.data, identity, file, trial, r.log())
 			if err != nil {
 				return err
 			}
-			r.printf("restored the cluster into %s: start it with `provisionr server --data %s --name %s --advertise HOST` "+
-				"and the other flags that the lost server had, such as those for backups", r.data, r.data, name)
+			flags := "and the other flags that the lost server had, such as those for backups"
+			if trial {
+				flags = "and no flags for backups or notifications"
+			}
+			r.printf("restored the cluster into %s: start it with `provisionr server --data %s --name %s --advertise HOST` %s",
+				r.data, r.data, name, flags)
+			r.printf("all credentials are suspended: once the server runs, get new ones with `provisionr server admin --data %s`", r.data)
 			if err := r.restoreLockFiles(args[0]+filestream.SnapshotSuffix, name); err != nil {
 				return errs.New(errs.KindOf(err), "the state is restored, but not all files of package locks: %w", err).
 					WithHint("start the server, and add them with `provisionr cluster snapshot restore --only-files FILE`")
@@ -148,7 +158,16 @@ The old servers must stay off, or two clusters would manage the same machines.`,
 		},
 	})
 	cmd.Flags().StringVar(&identity, "identity", "", "identity directory of a server that is in the snapshot (default: DATA/identity)")
+	cmd.Flags().BoolVar(&trial, "trial", false, "only try out the snapshot, while the real cluster goes on")
 	return cmd
+}
+
+func (r *repair) confirmRestore(ctx context.Context, snapshot *os.File) error {
+	if info, err := snapshot.Stat(); err == nil {
+		r.printf("changes after the snapshot (saved %s) will be lost; after the start, `provisionr status` lists what differs",
+			info.ModTime().Local().Format(time.DateTime))
+	}
+	return session.Confirm(ctx, r.streams, r.yes, "are all servers of the cluster permanently stopped?")
 }
 
 // restoreLockFiles adds the files of an archive, if it exists, to the data directory.

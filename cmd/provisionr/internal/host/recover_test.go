@@ -255,7 +255,83 @@ func TestAllServersAreLost(t *testing.T) {
 	s.runWithStdin("", "server", "restore", file, "--yes", "--data", s.path("new"), "--identity", filepath.Join(s.path("s1"), "identity"))
 	s.restartServer("s1", "127.0.0.1", "--data", s.path("new"))
 	s.awaitLog("s1", "serves")
+	s.runWithStdin("", "server", "admin", "--yes", "--data", s.path("new"))
 	s.checkIntact("from a snapshot")
+}
+
+// Safeguard: `server restore` is refused while a server of the snapshot runs, and a trial beside it cannot be resumed.
+func TestRestoreBesideARunningServer(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.addServer("s1")
+	s.runWithStdin(userAnn, "apply", "--yes", "-f", "-")
+	s.expect(`saved`, s.manualCommand("how-to/servers/back-up.md: cluster snapshot save"))
+	s.expect(``, "mkdir unpacked && cp -r state.snapshot s1/identity unpacked")
+	s.refusesWith("server restore "+s.path("state.snapshot")+" --yes --identity "+s.path("s1/identity")+" --data "+s.path("trial"),
+		"servers of the cluster are running: s1 at 127.0.0.1")
+
+	s.expect(`restored`, s.manualCommand("how-to/servers/back-up.md: server restore"), "--data", s.path("trial"))
+	s.startNew("provisionr server --name s1 --advertise 127.0.0.1", "trial")
+	s.runWithStdin("", "server", "admin", "--yes", "--data", s.path("trial"))
+	s.checkIntact("in the trial")
+	s.refusesWith("cluster resume --yes", "restored as a trial")
+	s.checkIntact("beside the trial", "--server", s.api("s1"))
+}
+
+// Safeguard: After `server restore`, no credential of the snapshot works until an admin has confirmed the list.
+func TestRestoreSuspendsAccess(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.addServer("s1")
+	s.runWithStdin(strings.Replace(userAnn, "viewer", "admin", 1), "apply", "--yes", "-f", "-")
+	asAnn := "PROVISIONR_TOKEN=" + s.expect(`pvr_\S+`, "provisionr token create laptop --user ann --role admin")
+	asCI := "PROVISIONR_TOKEN=" + s.expect(`pvr_\S+`, "provisionr token create ci --role viewer")
+	s.expect(`saved`, "provisionr cluster snapshot save state.snapshot")
+	s.runWithStdin("", "delete", "user", "ann", "--yes")
+	s.killAll()
+	s.expect(`server admin`, "rm -r s1/raft && provisionr server restore state.snapshot --yes --data s1")
+	s.restartServer("s1", "127.0.0.1")
+	s.awaitLog("s1", "serves")
+	for _, credential := range []string{asAnn, asCI, ""} {
+		s.expect(`access is suspended`, "! "+credential+" provisionr get pools")
+	}
+
+	s.runWithStdin("", "server", "admin", "--yes", "--data", s.path("s1"))
+	s.expect(`user ann: has the role admin(?s:.*)token laptop: acts as user ann`, "provisionr cluster resume --dry-run")
+	s.expect(`access is suspended`, "! "+asCI+" provisionr get pools")
+	s.runWithStdin("", "delete", "user", "ann", "--yes")
+	s.confirm(`token ci: acts as user admin\n  key (?s:.*)has resumed`, s.manualCommand("how-to/servers/recover.md: cluster resume"))
+	s.expect(``, asCI+" provisionr get pools")
+	s.expect(`unknown or wrong`, "! "+asAnn+" provisionr get pools")
+}
+
+// The old server is off during the restore, and returns. It goes on until an admin resumes the restored cluster.
+// Safeguard: Of two clusters with one ID, the older one stops, but only once an admin has confirmed the newer one.
+func TestSupersededServerStops(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.addServer("s1")
+	s.expect(`saved`, "provisionr cluster snapshot save state.snapshot")
+	s.kill("s1")
+	s.expect(`restored`, "provisionr server restore state.snapshot --yes --identity s1/identity --data new")
+	s.startNew("provisionr server --name s1 --advertise 127.0.0.1", "new")
+	s.runWithStdin("", "server", "admin", "--yes", "--data", s.path("new"))
+	s.restartServer("s1", "127.0.0.1")
+	s.awaitLog("s1", "serves")
+	s.refusesWith("cluster resume --yes", "are running: s1 at 127.0.0.1")
+
+	s.kill("s1")
+	s.expect(`has resumed`, "provisionr cluster resume --yes")
+	s.restartServer("s1", "127.0.0.1")
+	s.awaitLog("s1", "was superseded")
+	s.kill("s1")
+	const restart = "! provisionr server --name s1 --advertise 127.0.0.1 --listen 127.0.0.1 --data s1 --agent-dir ."
+	s.expect(`was superseded`, restart, s.servers["s1"].flags...)
+
+	// The admin changes their mind. Now it is the restored server that stops.
+	s.confirm(`only server`, "provisionr server recover --data s1")
+	s.restartServer("s1", "127.0.0.1")
+	s.awaitLog("new", "was superseded")
 }
 
 // TestAddressesChange moves one server, and then all.

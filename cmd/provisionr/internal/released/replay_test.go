@@ -90,13 +90,15 @@ func (m *member) saveState() (dir string) {
 	return dir
 }
 
-// These match the stored values that may change, as "KIND: PATH".
+// These match the stored values that may change, as "KIND: PATH", and the objects that may go, as "gone KIND NAME".
 var (
 	// A server records its addresses when it starts, and every network now blocks what is not routed.
 	changedByUpgrade = regexp.MustCompile(`^(member: .*|cluster: (featureLevel|zoneIndex)|network: .*\.blockUnrouted)$`)
 	// A restore begins a new incarnation with new serial numbers and a new join key, pauses runs, and lets no old event trigger a workflow.
 	changedByRestore = regexp.MustCompile(`^(cluster: (incarnation|serialBase|lastRe(covery|store)\..*)|sealedKey: joinSalt|` +
 		`workflowRun: (metadata\.version\..*|revision|since|state)|workflow: status\.seenEvent)$`)
+	// It also ends unused join tokens, and revokes each user's SSH certificates, which replaces an expired revocation.
+	endedByRestore = regexp.MustCompile(`^gone (joinToken |revocation ssh/user/)`)
 )
 
 // expectObjects checks that the cluster is at the current feature level, and has every stored object with all its values,
@@ -109,7 +111,11 @@ func (m *member) expectObjects(stored rows, mayChange ...*regexp.Regexp) {
 	}
 	for _, c := range stored.objects(m.T).breakingChanges(now.objects(m.T)) {
 		kind, _, _ := strings.Cut(c.item, " ")
-		if c.part == "" || !slices.ContainsFunc(mayChange, func(r *regexp.Regexp) bool { return r.MatchString(kind + ": " + c.part) }) {
+		change := kind + ": " + c.part
+		if c.part == "" {
+			change = "gone " + c.item
+		}
+		if !slices.ContainsFunc(mayChange, func(r *regexp.Regexp) bool { return r.MatchString(change) }) {
 			m.Error(c)
 		}
 	}

@@ -46,8 +46,9 @@ func TestClusterBackupsRestore(t *testing.T) {
 func rebuild(t *testing.T, snapshot, identity string) {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "data")
-	runCLI(t, "", "server", "restore", snapshot, "--identity", identity, "--data", dir, "--yes")
+	// A trial does not call the recorded addresses of the servers, which may belong to anything here.
+	runCLI(t, "", "server", "restore", snapshot, "--identity", identity, "--data", dir, "--trial")
 	m := start(t, dir, t.TempDir())
-	m.expectObjects(readRows(t, snapshot), changedByUpgrade, changedByRestore)
+	m.expectObjects(readRows(t, snapshot), changedByUpgrade, changedByRestore, endedByRestore)
 	m.checkZoneTransfer()
 }

@@ -26,7 +26,8 @@ func newResume(o *session.Options) *cobra.Command {
 snapshot and what resuming does about it, and asks. Apply your newest manifests first.
 
 Restored workflow runs stay paused until you cancel or resume each of them. After "provisionr server
-restore", the command also lists who has access, and records that you have reviewed it.`,
+restore", the command also lists the suspended users and tokens. Resuming gives them their access
+back, and makes any old server stop if it returns.`,
 		Example: "  provisionr cluster resume --dry-run\n  provisionr cluster resume",
 		Args:    cobra.NoArgs,
 		RunE: o.Run(func(ctx context.Context, c *session.Client, _ []string) error {
@@ -39,30 +40,25 @@ restore", the command also lists who has access, and records that you have revie
 				return err
 			}
 			recovery := cmp.Or(plan.GetRecovery(), info.GetCluster().GetLastRecovery())
-			// A snapshot can bring back access that was revoked later, so the user must review who has access even if nothing is
-			// paused.
-			accessToReview := recovery.GetReview()
 			notPaused := plan.GetRecovery() == nil && len(recovery.GetDifferences()) == 0
-			printDifferences(o.Streams.Out, "These have access. Repeat any deletion, revocation or rotation that came after the snapshot:", accessToReview)
-			printRecovery(o.Streams.Out, recovery)
 			if notPaused {
 				fmt.Fprintln(o.Streams.Out, "the cluster is not waiting: it has resumed already, or was never restored")
-			}
-			if dryRun || (notPaused && len(accessToReview) == 0) {
 				return nil
 			}
-			question, done := "resume the cluster?", "the cluster has resumed"
-			if notPaused {
-				question, done = "have you reviewed who has access?", "the review is recorded"
+			printDifferences(o.Streams.Out, "These get access if you resume. First repeat any deletion, revocation or rotation that "+
+				"came after the snapshot:", plan.GetRecovery().GetReview())
+			printRecovery(o.Streams.Out, recovery)
+			if dryRun {
+				return nil
 			}
-			if err := session.Confirm(ctx, o.Streams, yes, question); err != nil {
+			if err := session.Confirm(ctx, o.Streams, yes, "resume the cluster?"); err != nil {
 				return err
 			}
 			// The fingerprint ties the request to the differences that the dry run showed.
 			if _, err := c.Cluster.ResumeCluster(ctx, &provisionrv1.ResumeClusterRequest{Fingerprint: plan.GetFingerprint()}); err != nil {
 				return err
 			}
-			fmt.Fprintln(o.Streams.Out, done)
+			fmt.Fprintln(o.Streams.Out, "the cluster has resumed")
 			return nil
 		}),
 	}
