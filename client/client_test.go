@@ -2,8 +2,10 @@ package client
 
 import (
 	"crypto/tls"
+	"errors"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -121,5 +123,21 @@ func TestWatchResumesOrStartsOver(t *testing.T) {
 	}
 	if got := []uint64{<-indexes, <-indexes, <-indexes, <-indexes}; !slices.Equal(got, []uint64{0, 0, 7, 0}) {
 		t.Errorf("the streams started at indexes %v, want [0 0 7 0]", got)
+	}
+}
+
+func TestCallsThatReachNoServerSayWhy(t *testing.T) {
+	listener := must(net.Listen("tcp", "127.0.0.1:0"))
+	listener.Close()
+	authority := must(pki.NewAuthority("c-test", time.Now()))
+	c := must(Connect(Config{Servers: []string{listener.Addr().String()}, CA: pki.EncodeCerts(authority.Cert), SkipReleaseCheck: true}))
+	defer c.Close()
+	_, errUnary := c.Pools.ListPools(t.Context(), &provisionrv1.ListPoolsRequest{})
+	_, errStream := c.Events.WatchEvents(t.Context(), &provisionrv1.ListEventsRequest{})
+	for _, err := range []error{errUnary, errStream} {
+		unreachable, ok := errors.AsType[*UnreachableError](err)
+		if !ok || status.Code(err) != codes.Unavailable || !strings.HasSuffix(unreachable.Reason, "connection refused") {
+			t.Errorf("got %v, want an unreachable server that refuses the connection", err)
+		}
 	}
 }

@@ -174,10 +174,12 @@ func (c *Conn) invoke(ctx context.Context, method string, req, resp any, options
 		var server peer.Peer
 		used := c.current.Load()
 		err := c.channels[used].Invoke(ctx, method, req, resp, append(slices.Clip(options), grpc.Peer(&server))...)
-		if status.Code(err) != codes.Unavailable {
+		switch {
+		case handshakeFailed(err):
+			return unreachable(err)
+		case status.Code(err) != codes.Unavailable:
 			return errs.FromRPC(err)
-		}
-		if server.Addr != nil {
+		case server.Addr != nil:
 			lastServerErr = err
 		}
 		if attempt == max(minAttempts, len(c.channels)) {
@@ -202,7 +204,7 @@ func (c *Conn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method stri
 	c.activeCalls.Add(1)
 	ended := grpc.OnFinish(func(error) { c.activeCalls.Add(-1) })
 	stream, err := channel.NewStream(ctx, desc, method, append(slices.Clip(options), ended)...)
-	if status.Code(err) == codes.Unavailable { // A server's errors arrive later, through the stream.
+	if handshakeFailed(err) || status.Code(err) == codes.Unavailable { // A server's errors arrive later, through the stream.
 		return nil, unreachable(err)
 	}
 	return stream, err
@@ -216,16 +218,23 @@ type UnreachableError struct {
 
 func (e *UnreachableError) Error() string { return "cannot reach a server: " + e.Reason }
 
-// unreachable returns the error of a call for which gRPC found no connection. gRPC passes on the reason only as text, which is shortened
-// for display. A dialer of our own could record the reason, but would turn off gRPC's use of proxies.
+// handshakeFailed reports whether gRPC's error comes from the client's own check of a server's certificate. A server's error is only a
+// status, and has no cause.
+func handshakeFailed(err error) bool {
+	_, ok := errors.AsType[*errs.Error](err)
+	return ok
+}
+
+// unreachable returns the error of a call for which gRPC found no connection. gRPC passes on most reasons only as text, which is shortened
+// for display. A dialer of our own could record them, but would turn off gRPC's use of proxies.
 func unreachable(err error) error {
-	reason := status.Convert(err).Message()
-	if _, quoted, ok := strings.Cut(reason, `desc = "transport: `); ok {
-		if text, err := strconv.Unquote(`"` + quoted); err == nil {
-			reason = text
-		}
+	err = errs.FromRPC(err)
+	reason := err.Error()
+	_, quoted, _ := strings.Cut(reason, "connection error: desc = ")
+	if text, err := strconv.Unquote(quoted); err == nil {
+		reason = strings.TrimPrefix(text, "transport: ")
 	}
-	return errs.New(errs.Unavailable, "%w", &UnreachableError{reason})
+	return errs.New(errs.KindOf(err), "%w", &UnreachableError{reason}).WithHint("%s", errs.HintOf(err))
 }
 
 // Busy reports whether a call or a stream is in progress.
