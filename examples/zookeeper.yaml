@@ -68,6 +68,7 @@ spec:
   backups:
     paths: [/var/lib/zookeeper/version-2]
     oncePer: pool
+    startEmpty: true # a new server gets the data from the leader
     drill: {check: "printf srvr | nc -w 2 localhost 2181 | grep 'Node count'"}
 
   # Healthy means that every server answers and exactly one leads. This is checked before and after each machine's turn.

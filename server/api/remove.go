@@ -31,11 +31,11 @@ func (s *machineService) RemoveMachine(ctx context.Context, req *provisionrv1.Re
 		return nil, errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	out := &provisionrv1.RemoveMachineResponse{Size: size, Losses: []string{
-		fmt.Sprintf("machine %s is deleted, and %s", slot, replace.Of(s.State.Read(), m, time.Now()).Lost()),
+		fmt.Sprintf("machine %s is deleted, and %s", slot, replace.Of(s.State.Read(), m, time.Now()).Unplanned().Lost()),
 		fmt.Sprintf("name %s is removed", m.GetSpec().GetFqdn()),
 	}}
 	out.Losses = append(out.Losses, poolview.BackupAges(s.State.Read(), pool, time.Now(), slot)...)
-	out.Losses = append(out.Losses, poolview.LastBackups(s.State.Read(), slot)...)
+	out.Losses = append(out.Losses, poolview.DataFates(s.State.Read(), slot)...)
 	if req.DryRun {
 		if err := state.RefuseIfProtected(pool, "remove machine "+slot); err != nil {
 			return nil, err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -27,12 +28,14 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 		reason = recordedReason(ctx, req.Reason)
 	}
 	switch {
+	case req.Cancel && req.Abandon:
+		return nil, errs.New(errs.Invalid, "a replacement cannot be cancelled and abandon its data").WithHint("give only one of the two")
 	case req.Cancel && pendingReason == "":
 		return noChangeResponse(s.State.Read(), "there is nothing to cancel: no replacement of %s was requested", slot)
-	case !req.Cancel && pendingReason != "":
+	case !req.Cancel && pendingReason != "" && req.Abandon == m.GetStatus().GetAbandoned():
 		return noChangeResponse(s.State.Read(), "%s is already scheduled for replacement: %s", slot, pendingReason)
 	}
-	effect := why.Replacing(s.State.Read(), m)
+	effect := why.Replacing(s.State.Read(), m, req.Abandon)
 	if snapshot := s.State.Read(); !req.Cancel {
 		generation := state.Wanted(snapshot.Pool(m.GetSpec().GetPool()), m)
 		if warning := installWarning(ctx, s.Agents, snapshot, m, generation); warning != "" {
@@ -40,7 +43,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 		}
 	}
 	version, err := s.write(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{
-		ReplaceMachine: &raftlogv1.ReplaceMachine{Id: m.GetMetadata().GetName(), Reason: reason},
+		ReplaceMachine: &raftlogv1.ReplaceMachine{Id: m.GetMetadata().GetName(), Reason: reason, Abandon: req.Abandon},
 	}})
 	if err != nil {
 		return nil, err
@@ -49,7 +52,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 	if !req.Cancel {
 		message = effect
 		ages := poolview.BackupAges(s.State.Read(), s.State.Read().PoolOf(m), time.Now(), slot)
-		for _, age := range append(ages, poolview.LastBackups(s.State.Read(), slot)...) {
+		for _, age := range append(ages, poolview.DataFates(s.State.Read(), slot)...) {
 			message += "; " + age
 		}
 		if warning := findings.ReplaceWarning(m); warning != "" {

@@ -24,7 +24,7 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	slots := distinct(r.wipedSlots[c.Name])
 	if len(slots) > 0 {
 		ages := poolview.BackupAges(r.Before, before, r.Now, slots...)
-		ages = append(ages, poolview.LastBackups(r.After, slots...)...)
+		ages = append(ages, poolview.DataFates(r.After, slots...)...)
 		c.Warnings = append(c.Warnings, ages...)
 		OverviewOf(c).Backups = append(ages, backupScope(before))
 	}
@@ -32,7 +32,7 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	if host := repository.Host(r.Before, before); host != "" && len(slots) > 0 && after != nil && host != repository.Host(r.After, after) {
 		c.Warnings = append(c.Warnings, "the snapshots stay on server "+host+", where new machines cannot restore them")
 	}
-	if poolview.OnOwnDisk(r.After, after) && !poolview.OnOwnDisk(r.Before, before) {
+	if repository.OnOwnDisk(r.After, after) && !repository.OnOwnDisk(r.Before, before) {
 		c.Warnings = append(c.Warnings, "backups go to a directory: unless that is shared, they are lost with their machine, and drills fail; "+
 			"set backups.repository, or see `provisionr backup default --help`")
 	}

@@ -107,6 +107,8 @@ func (o outcome) describeData(say slotReporter, c *provisionrv1.Change) {
 	if paths := o.CopiedPaths(); len(paths) > 0 {
 		say(&c.Moves, "the data in %s is copied while the services run, and a last pass copies the rest once they have stopped", strings.Join(paths, ", "))
 	}
+	// A new kept disk may be filled from the old machine's other disks.
+	o.Empty = slices.DeleteFunc(slices.Clone(o.Empty), func(path string) bool { return o.Carrier != replace.NoCarrier && slices.Contains(o.Plain, path) })
 	if len(o.Empty) > 0 && o.Block == nil {
 		say(&c.Losses, "what is in %s on SLOTS does not move: the new kept disk starts empty", strings.Join(o.Empty, ", "))
 	}

@@ -54,7 +54,9 @@ func (r *Plan) describeOutage(pool *provisionrv1.Pool, o outcome, say slotReport
 	case !state.Living(o.machine):
 	case o.Order == replace.DeleteFirst:
 		say(list, "this interrupts %s on SLOTS%s, from the deletion of the old machine until the new one is ready", services, pace)
-	case o.Order == replace.StopThenRename && o.Copies:
+	case o.Carrier == replace.BySnapshot:
+		say(list, "this interrupts %s on SLOTS%s, for a last backup, its restore and the start on the new machine", services, pace)
+	case o.Order == replace.StopThenRename && o.Pulls():
 		say(list, "this interrupts %s on SLOTS%s, for the last pass of the copy and the start on the new machine", services, pace)
 	case o.Order == replace.RenameThenDrain:
 		say(list, "this keeps %s on SLOTS available, but connections to an old machine end after the new one has taken over", services)

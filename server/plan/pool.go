@@ -211,7 +211,7 @@ func reconfigured(snapshot, future *state.Snapshot, pool string) bool {
 func (r *Plan) describeMachineDeletion(pool *provisionrv1.Pool, m *provisionrv1.Machine, say slotReporter, c *provisionrv1.Change) {
 	r.recordMachineLoss(MachineDeleted, m)
 	c.Machines = append(c.Machines, "delete "+m.GetSpec().GetSlot())
-	decision, services := replace.Of(r.Before, m, r.Now), servicesOf(r.Before.Pool(c.Name))
+	decision, services := replace.Of(r.Before, m, r.Now).Unplanned(), servicesOf(r.Before.Pool(c.Name))
 	c.Losses = append(c.Losses, loss.Of(pool, m, decision).String())
 	if decision.Adopted {
 		say(&OverviewOf(c).Interruptions, "this does not stop %s on SLOTS, but the pool's names no longer lead there", services)

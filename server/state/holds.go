@@ -72,10 +72,10 @@ func (s *Snapshot) RunHold(m *provisionrv1.Machine) *provisionrv1.Hold {
 	return nil
 }
 
-// stopsForReplacement reports whether a run is replacing a machine whose agent has been told to keep all services stopped for a move
-// (Standby). A held agent would not act on that.
+// stopsForReplacement reports whether a run is replacing a machine whose agent has been told to keep all services stopped, or to reject
+// its clients. A held agent would not act on that.
 func (s *Snapshot) stopsForReplacement(w Work, m *provisionrv1.Machine) bool {
-	return !s.Replays(replay.HoldsOutlastStandby) && m.GetStatus().GetStandby() != nil && s.disruption(w) == "replace"
+	return !s.Replays(replay.HoldsOutlastStandby) && TakesNoWrites(m) && s.disruption(w) == "replace"
 }
 
 // workInTurns returns the machine's part in the current step of each active workflow run, whatever the state of that part. It considers

@@ -26,6 +26,7 @@ func (s *Snapshot) RefuseInitialization(m *provisionrv1.Machine, service string,
 	initializer := s.Machine(record.GetMachine())
 	initializerExists := initializer != nil && initializer.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_GONE
 	switch {
+	case record.GetCompleted() != nil && s.awaitsDump(m):
 	case record.GetCompleted() != nil && epoch <= record.GetEpoch():
 		restore := "restore its data"
 		if pool.GetSpec().GetBackups() != nil {
@@ -37,4 +38,11 @@ func (s *Snapshot) RefuseInitialization(m *provisionrv1.Machine, service string,
 		return errs.New(errs.Conflict, "machine %s is initializing %s", record.GetMachine(), service)
 	}
 	return nil
+}
+
+// awaitsDump reports whether a new machine needs an empty database, into which its slot's dump is loaded before any client is let in.
+func (s *Snapshot) awaitsDump(m *provisionrv1.Machine) bool {
+	backups, data := s.PoolOf(m).GetSpec().GetBackups(), s.Slot(m.GetSpec().GetSlot()).GetData()
+	dumpOnly := backups.GetDump() != "" && len(backups.GetPaths()) == 0 && !backups.GetStartEmpty()
+	return dumpOnly && !s.HoldsData(m) && data.GetSnapshot() != "" && len(data.GetKeptPaths()) == 0
 }

@@ -13,7 +13,7 @@ import (
 // returns.
 type Snapshot struct {
 	// indexes lists the indexes of each table, by [Table.number], with the primary index first.
-	indexes *[32][]tableIndex
+	indexes *[64][]tableIndex
 	trees   []tree
 	meta    meta
 	// publication is the snapshot's sequence number in its store: see [Store.Changes].

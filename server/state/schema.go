@@ -11,7 +11,7 @@ import (
 )
 
 // Table names a set of rows to watch.
-type Table uint32
+type Table uint64
 
 // The tables.
 const (
@@ -43,6 +43,7 @@ const (
 	TableBakes
 	TableLocks
 	TableAttributions
+	TableRemovedSlots
 
 	tableNames
 	tableApplied
@@ -52,7 +53,7 @@ const (
 )
 
 // number returns the position of a single table in the list above.
-func (t Table) number() int { return bits.TrailingZeros32(uint32(t)) }
+func (t Table) number() int { return bits.TrailingZeros64(uint64(t)) }
 
 // idIndex is the name of every table's primary index.
 const idIndex = "id"
@@ -166,6 +167,7 @@ func schema() []tableSchema {
 		table(TableJoinTokens, by(func(t *raftlogv1.JoinToken) []byte { return key(t.GetId()) }), nil),
 		table(TableRevocations, by(func(r *raftlogv1.Revocation) []byte { return key(r.GetId()) }), nil),
 		table(TableDiskHomes, by(func(h *raftlogv1.DiskHome) []byte { return key(h.GetSlot()) }), nil),
+		table(TableRemovedSlots, by(func(r *raftlogv1.RemovedSlot) []byte { return key(r.GetPool(), r.GetSlot()) }), nil),
 		table(TableVpns, by(nameKey[*provisionrv1.Vpn]), nil),
 		table(TableVpnPeers, by(nameKey[*provisionrv1.VpnPeer]), map[string]indexer{
 			"vpn": by(func(p *provisionrv1.VpnPeer) []byte {

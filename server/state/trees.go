@@ -64,7 +64,7 @@ type tableIndex struct {
 
 // emptySnapshot returns a state with an empty tree for each index of the schema.
 func emptySnapshot() Snapshot {
-	s := Snapshot{indexes: new([32][]tableIndex)}
+	s := Snapshot{indexes: new([64][]tableIndex)}
 	empty := btree.NewG(degree, entry.less)
 	add := func(t Table, name string, by indexer) {
 		s.indexes[t.number()] = append(s.indexes[t.number()], tableIndex{by, name, len(s.trees)})

@@ -92,6 +92,8 @@ func tableOf(row any) (Table, bool) {
 		return TableRevocations, true
 	case *raftlogv1.DiskHome:
 		return TableDiskHomes, true
+	case *raftlogv1.RemovedSlot:
+		return TableRemovedSlots, true
 	case *provisionrv1.Vpn:
 		return TableVpns, true
 	case *provisionrv1.VpnPeer:

@@ -31,6 +31,9 @@ func DesiredHash(s *state.Snapshot, id string) string {
 	if m.GetStatus().GetStandby() != nil {
 		hash += "/standby"
 	}
+	if state.Closing(m) != 0 {
+		hash += "/closed"
+	}
 	if grown := state.GrownDisks(s.PoolOf(m), m); grown != nil {
 		hash += fmt.Sprint(grown)
 	}
@@ -252,7 +255,7 @@ type reportInputs struct {
 func (w *World) report(s *state.Snapshot, m *provisionrv1.Machine) {
 	id := m.GetMetadata().GetName()
 	boot := w.bootID(id)
-	needsTurn := state.Served(m) && !state.MayInterrupt(m) && m.GetStatus().GetStandby() == nil
+	needsTurn := state.Served(m) && !state.MayInterrupt(m) && !state.TakesNoWrites(m)
 	converged, waits := w.convergeService(id, desiredFileCount(s, m), needsTurn)
 	seen := reportInputs{
 		snapshot: s, boot: boot, rebootRequired: w.rebootRequired(id, m.GetSpec().GetSlot()),

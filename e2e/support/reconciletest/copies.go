@@ -19,7 +19,7 @@ func (w *World) SetCopies(edit func(*provisionrv1.CopyProgress)) {
 func (w *World) copyProgress(s *state.Snapshot, m *provisionrv1.Machine) *provisionrv1.CopyProgress {
 	slot := s.Slot(m.GetSpec().GetSlot())
 	holder := s.Machine(slot.GetHolder())
-	if slot.GetHeir() != m.GetMetadata().GetName() || !replace.Copies(s, holder.GetSpec(), m.GetSpec()) {
+	if slot.GetHeir() != m.GetMetadata().GetName() || !replace.By(s, m).Pulls() {
 		return nil
 	}
 	progress := &provisionrv1.CopyProgress{Final: state.FinalPass(holder), Done: true}

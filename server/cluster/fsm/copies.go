@@ -17,8 +17,7 @@ import (
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
-// abortCopy cancels the copying of a machine's data during a move to another provider. It returns the machine to service and halts the
-// rollout.
+// abortCopy cancels the hand-over of a machine's data, by a copy or a snapshot. It returns the machine to service and halts the rollout.
 //
 // In a move, a slot (a stable identity such as db-1) has two machines: the holder, which has the data on its kept (persistent) disks,
 // and the heir, which will replace it. The holder stops its services (Standby) for the final pass of the copy, and then the heir takes
@@ -33,7 +32,7 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	}
 	s := m.Status
 	drains := a.Slot(m.GetSpec().GetSlot()).GetHolder() == c.GetId() && s.GetPhase() == provisionrv1.Phase_PHASE_DRAINING
-	hasStopped := s.GetStandby() != nil
+	hasStopped := state.TakesNoWrites(m)
 	if !drains || (!hasStopped && a.Replays(replay.CopiesAbortOnlyWhenStopped)) {
 		return errs.New(errs.Conflict, "machine %s has not stopped its services for a copy", c.GetId())
 	}
@@ -42,6 +41,11 @@ func (a *applier) abortCopy(c *raftlogv1.AbortCopy) *errs.Error {
 	poolChanged := a.Pool(m.GetSpec().GetPool()).GetRollout().GetSince().AsTime().After(s.GetSince().AsTime())
 	if replacement := a.Machine(a.Slot(m.GetSpec().GetSlot()).GetHeir()); replacement != nil && !poolChanged {
 		poolChanged = replace.Of(&a.Snapshot, replacement, time.Time{}).Differs != "" // A wave may have delivered an older change.
+	}
+	// Nor if the request to replace the machine was cancelled.
+	if !poolChanged && !a.Replays(replay.DataStaysBehind) {
+		d := replace.Of(&a.Snapshot, m, a.now.AsTime())
+		poolChanged = d.Cause == replace.None && d.Carrier != replace.NoCarrier && s.GetDeletedBy() == provisionrv1.Permission_PERMISSION_COMMAND
 	}
 	if !poolChanged || a.Replays(replay.CopiesAbortOnlyWhenStopped) {
 		if err := a.steerRollout(&raftlogv1.SteerRollout{Pool: m.GetSpec().GetPool(), Halted: &halted}); err != nil {

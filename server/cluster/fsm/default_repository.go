@@ -14,7 +14,6 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/state"
-	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replay"
 	"github.com/provisionr/provisionr/server/state/repository"
 )
@@ -118,7 +117,7 @@ func (a *applier) rememberRepository(p *provisionrv1.Pool) {
 	if a.Replays(replay.RepositoriesForgotten) || !spec.BackedUp(p.Spec) {
 		return
 	}
-	if repository.Backups(&a.Snapshot, p).Repository == spec.LocalRepository && poolview.OnOwnDisk(&a.Snapshot, p) {
+	if repository.Backups(&a.Snapshot, p).Repository == spec.LocalRepository && repository.OnOwnDisk(&a.Snapshot, p) {
 		return // The snapshots were on the machines' own disks, and were deleted with them.
 	}
 	name, b := p.Metadata.Name, p.Spec.Backups

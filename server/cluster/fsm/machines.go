@@ -222,7 +222,7 @@ func (a *applier) releaseResources(m *provisionrv1.Machine) {
 			if replacement, err := a.editMachine(slot.GetHeir()); err == nil {
 				a.promoteReplacement(slot, replacement, "it is gone")
 			} else {
-				a.assignSlot(slot, "", "")
+				a.assignSlot(a.withDataLeft(slot, nil), "", "")
 			}
 		case slot.GetHeir():
 			a.assignSlot(slot, slot.GetHolder(), "")

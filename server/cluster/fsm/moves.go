@@ -29,10 +29,8 @@ func (a *applier) announceMove(present, pool *provisionrv1.Pool) {
 // allow the interruption.
 func (a *applier) checkHandOver(holder, replacement *provisionrv1.Machine, inTurn bool) *errs.Error {
 	slot, pool := holder.GetSpec().GetSlot(), a.Pool(holder.GetSpec().GetPool())
-	// The final pass of the copy runs after holder has stopped its services.
-	copied := state.FinalPass(holder) != 0 && state.CopyProgress(holder, replacement).GetDone()
-	if !copied && replace.Copies(&a.Snapshot, holder.GetSpec(), replacement.GetSpec()) {
-		return errs.New(errs.Conflict, "machine %s cannot take over %s: it has no verified copy of its data", replacement.GetMetadata().GetName(), slot)
+	if err := a.checkDataPassed(holder, replacement); err != nil {
+		return err
 	}
 	// Ambiguous means that the pool's spec does not say where the data should go.
 	if block := replace.By(&a.Snapshot, replacement).Block; block.Ambiguous() && !a.Replays(replay.DiskContentsUnknown) {

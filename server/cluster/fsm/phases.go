@@ -62,6 +62,9 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	if c.GetStandBy() && s.Standby == nil {
 		s.Standby = a.now
 	}
+	if c.GetClose() && s.Closed == nil {
+		s.Closed, s.LastBackup = a.now, &provisionrv1.LastBackup{Draining: true} // No earlier attempt counts.
+	}
 	if public, err := netip.ParseAddr(c.GetPublicAddress()); err == nil {
 		s.PublicAddress = public.String()
 	}
@@ -143,13 +146,13 @@ func (a *applier) markServed(m *provisionrv1.Machine) {
 	if a.DiskHome(m.GetSpec().GetSlot()) != nil && !a.Replays(replay.DiskContentsUnknown) {
 		a.recordDisks(m)
 	}
-	// DisksWith says which machine last had the slot's persistent disks. It is needed only until the next machine is ready.
-	if slot.GetServed() && slot.GetDisksWith() == nil {
+	// DisksWith says which machine last had the slot's persistent disks. Like Data, it is needed only until the next machine is ready.
+	if slot.GetServed() && slot.GetDisksWith() == nil && slot.GetData() == nil {
 		return
 	}
 	slot = proto.CloneOf(slot)
 	slot.Served = true
-	slot.DisksWith = nil
+	slot.DisksWith, slot.Data = nil, nil
 	slot.Metadata.Version = a.version
 	a.Put(slot)
 }

@@ -144,7 +144,7 @@ func (a *applier) syncSlots(pool *provisionrv1.Pool) *errs.Error {
 		a.Put(&provisionrv1.Slot{
 			Metadata: &provisionrv1.Metadata{Name: slot, Generation: 1, Version: a.version, Created: a.now},
 			Pool:     name, Index: number, Fqdn: slot + "." + zone.GetSpec().GetDomain(),
-			DisksWith: replace.LastMachine(&a.Snapshot, pool, slot),
+			DisksWith: replace.LastMachine(&a.Snapshot, pool, slot), Data: a.unparkData(name, slot),
 		})
 		a.dnsChanged = true
 	}
@@ -162,6 +162,7 @@ func (a *applier) dropSlots(pool *provisionrv1.Pool, unwanted func(number uint32
 }
 
 func (a *applier) dropSlot(pool *provisionrv1.Pool, slot *provisionrv1.Slot) {
+	a.parkData(slot)
 	a.Delete(slot)
 	a.ReleaseName(a.SlotName(pool, slot.GetMetadata().GetName()))
 	a.dnsChanged = true
@@ -227,6 +228,9 @@ func (a *applier) removeIfEmpty(pool *provisionrv1.Pool) {
 		return
 	}
 	a.dropSlots(pool, func(uint32) bool { return true })
+	for slot := range a.RemovedSlots(name) {
+		a.Delete(slot)
+	}
 	for n := range a.PoolNames(pool) {
 		a.ReleaseName(n)
 	}

@@ -4,6 +4,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replace"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
@@ -37,12 +38,14 @@ func hasDrainHooks(pool *provisionrv1.Pool) bool {
 // no permission to delete it. Package loss computes the reasons and permissions for deletions.
 func (a *applier) isWantedAgain(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	slot, status := a.Slot(m.GetSpec().GetSlot()), m.GetStatus()
-	handsOver := slot.GetHolder() != m.GetMetadata().GetName() || slot.GetHeir() != "" || status.GetStandby() != nil
+	l := loss.Recorded(&a.Snapshot, m, a.now.AsTime())
+	// A replacement that waits for the machine's data has run nothing yet.
+	hasBegun := (slot.GetHeir() != "" || status.GetStandby() != nil) && l.Decision.Carrier == replace.NoCarrier
+	handsOver := slot.GetHolder() != m.GetMetadata().GetName() || hasBegun
 	mayBeRetired := hasDrainHooks(a.PoolAt(pool, status.GetProvenGeneration()))
 	if handsOver || mayBeRetired || status.GetDeletedBy() == provisionrv1.Permission_PERMISSION_WORKFLOW {
 		return false
 	}
-	l := loss.Recorded(&a.Snapshot, m, a.now.AsTime())
 	matchesPool := len(l.Kinds()) == 0
 	isProtected := l.Surplus && state.Protected(pool)
 	return (matchesPool || isProtected) && l.Permission(&a.Snapshot, a.now.AsTime()) == loss.None
@@ -53,7 +56,13 @@ func (a *applier) returnToService(m *provisionrv1.Machine, why string) {
 	s := m.Status
 	s.Phase, s.Reason = provisionrv1.Phase_PHASE_CONVERGING, why
 	s.Since, s.Deadline = a.now, nil
-	s.Standby, s.LastBackup = nil, nil
+	// A final backup that has failed stays on record, so that the next attempt waits.
+	if failed := s.Closed != nil && s.LastBackup.GetError() != "" && s.LastBackup.GetEnded() != nil; failed {
+		s.LastBackup.Draining = false
+	} else {
+		s.LastBackup = nil
+	}
+	s.Standby, s.Closed = nil, nil
 	s.DeletedBy = loss.None
 	a.Put(m)
 	a.phaseEvent(m)

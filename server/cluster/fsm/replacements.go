@@ -80,11 +80,11 @@ func (a *applier) handOver(c *raftlogv1.HandOver) *errs.Error {
 // promoteReplacement makes replacement the slot's current machine, and records which kept (persistent) disks have the slot's data.
 func (a *applier) promoteReplacement(slot *provisionrv1.Slot, replacement *provisionrv1.Machine, why string) {
 	name, id := slot.GetMetadata().GetName(), replacement.GetMetadata().GetName()
+	slot = a.withDataLeft(slot, replacement)
 	copied := !a.Replays(replay.PoolsCannotMove) && replace.Copies(&a.Snapshot, a.Machine(slot.GetHolder()).GetSpec(), replacement.GetSpec())
 	hasKeptDisks := !a.Replays(replay.DiskContentsUnknown) && state.DisksOf(replacement) != nil && !state.SkipsCopy(a.Pool(slot.GetPool()))
 	if copied || hasKeptDisks {
 		// The replacement's disks have the slot's data from here on, even if the pool changes again before the replacement is ready.
-		slot = proto.CloneOf(slot)
 		slot.DisksWith = replacement.GetSpec()
 	}
 	if holder := a.Machine(slot.GetHolder()); state.Served(holder) && !a.Replays(replay.DiskContentsUnknown) {
@@ -157,14 +157,18 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
 	// Replace stores the reason for the request, and an empty reason cancels it. An equal reason changes nothing.
-	if m.GetStatus().GetReplace() == c.GetReason() {
+	if m.GetStatus().GetReplace() == c.GetReason() && m.GetStatus().GetAbandoned() == c.GetAbandon() {
 		return nil
 	}
-	// Recovers means that the machine is starting at the old provider only to recover the slot's data. Replacing it gives up that data.
-	if c.GetReason() != "" && replace.Of(&a.Snapshot, m, time.Time{}).Recovers {
+	// Recovers means that the machine is starting at the old provider only to recover the slot's data.
+	abandons := c.GetAbandon() || a.Replays(replay.DataStaysBehind)
+	if c.GetReason() != "" && abandons && replace.Of(&a.Snapshot, m, time.Time{}).Recovers {
+		if m.Status.Abandoned = c.GetAbandon(); c.GetAbandon() {
+			a.Put(m)
+		}
 		return a.abandonData(m, clip(c.GetReason(), maxDetail))
 	}
-	m.Status.Replace = clip(c.GetReason(), maxDetail)
+	m.Status.Replace, m.Status.Abandoned = clip(c.GetReason(), maxDetail), c.GetAbandon()
 	a.Put(m)
 	if m.Status.Replace == "" {
 		a.record(event.ReplacementCancelled.New(m, slot+" stays"))

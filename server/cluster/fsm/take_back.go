@@ -120,7 +120,7 @@ func (a *applier) returnSlot(r *raftlogv1.Receipt) {
 	slot.Fallback = ""
 	// Served means that the machine has been ready. Until then, DisksWith says which machine last had the slot's kept disks.
 	if state.Served(r.GetMachine()) {
-		slot.Served, slot.DisksWith = true, nil
+		slot.Served, slot.DisksWith, slot.Data = true, nil, nil
 	} else if slot.DisksWith != nil && r.GetDisks().GetMachine() != nil {
 		slot.DisksWith = r.GetDisks().GetMachine()
 	}

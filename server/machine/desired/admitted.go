@@ -39,11 +39,13 @@ func (v *view) networks(p *provisionrv1.Pool, own string) networkRanges {
 // otherAddresses returns the extra addresses that peers' firewalls must allow for a slot while its machine is being replaced. holder is
 // the slot's current machine and may be nil. Another machine of the slot is included if:
 //
-//   - it is in a different provider or network than holder, as during a move; or
+//   - it is in a different provider or network than holder, as during a move;
+//
+//   - it stands by for holder's data; or
 //
 //   - it is draining and still needs its peers, for a last backup or because the pool must drain it (rollout.mustDrain).
 //
-// A replacement in holder's own provider and network is not included, because its services already run under holder's identity.
+// Any other replacement in holder's own provider and network is not included, because its services already run under holder's identity.
 func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Machine) (all []string) {
 	for m := range v.s.MachinesAt(slot.GetPool(), slot.GetIndex()) {
 		if m.GetMetadata().GetName() == slot.GetHolder() || !admissible(m) {
@@ -52,7 +54,8 @@ func (v *view) otherAddresses(slot *provisionrv1.Slot, holder *provisionrv1.Mach
 		moves := holder != nil && state.PlaceOf(m) != state.PlaceOf(holder)
 		backsUp := m.GetStatus().GetLastBackup().GetDraining() // Its repository may be in another pool.
 		needsPeers := isDraining(m) && (backsUp || v.s.MustDrain(v.s.Pool(slot.GetPool())))
-		if moves || needsPeers {
+		standsBy := m.GetMetadata().GetName() == slot.GetHeir() && m.GetStatus().GetStandby() != nil
+		if moves || standsBy || needsPeers {
 			for _, address := range dnszone.Addresses(v.s, m) {
 				all = append(all, address.String())
 			}

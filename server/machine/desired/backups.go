@@ -14,6 +14,7 @@ import (
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // maxSpread limits the period over which the starts of a pool's backups are staggered.
@@ -57,14 +58,21 @@ func addBackups(c *agentv1.PoolComponent, p *provisionrv1.Pool) error {
 	return nil
 }
 
-// addSlotData tells a machine with backup settings b whether it runs beside its slot's current machine, as a replacement does. A new
-// machine that must start from a backup also learns whether its image was pre-built (baked), and whether its slot has a backup.
+// addSlotData tells a machine with backup settings b whether it runs beside its slot's current machine, as a replacement does, and whether
+// it is closed. A new machine learns what it must restore. With startFrom, it also learns whether its image was pre-built (baked), and
+// whether its slot has a backup.
 func (v *view) addSlotData(c *agentv1.MachineComponent, m *provisionrv1.Machine, b *provisionrv1.Backups) {
 	if b == nil {
 		return
 	}
 	slot := v.s.Slot(c.Name)
-	c.BesideSlot = slot.GetHolder() != c.MachineId
+	c.BesideSlot, c.Closed = slot.GetHolder() != c.MachineId, state.Closing(m)
+	switch data := replace.Awaited(v.s, m); {
+	case data.GetEmpty(), data.GetMachine() != "":
+		c.Restore = &agentv1.Restore{Nothing: true}
+	case data != nil:
+		c.Restore = &agentv1.Restore{Snapshot: data.GetSnapshot(), OrNewer: !data.GetComplete(), KeptPaths: data.GetKeptPaths()}
+	}
 	if b.StartFrom != "" && !state.Served(m) {
 		c.Baked, c.HadBackup = m.GetStatus().GetLaunch().GetBakedFrom() != "", slot.GetBackup().GetSnapshot() != ""
 	}

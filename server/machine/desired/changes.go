@@ -137,7 +137,7 @@ func (d *comparison) markRow(row any) {
 		}
 	case *provisionrv1.Slot:
 		d.markCopyPeers(row)
-		if row.GetBackup() != nil && row.GetHolder() != "" {
+		if (row.GetBackup() != nil || row.GetData() != nil) && row.GetHolder() != "" {
 			d.markMachine(row.GetHolder())
 		}
 		d.slots[slotKey{row.GetPool(), row.GetIndex()}] = row.GetMetadata().GetName()
@@ -175,6 +175,9 @@ func (d *comparison) markPool(name string) {
 	sameDraining := d.was.s.MustDrain(was) == d.is.s.MustDrain(is)
 	for slot := range d.is.s.SlotsOf(name) {
 		d.markCopyPeers(slot)
+		if slot.GetData() != nil && slot.GetHolder() != "" {
+			d.Machines[slot.GetHolder()] = true // What it restores depends on the newest generation.
+		}
 		if index := slot.GetIndex(); !sameDraining || state.IsMember(was, index) != state.IsMember(is, index) {
 			d.slots[slotKey{name, index}] = slot.GetMetadata().GetName()
 		}

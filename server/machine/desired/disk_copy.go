@@ -7,8 +7,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// diskCopy returns m's part in copying persistent (kept) disks to a replacement machine, for example when a pool moves to another
-// provider. The slot's current machine, called its holder, sends the data, and the replacement, called its heir, receives it. Each side
+// diskCopy returns m's part in copying a slot's data to a replacement machine: kept disks at another provider, and backed-up paths outside
+// them. The slot's current machine, called its holder, sends the data, and the replacement, called its heir, receives it. Each side
 // gets the fingerprint of the other's key to authenticate it, unless the other is quarantined because its key may be compromised.
 //
 // The result is nil if m is neither of the two, or if the replacement needs no copy.
@@ -20,10 +20,13 @@ func (v *view) diskCopy(m *provisionrv1.Machine) *agentv1.Copy {
 	}
 	holder, replacement := v.s.Machine(slot.GetHolder()), v.s.Machine(slot.GetHeir())
 	r := replace.By(v.s, replacement)
-	if !r.Copies {
+	if !r.Pulls() {
 		return nil
 	}
 	c, peer := &agentv1.Copy{Final: state.FinalPass(holder), Paths: r.CopiedPaths()}, replacement
+	if r.Carrier == replace.ByCopy {
+		c.PlainPaths = r.Plain
+	}
 	if id == slot.GetHeir() {
 		c.Receives, c.From, peer = true, holder.GetStatus().GetAddress(), holder
 	}

@@ -225,9 +225,9 @@ func (v *view) compileShared(pool *provisionrv1.Pool, in networkRanges, cached *
 func (v *view) needsTurn(m *provisionrv1.Machine) bool {
 	pool := v.s.Pool(m.GetSpec().GetPool())
 	// No turn is needed if an operator has forced the change onto all machines at once, if the machine has never been ready or has
-	// stopped its services (Standby), or if it already has its turn (MayInterrupt).
+	// stopped taking writes, or if it already has its turn (MayInterrupt).
 	atOnce := state.AtOnce(pool, m) && !brake.On(v.s, pool, m).Stop(brake.ChangeAtOnce)
-	serves := state.Served(m) && m.GetStatus().GetStandby() == nil
+	serves := state.Served(m) && !state.TakesNoWrites(m)
 	return serves && !state.MayInterrupt(m) && !atOnce
 }
 

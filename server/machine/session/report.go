@@ -366,7 +366,7 @@ func factsOf(f *agentv1.Facts) *provisionrv1.Facts {
 	if b := f.GetBackup(); b != nil {
 		facts.Backup = &provisionrv1.BackupReport{
 			Snapshot: text.Head(b.Snapshot, maxFact), Repository: text.Head(b.Repository, maxFact), Error: text.Head(b.Error, maxText),
-			Suspect: text.Head(b.Suspect, maxText),
+			Suspect: text.Head(b.Suspect, maxText), Final: b.Final,
 		}
 		for _, note := range b.Notes[:min(len(b.Notes), maxEvidence)] {
 			facts.Backup.Notes = append(facts.Backup.Notes, text.Head(note, maxText))

@@ -61,6 +61,8 @@ func (v view) firewall() (firewall.Firewall, firewall.Own, error) {
 	// Kept disks are copied between machines when the pool moves to another provider.
 	own.Copy = slices.ContainsFunc(v.places, func(at state.Place) bool { return at.Provider != v.here.Provider }) &&
 		slices.ContainsFunc(v.places, v.keepsDisks)
+	// So are the paths of its backups, in any replacement.
+	own.Copy = own.Copy || len(v.pool.GetSpec().GetBackups().GetPaths()) > 0 && v.s.DataFollows(v.s.Pool(v.pool.GetMetadata().GetName()), 1)
 	return f, own, err
 }
 

@@ -12,12 +12,16 @@ import (
 )
 
 // Replacing returns the message for a user who asks to replace a machine: when it will be replaced, and which data is lost.
-func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
+func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine, abandon bool) string {
+	m = state.EditableStatus(m)
+	m.Status.Abandoned = abandon
 	slot, r := m.GetSpec().GetSlot(), replace.Of(snapshot, m, time.Time{})
 	switch {
 	// Recovers means that m is a recovery machine: see abandonRecoveryEffect.
-	case r.Recovers:
+	case r.Recovers && abandon:
 		return fmt.Sprintf("%s is replaced now, and %s", slot, abandonRecoveryEffect(snapshot, m))
+	case r.Recovers:
+		return fmt.Sprintf("%s will be replaced, and its kept disks at %s are still copied", slot, state.PlaceOf(m))
 	case r.Block != nil:
 		return fmt.Sprintf("%s will be replaced, losing %s, but not yet: %s", slot, r.Loss(), r.Block)
 	}
@@ -27,16 +31,16 @@ func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 // replaceEffect describes the effect of `provisionr machine replace`, for use where that command is suggested as a remedy.
 func replaceEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	r := replace.Of(snapshot, m, time.Time{})
-	if r.Recovers {
-		return "replaces it, and " + abandonRecoveryEffect(snapshot, m)
-	}
 	if r.Adopted {
 		return "frees its name for another machine; " + findings.KeepsRunning
+	}
+	if r.Carrier != replace.NoCarrier {
+		return "replaces it, losing " + r.Loss() + r.Surprises()
 	}
 	return "replaces it; its data is lost, except on kept disks" + r.Surprises()
 }
 
-// abandonRecoveryEffect describes what happens to a slot's data if its recovery machine is replaced. A recovery machine is launched where
+// abandonRecoveryEffect describes what happens to a slot's data if its recovery machine is abandoned. A recovery machine is launched where
 // the slot's data is, so that the data can be copied from there to the slot's new provider.
 func abandonRecoveryEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	if before := replace.MovedFrom(snapshot, m); before != nil {
@@ -57,7 +61,7 @@ func addMoveProgress(line *provisionrv1.RolloutMachine, snapshot *state.Snapshot
 	case (decision.Recovers || failsWithOlderDisks) && decision.Block.Ambiguous():
 		line.Reason += "; " + decision.Block.String()
 	case decision.Recovers:
-		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s` %s",
+		line.Reason += fmt.Sprintf("; its data is at %s, and is copied from there; `provisionr machine replace %s --abandon` %s",
 			state.PlaceOf(holder), slot.Name, abandonRecoveryEffect(snapshot, holder))
 		// A recovery machine has the slot's old disks, so it may not satisfy the pool's current spec. Do not show it as failing, because
 		// only the move matters, and a failed move halts the rollout.

@@ -84,8 +84,14 @@ func summary(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) string {
 	case !status.GetSessionSeen() && status.GetBootStage() != "":
 		text += "; its boot script last reported: " + status.GetBootStage()
 	}
-	if status.GetStandby() != nil && status.GetPhase() <= provisionrv1.Phase_PHASE_DRAINING {
-		text += "; its services are stopped, because the old and the new machine of a move must not both run them"
+	switch {
+	case status.GetPhase() > provisionrv1.Phase_PHASE_DRAINING:
+	case status.GetStandby() != nil:
+		text += "; its services are stopped, because the old and the new machine of a slot must not both run them"
+	case status.GetClosed() != nil:
+		text += "; its clients are shut out, so that its last backup has every write"
+	case poolview.RestoreHint(s, m) != "":
+		text += "; " + poolview.RestoreHint(s, m)
 	}
 	if wait := poolview.BalancerWait(s, m); wait != "" {
 		text += "; " + wait

@@ -14,6 +14,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/feature"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // UpgradeGrace is how long an agent may take to upgrade and reconnect.
@@ -43,7 +44,18 @@ func (ps *poolState) agentTooOld(p *planner, m *provisionrv1.Machine) bool {
 // backup and commands, and an unreachable one, whose agent may have been lost in the upgrade.
 func (ps *poolState) awaitsUpgrade(p *planner, m *provisionrv1.Machine) bool {
 	phase := m.GetStatus().GetPhase()
-	return phase >= converging && phase <= draining && (ps.agentTooOld(p, m) || ps.lockNeedsNewerAgent(p, m))
+	if phase < converging || phase > draining {
+		return false
+	}
+	// The first test spares up-to-date agents the decision.
+	handsOver := !state.CanHandDataOver(m) && ps.pool.GetSpec().GetBackups() != nil && cannotHandOverYet(m, p.replaceDecision(ps, m))
+	return handsOver || ps.agentTooOld(p, m) || ps.lockNeedsNewerAgent(p, m)
+}
+
+// cannotHandOverYet reports whether a machine is due to hand its data over, and its agent must be upgraded for that.
+func cannotHandOverYet(m *provisionrv1.Machine, d replace.Decision) bool {
+	isDue := d.Cause != replace.None || d.Announced != "" || d.BackToSpot || m.GetStatus().GetPhase() == draining
+	return isDue && d.Carrier != replace.NoCarrier && !state.CanHandDataOver(m)
 }
 
 // lockNeedsNewerAgent reports whether the pool waits for its first default package lock, and m's agent cannot list the installed versions

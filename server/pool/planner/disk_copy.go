@@ -12,13 +12,12 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 const (
 	// copySubject is the subject of a replacement's failure to copy its slot's data.
 	copySubject = "copy"
-	// lostHolderAdvice tells the user what happens if the old machine dies during the copy.
-	lostHolderAdvice = "unless that returns, a new machine starts on the old disks, and moves later"
 	// strandedAfter is how long a machine may fail at a provider that its pool has left before its data is copied from it anyway.
 	strandedAfter = 30 * time.Second
 )
@@ -35,10 +34,10 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 	}
 	name, c := s.holder.GetSpec().GetSlot(), state.CopyProgress(s.holder, s.replacement)
 	switch {
-	case hasObsoleteAgent(s.holder):
+	case hasObsoleteAgent(s.holder), cannotHandOverYet(s.holder, s.Decision):
 		return "the copy of its data waits for the upgrade of its agent"
 	case s.holder.GetStatus().GetPhase() == unreachable:
-		return "the copy of its data waits for its silent agent; " + lostHolderAdvice
+		return "the copy of its data waits for its silent agent; " + s.lostHolderAdvice()
 	case c.GetError() != "":
 		p.record(event.CopyFailing.New(s.replacement, c.GetError()))
 		return "the copy of its data fails, and is tried again: " + c.GetError()
@@ -48,6 +47,14 @@ func (p *planner) copyObstacle(ps *poolState, s *slot) string {
 		return "its data is copied, and the rollout is halted" // Even a holder that is down must not try the final pass again and again.
 	}
 	return ""
+}
+
+// lostHolderAdvice tells the user what happens if the old machine dies during the copy.
+func (s *slot) lostHolderAdvice() string {
+	if s.Copies {
+		return "unless that returns, a new machine starts on the old disks, and moves later"
+	}
+	return "unless that returns, the new machine restores the newest snapshot"
 }
 
 // copyFailure returns why the first pass of a slot's copy fails, or nil. It ignores errors while the holder's agent is disconnected,
@@ -67,11 +74,15 @@ func (p *planner) copyFailure(s *slot) *provisionrv1.Failure {
 	return f
 }
 
-// stranded reports whether a starting machine is stuck with failure f at a provider that its pool does not use any more, while it has
-// the slot's data. A machine that fails to start is normally deleted, but this machine may have accepted writes. The caller therefore
-// marks it degraded, so that its data is copied to the new provider.
+// stranded reports whether a starting machine is stuck with failure f and must be replaced, while it has the slot's data. A machine that
+// fails to start is normally deleted, but this machine may have accepted writes. The caller therefore marks it degraded, so that it hands
+// its data over.
 func (p *planner) stranded(ps *poolState, m *provisionrv1.Machine, f *provisionrv1.Failure) bool {
-	return f != nil && p.replaceDecision(ps, m).Recovers &&
+	if f == nil {
+		return false
+	}
+	d := p.replaceDecision(ps, m)
+	return (d.Recovers || d.Cause != replace.None && d.Carrier != replace.NoCarrier) &&
 		(poolview.SeverityOf(f) == poolview.Final || p.due(f.GetSince().AsTime().Add(strandedAfter)))
 }
 
@@ -90,17 +101,24 @@ func (s *slot) copyProgress() string {
 	}
 }
 
-// planAbortCopy plans to return a holder to service if the final pass of its copy cannot start, has failed or has timed out. It reports
-// whether it planned that.
+// planAbortCopy plans to return a holder to service if the final pass of its copy, or its final backup, cannot start, has failed or has
+// timed out. It reports whether it planned that.
 func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
+	if why := p.finalBackupFailure(ps, s.holder); why != "" {
+		p.add(Action{Op: AbortCopy, Machine: s.holder.GetMetadata().GetName(), Reason: why})
+		return true
+	}
 	// Standby is when the holder was told to stop its services for the final pass. It is nil before that.
 	since := s.holder.GetStatus().GetStandby()
 	cannotBegin := (s.blocked() || p.copyFailure(s) != nil) && !s.reclaimed
+	// A machine that has drained must not stay out of service for a replacement that is lost.
+	lost := s.replacement.GetStatus().GetPhase() > unreachable || s.replacement == nil && state.Closing(s.holder) != 0
+	cannotBegin = cannotBegin || s.Carrier != replace.NoCarrier && s.Moves && lost
 	if since == nil && !cannotBegin {
 		return false
 	}
-	replacedWithoutCopy := s.replacement != nil && !s.copying()
-	if state.DisksOf(s.holder) == nil || replacedWithoutCopy {
+	replacedWithoutCopy := s.replacement != nil && !s.carrying()
+	if s.Carrier == replace.NoCarrier && state.DisksOf(s.holder) == nil || replacedWithoutCopy {
 		return false
 	}
 	var why string
@@ -110,7 +128,7 @@ func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
 	case !s.replacementViable() && s.replacement.GetStatus().GetPhase() != unreachable:
 		why = "its replacement was lost"
 	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:
-		why = "its agent fell silent in the final pass; " + lostHolderAdvice
+		why = "its agent fell silent in the final pass; " + s.lostHolderAdvice()
 	case c.GetError() != "":
 		why = c.GetError()
 	// Nothing has failed, and the final pass still has time. The cases below explain a timeout.

@@ -11,6 +11,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 const (
@@ -21,14 +22,16 @@ const (
 
 // exitPhase returns the next phase of a machine that is being removed: draining, in which it is out of service but keeps running until
 // its clients and jobs are done, or terminating, in which it is deleted. The machine drains if it still serves although it is degraded,
-// could be running a job, could have data that the setting rollout.mustDrain protects, or needs a last backup.
+// could be running a job, could have data that the setting rollout.mustDrain protects, needs a last backup, or has data to
+// hand over.
 func (p *planner) exitPhase(ps *poolState, m *provisionrv1.Machine) provisionrv1.Phase {
 	// The records of release 0.1.0 lack the field that state.Served reads, so check the phase as well.
 	phase := m.GetStatus().GetPhase()
 	mayHaveData := state.Served(m) || phase == ready || phase == degraded
 	mustDrainData := mayHaveData && p.Snapshot.MustDrain(ps.pool)
 	hasClients := phase == degraded && poolview.Serves(m)
-	if hasClients || mayRunJob(ps.pool, m) || mustDrainData || poolview.GetsLastBackup(p.Snapshot, m) {
+	handsOver := phase != unreachable && p.replaceDecision(ps, m).Carrier != replace.NoCarrier
+	if hasClients || mayRunJob(ps.pool, m) || mustDrainData || handsOver || poolview.GetsLastBackup(p.Snapshot, m) {
 		return draining
 	}
 	return terminating
@@ -50,10 +53,10 @@ func (p *planner) removeMachine(ps *poolState, m *provisionrv1.Machine, why stri
 // drain terminates a draining machine once neither clients nor other members depend on it.
 func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	s := ps.slots[m.GetSpec().GetIndex()]
-	// A machine stops its services for a move only once it has drained. A workflow or command that is added later must not prolong that.
-	stoppedForMove := s.awaitsReplacement(m) && m.GetStatus().GetStandby() != nil
+	// A machine stops taking writes only once it has drained. A workflow or command that is added later must not prolong that.
+	stopped := s.awaitsReplacement(m) && m.GetStatus().GetStandby() != nil || state.Closing(m) != 0
 	switch {
-	case !stoppedForMove && !p.advanceDrain(ps, m, p.removal(m)):
+	case !stopped && !p.advanceDrain(ps, m, p.removal(m)):
 		p.showStuckDrain(ps, m)
 	case ps.needsReconfiguration(m) && !ps.allUpToDate(p): // Wait for the remaining members.
 	case !p.jobEnded(ps, m): // Wait for the running job.
@@ -61,9 +64,19 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	// is aborted.
 	case s.awaitsReplacement(m) && !p.diedDraining(ps, m):
 		s.drained = !p.planAbortCopy(ps, s)
+	case p.awaitsFinalBackup(ps, s, m):
 	default:
 		p.move(m, terminating, m.GetStatus().GetReason(), time.Time{})
 	}
+}
+
+// awaitsFinalBackup reports whether a drained machine without a replacement stays for the backup that its successor restores. If that
+// fails, the machine serves again, unless its slot was scaled away: then it keeps trying.
+func (p *planner) awaitsFinalBackup(ps *poolState, s *slot, m *provisionrv1.Machine) bool {
+	if p.replaceDecision(ps, m).Carrier == replace.NoCarrier || p.diedDraining(ps, m) {
+		return false
+	}
+	return m == s.holder && p.planAbortCopy(ps, s) || p.finalBackupObstacle(ps, m) != ""
 }
 
 // showStuckDrain asks for a person if a machine must drain (rollout.mustDrain) and waits for a workflow that is getting nowhere: its run

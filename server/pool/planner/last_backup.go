@@ -1,93 +1,77 @@
 package planner
 
-// A "last backup" is a backup taken before a machine is deleted. A machine that is replaced gets two. The first runs before the machine
-// is taken out of service, so that a failed backup leaves it serving. The second runs after its clients have left, and so contains all
-// their writes. A machine without a successor gets only the second, and a machine whose data passes to its successor only the first.
+// A "last backup" is a backup taken before a machine is deleted. A machine that is replaced gets one before it is taken out of service, so
+// that a broken repository leaves it serving, unless the backup would stop a service. It gets another after its clients have left, unless
+// its data passes to its successor in another way. If that backup is what the successor restores, the machine is closed for it.
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-const (
-	// backUpAgainAfter is the pause after a failed attempt. stopAgainAfter replaces it if each attempt interrupts a machine in service.
-	backUpAgainAfter, stopAgainAfter = 5 * time.Minute, time.Hour
-	// restoreWithin is how long after a backup a machine that starts from it may be launched.
-	restoreWithin = time.Minute
-)
+// backUpAgainAfter is the pause after a failed attempt.
+const backUpAgainAfter = 5 * time.Minute
 
 // awaitsBackupBeforeTurn reports whether the next machine to be replaced must be backed up before it is taken out of service, and plans
 // the backup. A backup younger than backups.maxAge suffices. A stricter limit would not work, because a long backup can use up the
 // maintenance window and push the replacement into a later window.
-func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine, s rollout.Step) bool {
-	if p.downForBackup(m) {
-		return true
-	}
-	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, p.backupsOf(m).GetMaxAge().AsDuration()) {
+func (p *planner) awaitsBackupBeforeTurn(ps *poolState, m *provisionrv1.Machine) bool {
+	backups := p.backupsOf(m)
+	if !poolview.GetsLastBackup(p.Snapshot, m) || len(backups.GetStop()) > 0 || p.backedUpWithin(m, backups.GetMaxAge().AsDuration()) {
 		return false
-	}
-	ps.slots[m.GetSpec().GetIndex()].staysStale = true // Examine this slot again in the next plan.
-	if p.leftForBackup(ps, m, s) {
-		p.beginLastBackup(ps, m)
-	}
-	return true
-}
-
-// leftForBackup reports whether a serving machine's clients have left it, if its last backup would interrupt them. It plans the turn in
-// which they leave, and ends that turn if the backup fails.
-func (p *planner) leftForBackup(ps *poolState, m *provisionrv1.Machine, s rollout.Step) bool {
-	switch turn := m.GetStatus().GetTurn(); {
-	case len(p.backupsOf(m).GetStop()) == 0, state.LastBackupRuns(m), ps.slots[m.GetSpec().GetIndex()].awaitsReplacement(m):
-		return true
-	case m.GetStatus().GetLastBackup().GetError() != "" && !p.due(p.nextBackupAttempt(m)):
-		if turn.GetStage() == leaving {
-			p.addTurnAction(EndTurn, m, acting)
-		}
-		return false
-	case turn == nil && p.handsOver(ps, m) && p.clientsMoveWithin(ps, m) > 0:
-		p.beginTurn(ps, m, s)
-		return false
-	case turn.GetStage() == leaving:
-		done, _ := p.drained(ps, m, departure{since: turn.GetSince().AsTime(), cached: p.clientsMoveWithin(ps, m)})
-		return done
-	}
-	return true
-}
-
-// awaitsBackupForSuccessor reports whether a slot's current machine (its holder) must be backed up before its replacement is launched,
-// because the replacement starts from that backup. It also plans the backup.
-func (p *planner) awaitsBackupForSuccessor(ps *poolState, s *slot) bool {
-	m := s.holder
-	// Do not wait if the provider has announced that it will take the machine away, or if the replacement does not restore a backup
-	// while the holder still serves.
-	if s.Announced != "" || !poolview.RestoresEarly(ps.pool, s.Decision) {
-		return false
-	}
-	if p.downForBackup(m) {
-		return true
-	}
-	if !poolview.GetsLastBackup(p.Snapshot, m) || p.backedUpWithin(m, restoreWithin) {
-		return false
-	}
-	// A repair is about to drain the holder, which is backed up then. A backup begun now would be cancelled, or be taken for that one.
-	if ps.view.Budget.MayReplace() && slices.ContainsFunc(ps.lost, func(l lostMachine) bool { return l.machine == m }) {
-		return true
-	}
-	// A backup that interrupts the slot waits like a hand-over: for disruption budget, and for the end of a pause.
-	if len(p.backupsOf(m).GetStop()) > 0 && !ps.replacesAsRepair(m) {
-		if !ps.view.Budget.For(ps.view.Slot(s.index)).MayHandOver() || !ps.mayHandOver(s) {
-			return true
-		}
-		ps.editSlotView(s.index, func(s *poolview.Slot) { s.Interrupting = true })
 	}
 	p.beginLastBackup(ps, m)
 	return true
+}
+
+// finalBackupObstacle returns why a machine that has drained must stay for the backup that has all of its data, or "". It plans to close
+// the machine, and then the backup.
+func (p *planner) finalBackupObstacle(ps *poolState, m *provisionrv1.Machine) string {
+	if p.replaceDecision(ps, m).Carrier != replace.BySnapshot || state.FinalBackup(m) != nil {
+		return ""
+	}
+	ps.slots[m.GetSpec().GetIndex()].staysStale = true // Examine this slot again in the next plan.
+	switch attempt := m.GetStatus().GetLastBackup(); {
+	case !state.CanHandDataOver(m):
+		return "its last backup waits for the upgrade of its agent"
+	case state.Closing(m) == 0:
+		set := keepPhase(m)
+		set.Close = true
+		p.setPhase(set)
+	case m.GetStatus().GetAgent().GetDesiredHash() != p.DesiredHash(m.GetMetadata().GetName()):
+		return "its agent has yet to shut its clients out"
+	// The report of an attempt that has succeeded follows its end.
+	case attempt.GetEnded() == nil, p.due(p.nextBackupAttempt(m)):
+		p.beginLastBackup(ps, m)
+	}
+	return "its clients are shut out, and it is making its last backup"
+}
+
+// finalBackupFailure returns why a closed machine should serve again instead of trying its last backup again, or "".
+func (p *planner) finalBackupFailure(ps *poolState, m *provisionrv1.Machine) string {
+	attempt, limit := m.GetStatus().GetLastBackup(), poolview.Deadline(ps.rollout.Policy)
+	switch {
+	case state.Closing(m) == 0, state.FinalBackup(m) != nil, state.LastBackupRuns(m):
+	case attempt.GetError() != "":
+		return "its last backup has failed: " + attempt.GetError()
+	case attempt.GetEnded() != nil && p.due(attempt.GetEnded().AsTime().Add(reportWithin)):
+		return "its agent has not reported the snapshot of its last backup"
+	case attempt.GetEnded() == nil && p.due(m.GetStatus().GetClosed().AsTime().Add(limit)):
+		return fmt.Sprintf("its agent has not shut its clients out within rollout.deadline (%s)", limit)
+	}
+	return ""
+}
+
+// pausesAfterFailedBackup reports whether a machine's last backup has failed so recently that no new attempt may begin.
+func (p *planner) pausesAfterFailedBackup(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetLastBackup().GetError() != "" && !p.due(p.nextBackupAttempt(m))
 }
 
 // awaitsBackupOfDeletedPool reports whether a machine of a deleted pool must keep running for a last backup, and plans m's backup if it
@@ -112,11 +96,6 @@ func (p *planner) staysForLastBackup(ps *poolState, m *provisionrv1.Machine) boo
 	return poolview.StaysForLastBackup(p.Snapshot, m) && !p.diedDraining(ps, m)
 }
 
-// downForBackup reports whether a machine may be degraded only because its last backup has stopped its services.
-func (p *planner) downForBackup(m *provisionrv1.Machine) bool {
-	return m.GetStatus().GetLastBackup() != nil && m.GetStatus().GetPhase() == degraded && !poolview.Works(m) && p.inMaintenanceOrGrace(m)
-}
-
 func (p *planner) backedUpWithin(m *provisionrv1.Machine, age time.Duration) bool {
 	return poolview.LastBackupSuffices(p.Snapshot, m) && !p.due(m.GetStatus().GetLastBackup().GetEnded().AsTime().Add(age))
 }
@@ -128,7 +107,7 @@ func (p *planner) backupsOf(m *provisionrv1.Machine) *provisionrv1.Backups {
 // beginLastBackup plans a new attempt, unless one is under way or has just failed.
 func (p *planner) beginLastBackup(ps *poolState, m *provisionrv1.Machine) {
 	ps.slots[m.GetSpec().GetIndex()].staysStale = true // Examine this slot again in the next plan.
-	if !state.LastBackupRuns(m) && (m.GetStatus().GetLastBackup().GetError() == "" || p.due(p.nextBackupAttempt(m))) {
+	if !state.LastBackupRuns(m) && !p.pausesAfterFailedBackup(m) {
 		p.addBackUp(m, p.now.Add(p.backupsOf(m).GetTimeout().AsDuration()))
 	}
 }
@@ -150,12 +129,7 @@ func (p *planner) addBackUp(m *provisionrv1.Machine, deadline time.Time) {
 
 // nextBackupAttempt returns when an attempt that has failed may be repeated.
 func (p *planner) nextBackupAttempt(m *provisionrv1.Machine) time.Time {
-	ended := m.GetStatus().GetLastBackup().GetEnded().AsTime()
-	// The backup stops services (backups.stop) on a machine that is not leaving yet, so retry less often.
-	if len(p.backupsOf(m).GetStop()) > 0 && !poolview.StaysForLastBackup(p.Snapshot, m) {
-		return ended.Add(stopAgainAfter)
-	}
-	return ended.Add(backUpAgainAfter)
+	return m.GetStatus().GetLastBackup().GetEnded().AsTime().Add(backUpAgainAfter)
 }
 
 // lastBackupWarning returns a warning if a failed backup blocks the replacement of a serving machine, or nil. The warning disappears

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // planMachine plans the next step in one machine's life cycle. It first handles machines that are being removed, and then dispatches on
@@ -140,8 +141,8 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		p.move(m, joining, "cloud-init has contacted a server", p.now.Add(ps.safety.convergeDeadline))
 		return
 	}
-	// A machine that was ready before may still be serving, so it waits for its turn to be replaced.
-	if why := p.outdatedReason(ps, m); why != "" && !state.Served(m) {
+	// A machine that was ready before may still be serving, so it waits for its turn to be replaced. So does one that has received data.
+	if why := p.outdatedReason(ps, m); why != "" && !p.Snapshot.HoldsData(m) {
 		p.move(m, p.exitPhase(ps, m), why, time.Time{})
 		return
 	}
@@ -195,8 +196,9 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		switch {
 		// The record was restored from a snapshot, and this call has planned a new deadline.
 		case p.extendAfterRestore(m):
-		// The machine has been ready before (Served), was adopted, or is starting on the slot's existing disks (Recovers).
-		case state.Served(m), status.GetPhase() == converging && (p.adopted(m) || p.replaceDecision(ps, m).Recovers):
+		// The machine has data, was adopted, or is starting on the slot's existing disks (Recovers). A restore would only begin again.
+		case p.Snapshot.HoldsData(m), status.GetPhase() == converging && (p.adopted(m) || p.replaceDecision(ps, m).Recovers),
+			status.GetPhase() == converging && replace.Restores(p.Snapshot, m) != nil:
 			// It may have data, so it is not failed. Replacing it is subject to the budget.
 			d.failure = bootFailure(m, p.missedDeadline(ps, m), p.now)
 			d.failure.Next = "the agent keeps trying"

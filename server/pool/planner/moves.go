@@ -16,8 +16,8 @@ import (
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
-// relocation is the progress of a slot's move to another place (provider or network). A replacement is launched and prepared there
-// while the old machine, the holder, still serves. The holder then needs a turn, the rollout's permission to interrupt it, and the
+// relocation is the progress of a slot's move to a machine that is in another place (provider or network), or that needs the slot's data.
+// The replacement is launched and prepared while the old machine, the holder, still serves. The holder then needs a turn, the rollout's permission to interrupt it, and the
 // replacement takes over in the given [replace.Order].
 type relocation struct {
 	// drained is set if the holder has finished draining and still has the slot's name.
@@ -28,7 +28,7 @@ type relocation struct {
 	doing string
 }
 
-// awaitsReplacement reports whether a machine is a holder that stays until a replacement in another place takes over.
+// awaitsReplacement reports whether a machine is a holder that stays until its slot has moved to a replacement.
 func (s *slot) awaitsReplacement(m *provisionrv1.Machine) bool {
 	return m == s.holder && s.Moves && s.outdated != ""
 }
@@ -47,7 +47,10 @@ func (p *planner) planArrival(ps *poolState, s *slot) {
 		return
 	}
 	var d diagnosis
-	if d.failure, s.prepared = p.routeObstacle(s); d.failure == nil {
+	if state.PlaceOf(m) != state.PlaceOf(s.holder) {
+		d.failure, s.prepared = p.routeObstacle(s)
+	}
+	if d.failure == nil {
 		d.failure = p.copyFailure(s)
 	}
 	p.storeDiagnosisAndDeadline(m, d, nil)
@@ -86,10 +89,10 @@ func (p *planner) stopsWithoutWaiting(m *provisionrv1.Machine) bool {
 	alone := pool.GetSpec().GetSize() == 1 && state.IsMember(pool, slot.GetIndex()) && len(pool.GetSpec().GetRoles()) == 0
 	stopsFirst := p.Snapshot.Machine(slot.GetHeir()).GetStatus().GetStandby() != nil
 	// A holder in standby is already stopping its services, so waiting would not help its clients either.
-	return alone && stopsFirst || m.GetStatus().GetStandby() != nil
+	return alone && stopsFirst || state.TakesNoWrites(m)
 }
 
-// advanceMove plans the next step towards a prepared replacement in another place. If that needs a turn, it only sets s.cleared.
+// advanceMove plans the next step towards a prepared replacement. If that needs a turn, it only sets s.cleared.
 func (ps *poolState) advanceMove(p *planner, s *slot) {
 	// A move takes several plans, each of which gets further down this function. Standby means that the holder has been told to keep
 	// its services stopped.
@@ -104,18 +107,26 @@ func (ps *poolState) advanceMove(p *planner, s *slot) {
 	if s.doing = p.copyObstacle(ps, s); s.doing != "" {
 		return
 	}
-	// The holder has drained, and its services must stop before the replacement takes over. Tell it to stop them.
-	if phase == draining && !standsBy && s.Order == replace.StopThenRename {
+	if phase != draining {
+		// A holder with a disconnected agent may still serve, so planRepair decides about it. A provider does not wait for a turn.
+		if s.cleared = s.Announced == ""; !s.cleared && phase != unreachable {
+			p.move(s.holder, draining, "replaced: "+s.Announced, time.Time{})
+		}
+		return
+	}
+	if s.doing = p.finalBackupObstacle(ps, s.holder); s.doing != "" {
+		return
+	}
+	// The holder has drained, and its services must stop before the replacement takes over. Tell it to stop them. Those of a
+	// closed holder have no clients, and stop while the replacement restores its data.
+	if !state.TakesNoWrites(s.holder) && s.Order == replace.StopThenRename {
 		set := keepPhase(s.holder)
 		set.StandBy = true
 		p.setPhase(set)
 		return
 	}
 	s.cleared = true
-	// Only a drained holder hands over here. A holder with a disconnected agent may still serve, so planRepair decides about it.
-	if phase == draining {
-		p.handOver(s, s.outdated)
-	}
+	p.handOver(s, s.outdated)
 }
 
 // moveTurn returns the turn that a holder needs when its replacement is cleared.
@@ -188,6 +199,10 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 	if s.Recovers {
 		out.Failure = nil // A failure at the old place is not the new generation's fault.
 	}
+	// A failing machine that stays only to hand its data over must not halt the change that may mend its slot.
+	if s.Carrier != replace.NoCarrier && s.Cause != replace.None && !s.Misplaced && !poolview.Works(s.holder) {
+		out.Failure = nil
+	}
 	if !s.awaitsReplacement(s.holder) {
 		return
 	}
@@ -205,6 +220,9 @@ func (ps *poolState) describeMove(p *planner, s *slot, out *rollout.Slot) {
 	move.To, move.Failure, move.FailedReplacements =
 		state.PlaceOf(s.replacement).String(), state.WithRepair(s.replacement).GetStatus().GetFailure(),
 		s.failedLaunches(s.replacement.GetSpec().GetPoolGeneration())
+	if state.PlaceOf(s.replacement) == state.PlaceOf(s.holder) {
+		move.To = "a new machine"
+	}
 	if f, diagnosed := p.failures[id]; diagnosed {
 		move.Failure = f
 	}

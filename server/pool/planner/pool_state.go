@@ -12,6 +12,7 @@ import (
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/poolview"
+	"github.com/provisionr/provisionr/server/state/replace"
 )
 
 // poolState is the planner's cached state of one pool. It is reused between plans until anything but the pool's size changes. Its
@@ -166,14 +167,21 @@ func (ps *poolState) activePool(p *planner, m *provisionrv1.Machine) *provisionr
 
 // queueIfOutdated queues a degraded machine for replacement if it cannot converge to its pool's specification.
 func (ps *poolState) queueIfOutdated(p *planner, m *provisionrv1.Machine) {
-	// Skip a slot that is scaled away, is waiting for its replacement in another place, or cannot be replaced yet.
-	if s := ps.slots[m.GetSpec().GetIndex()]; !s.member || s.awaitsReplacement(m) || s.mustStay() {
+	s := ps.slots[m.GetSpec().GetIndex()]
+	// A replacement that an operator requested does not wait for a halted or paused rollout, because it may be meant to fix the cause.
+	urgent := m.GetStatus().GetReplace() != "" && ps.rollout.Brakes(m.GetSpec().GetSlot()).Stop(brake.Interrupt)
+	switch {
+	// The slot is scaled away, or cannot be replaced yet.
+	case !s.member, s.mustStay(), s.Carrier == replace.BySnapshot && p.pausesAfterFailedBackup(m):
 		return
-	}
-	// A serving machine is normally replaced by the rollout. The exception is a replacement that an operator requested while the
-	// rollout is halted or paused, because it may be meant to fix the cause.
-	stopped := ps.rollout.Brakes(m.GetSpec().GetSlot()).Stop(brake.Interrupt)
-	if requested := m.GetStatus().GetReplace() != ""; poolview.Mismatched(m) && !(requested && stopped) {
+	// The machine moves to a replacement in its turn.
+	case s.awaitsReplacement(m) && (!urgent || s.Misplaced || s.Carrier == replace.NoCarrier):
+		return
+	// It would only be returned to service again.
+	case s.carrying() && (!s.replacementViable() || p.copyFailure(s) != nil):
+		return
+	// A serving machine is normally replaced by the rollout.
+	case poolview.Mismatched(m) && !urgent:
 		return
 	}
 	// awaitsInstallCheck comes last because it also plans the check.
@@ -192,8 +200,8 @@ func (ps *poolState) spendBudget(p *planner) {
 	postponed := 0
 	for _, c := range ps.provableFirst(ps.lost) {
 		s := ps.slots[c.machine.GetSpec().GetIndex()]
-		// A replacement is already starting, and needs no copy of this machine's disks.
-		if s.replacement != nil && s.replacementViable() && !s.copying() {
+		// A replacement is already starting, and needs no data from this machine.
+		if s.replacement != nil && s.replacementViable() && !s.carrying() {
 			if c.machine.GetStatus().GetPhase() == unreachable {
 				p.handOver(s, c.why)
 			}

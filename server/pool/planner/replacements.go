@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/provisionr/provisionr/internal/event"
@@ -40,6 +41,7 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 	if s.Cause != replace.None && (s.replacement == nil || p.outdatedReason(ps, s.replacement) == "") {
 		s.unapproved = loss.Of(ps.pool, m, s.Decision).Wait(p.Snapshot, p.now)
 	}
+	s.unapproved = cmp.Or(s.unapproved, p.unfinishedUpgradeWarning(ps, s))
 	s.uninstallable = p.installWarning(ps, s)
 	// A replacement is kept even while its holder is unreachable.
 	phase := m.GetStatus().GetPhase()
@@ -54,6 +56,29 @@ func (p *planner) decideSlot(ps *poolState, s *slot) {
 		}
 	}
 	s.returnsToSpot = p.mayReturnToSpot(ps, s)
+	// Data is handed over in the same way, whatever the reason for the replacement is.
+	switch {
+	case !s.Moves, s.Carrier == replace.NoCarrier, s.outdated != "":
+	case s.Announced != "":
+		s.outdated = s.Announced
+	case phase == draining:
+		s.outdated = strings.TrimPrefix(m.GetStatus().GetReason(), "replaced: ")
+	case s.returnsWithReplacement() && s.replacement.GetStatus().GetPhase() == converging:
+		s.outdated = returnReason
+	}
+}
+
+// unfinishedUpgradeWarning returns a warning if a slot's next machine would start from a backup while the holder takes writes, or nil.
+func (p *planner) unfinishedUpgradeWarning(ps *poolState, s *slot) *provisionrv1.Failure {
+	overlaps := s.Order == replace.RenameThenDrain || s.Order == replace.DrainThenRename
+	isDue := s.Cause != replace.None && s.replacement == nil && ps.pool.GetSpec().GetBackups().GetStartFrom() != ""
+	if !overlaps || !isDue || p.Snapshot.FeatureLevel() >= state.LevelHandOver {
+		return nil
+	}
+	return &provisionrv1.Failure{
+		Kind: provisionrv1.FailureKind_FAILURE_KIND_BLOCKED, Subject: "upgrade", Next: state.LevelHint,
+		Cause: "it is not replaced while the upgrade is unfinished, because the next machine would lack its latest writes",
+	}
 }
 
 // replaceDecision returns whether and how m must be replaced. For a slot's holder it returns the result of decideSlot.
@@ -107,9 +132,13 @@ func (p *planner) planReplacement(ps *poolState, s *slot) {
 		p.move(m, p.exitPhase(ps, m), "this replacement is no longer needed", time.Time{})
 		return
 	}
-	// The holder is leaving anyway, so hand over without waiting until the replacement is prepared, unless a disk copy or a drain must
-	// come first.
-	if !s.keepsName() && s.replacementViable() && !s.copying() && !p.mustDrainBeforeHandOver(s) {
+	if s.Carrier != replace.NoCarrier && status.GetStandby() == nil {
+		p.move(m, p.exitPhase(ps, m), "this replacement has started without the data of its slot", time.Time{})
+		return
+	}
+	// The holder is leaving anyway, so hand over without waiting until the replacement is prepared, unless its data or a drain must come
+	// first.
+	if !s.keepsName() && s.replacementViable() && !s.carrying() && !p.mustDrainBeforeHandOver(s) {
 		why := "its machine is " + state.PhaseName(s.holder.GetStatus().GetPhase())
 		if s.holder.GetMetadata().GetDeleted() != nil {
 			why = "its machine was deleted"
@@ -204,10 +233,11 @@ func (ps *poolState) planReplacements(p *planner) {
 		case p.holdsOn(s.holder).Stop(brake.LaunchReplacement) && !s.reclaimed && !p.drainsForRun(s.holder):
 		// A holder that keeps a newer configuration than the restored state would never be told to send its data. Until its agent has
 		// connected, that cannot be ruled out.
-		case s.replacement == nil && s.Announced == "" && s.Copies && p.Snapshot.KeepsConfiguration(s.holder):
-		// The replacement is at another provider or in another network.
-		case s.replacement != nil && s.awaitsReplacement(s.holder) && s.Announced == "":
+		case s.replacement == nil && s.Announced == "" && s.Carries() && p.Snapshot.KeepsConfiguration(s.holder):
+		// The replacement is at another provider or in another network, or needs the holder's data.
+		case s.replacement != nil && s.awaitsReplacement(s.holder) && (s.Announced == "" || s.Carrier != replace.NoCarrier):
 			ps.advanceMove(p, s)
+		case s.replacement != nil && s.Carrier != replace.NoCarrier: // It is not known yet whether there is spot capacity.
 		case s.replacement != nil:
 			ps.promoteReplacement(p, s)
 		case s.Announced != "" && !s.reclaimed && announced > 0 && !ps.view.Budget.MayReplace():
@@ -242,9 +272,6 @@ func (ps *poolState) planReplacements(p *planner) {
 }
 
 func (ps *poolState) makeReplacement(p *planner, index uint32) {
-	if p.awaitsBackupForSuccessor(ps, ps.slots[index]) {
-		return
-	}
 	p.add(Action{
 		Op: Create, Pool: ps.name, Index: index, Generation: state.Wanted(ps.pool, ps.slots[index].holder), AsReplacement: true,
 	})

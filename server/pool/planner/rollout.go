@@ -80,7 +80,7 @@ func (ps *poolState) interrupt(p *planner, s rollout.Step) {
 	m := p.Snapshot.Machine(s.Machine)
 	// Leave alone a machine that has a newer configuration than the restored state (Ahead). A replacement waits for the machine's last
 	// backup, which awaitsBackupBeforeTurn also plans.
-	if p.Snapshot.Ahead(m) || s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m, s) {
+	if p.Snapshot.Ahead(m) || s.Kind == rollout.Replace && p.awaitsBackupBeforeTurn(ps, m) {
 		return
 	}
 	if slot := ps.slots[m.GetSpec().GetIndex()]; slot.awaitsReplacement(m) && (s.Kind == rollout.Replace || s.Kind == rollout.HandOver) {

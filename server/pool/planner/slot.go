@@ -72,11 +72,16 @@ type witness struct {
 
 func byIndex(a, b *slot) int { return cmp.Compare(a.index, b.index) }
 
-// copying reports whether the slot has a replacement that needs a copy of the holder's disks.
-func (s *slot) copying() bool { return s.replacement != nil && s.Copies }
+// copying reports whether the slot has a replacement that copies data from the holder.
+func (s *slot) copying() bool { return s.replacement != nil && s.Pulls() }
+
+// carrying reports whether the slot has a replacement that needs the holder's data, from a copy or from a last backup.
+func (s *slot) carrying() bool { return s.replacement != nil && s.Carries() }
 
 // mustStay reports whether the holder should be replaced, but cannot be yet.
-func (s *slot) mustStay() bool { return s.blocked() || s.unapproved != nil || s.uninstallable != nil }
+func (s *slot) mustStay() bool {
+	return s.blocked() || s.unapproved != nil || s.uninstallable != nil || cannotHandOverYet(s.holder, s.Decision)
+}
 
 // blocked reports whether the holder should be replaced, but its data could not be passed to the new machine.
 func (s *slot) blocked() bool {

@@ -42,8 +42,8 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 				continue
 			}
 			getsRequests := spec.Balanced(ps.pool.GetSpec()) && s.Works() && healthyInBalancer(s.Holder)
-			// A machine that is about to be replaced is to change nothing, so it makes its last backup in this stage.
-			isReplaced := s.Want.Kind == rollout.Replace || state.LastBackupRuns(s.Holder) || p.downForBackup(s.Holder)
+			// A machine that is about to be replaced is to change nothing.
+			isReplaced := s.Want.Kind == rollout.Replace
 			// Without its agent it can neither hand over nor act, and the change would be blamed for the silence.
 			connected := p.Presence[s.Machine].Connected
 			if connected && !getsRequests && !isReplaced && p.advanceDrain(ps, s.Holder, p.turnDeparture(ps, s)) {
@@ -68,7 +68,7 @@ func (p *planner) planTurnStages(ps *poolState, slots []rollout.Slot) {
 func givesTurnBack(s rollout.Slot, budget poolview.Budget) bool {
 	budget.Remove(s.Slot)
 	lacksRoom := s.Turn.GetHandsOver() && s.Works() && !budget.For(s.Slot).MayHandOver()
-	return (s.HeldByHand() || s.Silent || lacksRoom) && !state.LastBackupRuns(s.Holder)
+	return s.HeldByHand() || s.Silent || lacksRoom
 }
 
 // standsIn reports whether a machine that was scaled away must go on serving, because a member has left its clients to it for a turn. The

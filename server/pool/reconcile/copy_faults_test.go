@@ -175,7 +175,8 @@ func TestFirstWaveThatNeverServesReturnsByItself(t *testing.T) {
 func TestDataThatNeverServedIsGivenUpForTheOldDisks(t *testing.T) {
 	for name, command := range map[string]func(id string) *raftlogv1.Command{
 		"machine replace": func(id string) *raftlogv1.Command {
-			return &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{ReplaceMachine: &raftlogv1.ReplaceMachine{Id: id, Reason: "by a user"}}}
+			request := &raftlogv1.ReplaceMachine{Id: id, Reason: "by a user", Abandon: true}
+			return &raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{ReplaceMachine: request}}
 		},
 		"provider lost": func(string) *raftlogv1.Command {
 			return &raftlogv1.Command{Kind: &raftlogv1.Command_LoseMachines{LoseMachines: &raftlogv1.LoseMachines{Provider: "broken"}}}
@@ -201,6 +202,20 @@ func TestDataThatNeverServedIsGivenUpForTheOldDisks(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Safeguard: Replacing a machine that only recovers a slot's data for a move keeps that data.
+func TestReplacingAnInterimMachineKeepsTheData(t *testing.T) {
+	withMovablePool(t, withData, nil, func(m *moveFixture) {
+		m.applyAt("broken")
+		m.waitForHalt("crash loop")
+		m.applyAt("a")
+		request := &raftlogv1.ReplaceMachine{Id: m.firstMachine().GetMetadata().GetName(), Reason: "by a user"}
+		if err := m.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReplaceMachine{ReplaceMachine: request}}); err != nil {
+			t.Fatal(err)
+		}
+		m.servesFrom("a", 3)
+	})
 }
 
 func TestHolderServesAgainIfTheCopyFailsWhileItDrains(t *testing.T) {

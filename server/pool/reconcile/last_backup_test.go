@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/e2e/support/providertest"
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
@@ -51,7 +52,7 @@ func withBackups(t *testing.T, base specChange, f func(*backupWorld)) {
 	}
 	config.Instances = func() []reconciletest.Instance { return append(clouds[0].instances(), clouds[1].instances()...) }
 	reconciletest.Run(t, config, func(ctx context.Context, w *reconciletest.World) {
-		b.World = w
+		b.World, b.cloud = w, clouds[0].cloud
 		leader := w.Start(ctx, nil)
 		b.failOver = func() {
 			leader.Kill()
@@ -81,6 +82,9 @@ func (b *backupWorld) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*ag
 		if task.Held {
 			line += " held"
 		}
+		if state.Closing(b.Read().Machine(id)) != 0 {
+			line += " closed"
+		}
 		b.started[task.Id], b.tasks = time.Now(), append(b.tasks, line)
 	}
 	result := &agentv1.TaskResult{State: "ended"}
@@ -91,8 +95,16 @@ func (b *backupWorld) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*ag
 		result.State = "running"
 	case b.failing.Load():
 		result.Exit, result.Output = 1, []byte("the repository is full\n")
+	} else {
+		b.reportSnapshot(id, fmt.Sprint("s", len(b.tasks)))
 	}
 	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: result}}, nil
+}
+
+func (b *backupWorld) reportSnapshot(id, snapshot string) {
+	report := &provisionrv1.BackupReport{Repository: "r", Snapshot: snapshot, Time: timestamppb.Now(), Final: state.Closing(b.Read().Machine(id))}
+	facts := &raftlogv1.ReportMachine{Id: id, Facts: &provisionrv1.Facts{Backup: report}}
+	_ = b.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: facts}}) // The machine may be gone.
 }
 
 func (b *backupWorld) change(size uint32, change specChange) {
@@ -157,15 +169,22 @@ func (b *backupWorld) wantTasks(tasks ...string) {
 	}
 }
 
-// restoresEarly has a successor start from a backup while the old machine still runs.
-func restoresEarly(s *provisionrv1.PoolSpec) {
-	s.Backups.StartFrom, s.Safety.MaxSurge = "self", new(uint32(1))
+func noSpare(s *provisionrv1.PoolSpec)     { s.Safety.MaxSurge = new(uint32(0)) }
+func dumps(s *provisionrv1.PoolSpec)       { s.Backups.Dump, s.Backups.Load = "dump", "load" }
+func stopsDB(s *provisionrv1.PoolSpec)     { s.Backups.Stop = []string{"db"} }
+func startsEmpty(s *provisionrv1.PoolSpec) { s.Backups.StartEmpty = true }
+
+func all(changes ...specChange) specChange {
+	return func(s *provisionrv1.PoolSpec) {
+		for _, change := range changes {
+			change(s)
+		}
+	}
 }
 
 // Safeguard: A working machine is backed up before a planned replacement, move or deletion.
 func TestLastBackup(t *testing.T) {
-	const inService, drained, besideSuccessor = "last ready 1", "last draining 1", "last draining 2"
-	stops := func(s *provisionrv1.PoolSpec) { s.Backups.Stop = []string{"db"} }
+	const inService, drained, closed = "last ready 1", "last draining 1", "last draining 1 closed"
 	ownDisk := func(s *provisionrv1.PoolSpec) { s.Backups.Repository = "/backups" }
 	retires := func(s *provisionrv1.PoolSpec) {
 		s.Rollout = &provisionrv1.RolloutPolicy{BeforeLeaving: []string{"retire"}, LeaveWithin: durationpb.New(10 * time.Second)}
@@ -176,17 +195,19 @@ func TestLastBackup(t *testing.T) {
 		want   []string
 	}{
 		// A machine without a successor is backed up once.
-		"shrink":       {plain, (*backupWorld).shrink, []string{drained}},
+		"shrink":       {plain, (*backupWorld).shrink, []string{closed}},
 		"deleted pool": {plain, (*backupWorld).deletePool, []string{inService}},
 		// A machine that is replaced is backed up twice: while it serves, so that a failure is harmless, and after its clients have
 		// left.
-		"replacement":     {plain, (*backupWorld).replace, []string{inService, drained}},
-		"early successor": {restoresEarly, (*backupWorld).replace, []string{inService, besideSuccessor}},
-		"move":            {restoresEarly, (*backupWorld).move, []string{inService, besideSuccessor}},
+		"no spare machine": {noSpare, (*backupWorld).replace, []string{inService, closed}},
+		"dump":             {dumps, (*backupWorld).replace, []string{"last ready 2", "last draining 2 closed"}},
+		"empty successor":  {startsEmpty, (*backupWorld).replace, []string{inService, drained}},
 		// The data passes to the successor, so the first backup is enough.
-		"move with a copy": {withData, (*backupWorld).move, []string{"last ready 2"}},
+		"replacement":       {plain, (*backupWorld).replace, []string{"last ready 2"}},
+		"move":              {plain, (*backupWorld).move, []string{"last ready 2"}},
+		"move of kept disk": {withData, (*backupWorld).move, []string{"last ready 2"}},
 		// A backup that stops services puts the machine on hold, so that the agent does not restart them.
-		"stopped services":     {stops, (*backupWorld).replace, []string{inService + " held", drained + " held"}},
+		"stopped services":     {stopsDB, (*backupWorld).replace, []string{"last draining 2 held"}},
 		"command when leaving": {retires, (*backupWorld).shrink, []string{drained, "retire draining 1"}},
 		// A backup to the machine's own disk would be deleted with the machine.
 		"own disk": {ownDisk, (*backupWorld).replace, nil},
@@ -207,12 +228,12 @@ func TestLastBackupOfAFailingMachine(t *testing.T) {
 		action func(*backupWorld)
 		want   []string
 	}{
-		"shrink":          {plain, (*backupWorld).shrink, []string{"last draining 1"}},
-		"deleted pool":    {plain, (*backupWorld).deletePool, []string{"last degraded 1"}},
-		"replacement":     {plain, (*backupWorld).replace, []string{"last draining 1"}},
-		"early successor": {restoresEarly, (*backupWorld).replace, []string{"last draining 1"}},
-		"move":            {restoresEarly, (*backupWorld).move, []string{"last degraded 1", "last draining 2"}},
-		"kept disk":       {withData, (*backupWorld).replace, nil},
+		"shrink":           {plain, (*backupWorld).shrink, []string{"last draining 1 closed"}},
+		"deleted pool":     {plain, (*backupWorld).deletePool, []string{"last degraded 1"}},
+		"no spare machine": {noSpare, (*backupWorld).replace, []string{"last draining 1 closed"}},
+		"empty successor":  {startsEmpty, (*backupWorld).replace, []string{"last draining 1"}},
+		"copy":             {plain, (*backupWorld).replace, nil},
+		"kept disk":        {withData, (*backupWorld).replace, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, c.pool, func(b *backupWorld) {
@@ -225,48 +246,43 @@ func TestLastBackupOfAFailingMachine(t *testing.T) {
 }
 
 func TestLastBackupOfAFailingMachineThatIsReplacedInAPause(t *testing.T) {
-	withBackups(t, plain, func(b *backupWorld) {
+	withBackups(t, noSpare, func(b *backupWorld) {
 		b.setPause("a freeze")
 		b.replace()
 		time.Sleep(time.Minute)
 		b.wantTasks()
 		b.CrashService(b.id)
-		b.wantGoneAfterTasks("last draining 1")
+		b.wantGoneAfterTasks("last draining 1 closed")
 	})
 }
 
-// The first attempt fails. The second falls due an hour later, when the pool is paused and one of the machine's services fails.
-func TestLastBackupStopsNoServiceInAPause(t *testing.T) {
-	stops := func(s *provisionrv1.PoolSpec) { restoresEarly(s); s.Backups.Stop = []string{"db"} }
-	withBackups(t, stops, func(b *backupWorld) {
-		b.failing.Store(true)
-		b.change(1, func(s *provisionrv1.PoolSpec) { s.Hardware = &provisionrv1.Hardware{MemoryMib: 4096} })
-		b.untilStatusSays("the repository is full")
-		b.setPause("a freeze")
-		b.crash()
-		time.Sleep(70 * time.Minute)
-		b.wantTasks("last ready 1 held")
-	})
-}
-
-func TestLastBackupThatStopsAServiceWaitsForClients(t *testing.T) {
-	withBackups(t, func(s *provisionrv1.PoolSpec) { s.Backups.Stop = []string{"db"} }, func(b *backupWorld) {
-		named := func(s *state.Snapshot) bool { return poolview.InNames(s, s.Machine(b.id)) }
-		b.change(2, plain)
-		b.Until("the pool has grown", b.PoolReady("db", 2))
-		b.Check = func(w *reconciletest.World) {
-			if s := w.Read(); named(s) && state.LastBackupRuns(s.Machine(b.id)) {
-				t.Fatal("the service is stopped while clients are sent to it")
-			}
-		}
-		b.failing.Store(true)
-		b.replace()
-		b.untilStatusSays("the repository is full")
-		b.Until("it is back in the name", named)
-		b.failing.Store(false)
-		time.Sleep(59 * time.Minute)
-		b.wantGoneAfterTasks("last ready 2 held", "last ready 2 held", "last draining 2 held")
-	})
+func TestLastBackupStopsNoMachineThatIsInTheNames(t *testing.T) {
+	move := func(b *backupWorld) { b.change(2, func(s *provisionrv1.PoolSpec) { s.Provider = "b" }) }
+	surges := func(s *provisionrv1.PoolSpec) { s.Backups.StartFrom, s.Safety.MaxSurge = "self", new(uint32(1)) }
+	for name, c := range map[string]struct {
+		pool   specChange
+		action func(*backupWorld)
+	}{
+		"no spare machine":  {noSpare, (*backupWorld).replace},
+		"surge":             {surges, (*backupWorld).replace},
+		"kept disk":         {withData, (*backupWorld).replace},
+		"move":              {plain, move},
+		"move of kept disk": {withData, move},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBackups(t, all(c.pool, stopsDB), func(b *backupWorld) {
+				b.change(2, plain)
+				b.Until("the pool has grown", b.PoolReady("db", 2))
+				c.action(b)
+				b.Until("the backup runs", func(s *state.Snapshot) bool { return state.LastBackupRuns(s.Machine(b.id)) })
+				s := b.Read()
+				if m := s.Machine(b.id); poolview.InNames(s, m) || time.Since(m.GetStatus().GetSince().AsTime()) < 30*time.Second {
+					t.Error("the service is stopped while clients are sent to it")
+				}
+				b.Until("the machine is gone", func(*state.Snapshot) bool { return b.phase() == "gone" })
+			})
+		})
+	}
 }
 
 func TestFailedLastBackupKeepsAFailingMachine(t *testing.T) {
@@ -278,7 +294,7 @@ func TestFailedLastBackupKeepsAFailingMachine(t *testing.T) {
 		"until it dies":     {(*backupWorld).disconnect, []string{"last draining 1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withBackups(t, plain, func(b *backupWorld) {
+			withBackups(t, startsEmpty, func(b *backupWorld) {
 				b.crash()
 				b.failing.Store(true)
 				b.replace()
@@ -304,25 +320,13 @@ func TestUndoDuringTheLastBackupKeepsAFailingMachine(t *testing.T) {
 }
 
 func TestLastBackupOfDamagedDataCanBeSkipped(t *testing.T) {
-	withBackups(t, restoresEarly, func(b *backupWorld) {
+	withBackups(t, plain, func(b *backupWorld) {
 		b.crash()
-		if lines := poolview.LastBackups(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "`provisionr delete machine "+b.id+"`") {
+		if lines := poolview.DataFates(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "`provisionr delete machine db-1`") {
 			t.Errorf("a plan says %q, want the command that skips the backup", lines)
 		}
 		b.Remove("machines", b.id)
 		b.wantGoneAfterTasks()
-	})
-}
-
-// A move is taken back during its backup, and applied again ten minutes later. The successor must not lack those minutes.
-func TestSuccessorStartsFromAFreshBackup(t *testing.T) {
-	withBackups(t, restoresEarly, func(b *backupWorld) {
-		b.move()
-		b.Until("the backup runs", func(s *state.Snapshot) bool { return state.LastBackupRuns(s.Machine(b.id)) })
-		b.change(1, plain)
-		time.Sleep(10 * time.Minute)
-		b.move()
-		b.wantGoneAfterTasks("last ready 1", "last ready 1", "last draining 2")
 	})
 }
 
@@ -331,18 +335,18 @@ func TestLastBackupOutlivesItsLeader(t *testing.T) {
 		b.shrink()
 		b.untilStatusSays("db-1 is making its last backup")
 		b.failOver()
-		b.wantGoneAfterTasks("last draining 1")
+		b.wantGoneAfterTasks("last draining 1 closed")
 	})
 }
 
 // Safeguard: A machine whose data exists nowhere else stays until its last backup succeeds or a person deletes it.
 func TestFailedLastBackupKeepsTheMachineInService(t *testing.T) {
-	withBackups(t, plain, func(b *backupWorld) {
+	withBackups(t, noSpare, func(b *backupWorld) {
 		b.failing.Store(true)
 		b.replace()
 		b.untilStatusSays("the repository is full")
 		b.failing.Store(false)
-		b.wantGoneAfterTasks("last ready 1", "last ready 1", "last draining 1")
+		b.wantGoneAfterTasks("last ready 1", "last ready 1", "last draining 1 closed")
 	})
 }
 
@@ -382,7 +386,7 @@ func TestDeadMachineMakesNoLastBackup(t *testing.T) {
 	withBackups(t, plain, func(b *backupWorld) {
 		b.disconnect()
 		b.Until("it is down", func(*state.Snapshot) bool { return b.phase() != "ready" })
-		if lines := poolview.LastBackups(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "no last backup of db-1") {
+		if lines := poolview.DataFates(b.Read(), "db-1"); !strings.Contains(fmt.Sprint(lines), "no last backup of db-1") {
 			t.Errorf("a plan says %q, want a warning that no last backup is made", lines)
 		}
 		b.deletePool()

@@ -125,7 +125,7 @@ func backupStatus(s *state.Snapshot, p *provisionrv1.Pool) *provisionrv1.BackupS
 	if !spec.BackedUp(p.GetSpec()) || p.GetSpec().GetSize() == 0 {
 		return nil
 	}
-	status := &provisionrv1.BackupStatus{OnOwnDisk: OnOwnDisk(s, p)}
+	status := &provisionrv1.BackupStatus{OnOwnDisk: repository.OnOwnDisk(s, p)}
 	for slot := range BackedUp(s, p) {
 		status.Slots++
 		if at := slot.GetBackup().GetTime(); at == nil {
@@ -182,7 +182,7 @@ func addDrills(status *provisionrv1.BackupStatus, s *state.Snapshot, p *provisio
 // BackupAges returns lines that give the age of the backups of slots that are about to lose data. It returns nil for a pool without
 // backups.
 func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ...string) (lines []string) {
-	if spec.BackedUp(p.GetSpec()) && OnOwnDisk(s, p) {
+	if spec.BackedUp(p.GetSpec()) && repository.OnOwnDisk(s, p) {
 		const format = "there is no backup of %s that is known to outlast the machine: the repository is its directory %s"
 		return []string{fmt.Sprintf(format, text.Few(slots), spec.Backups(p.GetSpec()).Repository)}
 	}
@@ -208,16 +208,8 @@ func BackupAges(s *state.Snapshot, p *provisionrv1.Pool, now time.Time, slots ..
 // LastSafeBackup returns the time of a slot's last backup. It returns nil if there is none, or if it may be on the slot's own disks.
 func LastSafeBackup(s *state.Snapshot, slot string) *timestamppb.Timestamp {
 	p := s.Pool(s.Slot(slot).GetPool())
-	if OnOwnDisk(s, p) {
+	if repository.OnOwnDisk(s, p) {
 		return nil
 	}
 	return backupSlotFor(s, p, slot).GetBackup().GetTime()
-}
-
-// OnOwnDisk reports whether a pool's backup repository is a directory that may be on the backed-up machines' own disks.
-func OnOwnDisk(s *state.Snapshot, p *provisionrv1.Pool) bool {
-	dir := repository.Backups(s, p).GetRepository()
-	elsewhere := func(provider string) bool { return s.Provider(provider).GetSpec().GetLocal() == nil }
-	// The default repository is outside the machines only if all of them run at local providers.
-	return strings.HasPrefix(dir, "/") && (dir != spec.LocalRepository || slices.ContainsFunc(spec.Providers(p.GetSpec()), elsewhere))
 }

@@ -7,11 +7,13 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/replace"
+	"github.com/provisionr/provisionr/server/state/repository"
 )
 
 // GetsLastBackup reports whether a machine gets a "last backup": a final backup before its planned replacement, move or deletion. m may
@@ -29,7 +31,7 @@ func GetsLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	}
 	newest, applied := s.Pool(m.GetSpec().GetPool()), s.PoolOf(m)
 	hasBackups := spec.BackedUp(newest.GetSpec()) && spec.BackedUp(applied.GetSpec())
-	return hasBackups && applied.GetSpec().GetMode() != "audit" && !OnOwnDisk(s, applied)
+	return hasBackups && applied.GetSpec().GetMode() != "audit" && !repository.OnOwnDisk(s, applied)
 }
 
 // FitForLastBackup reports whether the state of a machine that is not yet draining calls for a last backup. A machine whose services
@@ -43,17 +45,15 @@ func FitForLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	}
 	phase := m.GetStatus().GetPhase()
 	isConnected := phase == degraded || phase == provisionrv1.Phase_PHASE_CONVERGING
-	return isConnected && state.Served(m) && !DataOutlives(s, m)
+	return isConnected && s.HoldsData(m) && !DataOutlives(s, m)
 }
 
-// DataOutlives reports whether the data that a machine backs up still exists once the machine is gone: on replicas, on kept disks, or
-// because no provider can delete the machine.
+// DataOutlives reports whether the data that a machine backs up still exists once the machine is gone: on replicas, on kept disks, in
+// its successor's copy, or because no provider can delete the machine.
 func DataOutlives(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	pool, backups := s.Pool(m.GetSpec().GetPool()), s.PoolOf(m).GetSpec().GetBackups()
-	others := int(pool.GetSpec().GetSize()) - countIf(state.Stays(pool, m.GetSpec().GetIndex()), 1)
 	decision := replace.Of(s, m, time.Time{})
-	hasReplicas := backups.GetOncePer() == "pool" && others > 0 && pool.GetMetadata().GetDeleted() == nil
-	if decision.Adopted || hasReplicas {
+	if decision.Adopted || decision.Carrier == replace.ByCopy || state.HasReplicas(pool, backups, m.GetSpec().GetIndex()) {
 		return true
 	}
 	kept := append(decision.With(replace.Reattached), decision.With(replace.Copied)...)
@@ -72,7 +72,7 @@ func LastBackupSuffices(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return attempt.GetEnded() != nil && (attempt.GetError() == "" || DataOutlives(s, m))
 }
 
-// StaysForLastBackup reports whether a machine that drains, or whose pool was deleted, has yet to be backed up.
+// StaysForLastBackup reports whether a machine that drains, or whose pool was deleted, has yet to be backed up before its hooks run.
 func StaysForLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	if !GetsLastBackup(s, m) {
 		return false
@@ -86,15 +86,20 @@ func StaysForLastBackup(s *state.Snapshot, m *provisionrv1.Machine) bool {
 	return deleted != nil && (started.AsTime().Before(deleted.AsTime()) || !LastBackupSuffices(s, m))
 }
 
-// passesDataOn reports whether the successor of a draining machine gets the data without a backup. The machine was already backed up
-// before it was interrupted, and another backup would only keep its slot out of service for longer.
+// passesDataOn reports whether a draining machine needs no backup before its hooks: it is going to be closed and backed up after them, or
+// its successor gets the data in another way. It was then backed up before its turn, and another backup would only prolong the outage.
 func passesDataOn(s *state.Snapshot, pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
-	if !hasSuccessor(pool, m) || s.Slot(m.GetSpec().GetSlot()).GetHolder() != m.GetMetadata().GetName() {
+	backups, decision := s.PoolOf(m).GetSpec().GetBackups(), replace.Of(s, m, time.Time{})
+	switch {
+	case decision.Carrier == replace.BySnapshot:
+		return true
+	case !hasSuccessor(pool, m), s.Slot(m.GetSpec().GetSlot()).GetHolder() != m.GetMetadata().GetName():
+		return false
+	case len(backups.GetStop()) > 0: // Such a backup is never made before the turn.
 		return false
 	}
 	// A backup with only a dump command does not say where its data is. If a move copies disks, assume that the data is on them.
-	dumpOnly := len(s.PoolOf(m).GetSpec().GetBackups().GetPaths()) == 0
-	return DataOutlives(s, m) || (dumpOnly && replace.Of(s, m, time.Time{}).Copies)
+	return DataOutlives(s, m) || (len(backups.GetPaths()) == 0 && decision.Copies)
 }
 
 func hasSuccessor(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
@@ -103,7 +108,8 @@ func hasSuccessor(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 
 // LastBackupHint says that a machine waits for its last backup and what an operator can do, or returns "".
 func LastBackupHint(s *state.Snapshot, m *provisionrv1.Machine) string {
-	if !state.LastBackupRuns(m) && !StaysForLastBackup(s, m) {
+	owesFinal := m.GetStatus().GetPhase() == draining && state.Closing(m) != 0 && state.FinalBackup(m) == nil
+	if !state.LastBackupRuns(m) && !owesFinal && !StaysForLastBackup(s, m) {
 		return ""
 	}
 	slot, attempt := m.GetSpec().GetSlot(), m.GetStatus().GetLastBackup()
@@ -121,46 +127,74 @@ func LastBackupAdvice(m *provisionrv1.Machine) string {
 	return fmt.Sprintf("the servers keep trying, and `provisionr delete machine %s` goes on without the backup", m.GetMetadata().GetName())
 }
 
-// RestoresEarly reports whether the successor of a machine in a pool starts from a backup while that machine still serves.
-func RestoresEarly(pool *provisionrv1.Pool, d replace.Decision) bool {
-	return pool.GetSpec().GetBackups().GetStartFrom() != "" && (d.Order == replace.RenameThenDrain || d.Order == replace.DrainThenRename)
+// RestoreHint says which data a new machine must restore before its services start, or returns "".
+func RestoreHint(s *state.Snapshot, m *provisionrv1.Machine) string {
+	data, slot := replace.Restores(s, m), m.GetSpec().GetSlot()
+	switch {
+	case data == nil, findings.Leaves(m):
+		return ""
+	case data.GetComplete():
+		return fmt.Sprintf("%s starts once it has restored snapshot %s, which has every write of its previous machine", slot, data.GetSnapshot())
+	case data.GetSnapshot() == "":
+		const format = "%s waits for a snapshot of its previous machine, but none is known; `provisionr machine replace %[1]s --abandon` starts it empty"
+		return fmt.Sprintf(format, slot)
+	case data.GetTime() == nil:
+		return fmt.Sprintf("%s starts once it has restored snapshot %s, which is in the pool's earlier repository", slot, data.GetSnapshot())
+	}
+	const format = "%s starts once it has restored snapshot %s from %s, or a later one; what was written after that is lost"
+	return fmt.Sprintf(format, slot, data.GetSnapshot(), state.Moment(data.GetTime().AsTime()))
 }
 
-// LastBackups returns lines that say which of the slots get a last backup, and which successors will nevertheless miss the latest
-// writes.
-func LastBackups(s *state.Snapshot, slots ...string) (lines []string) {
-	var saved, silent, failing, overlapping []string
+// DataFates returns lines that say what happens to the backed-up data of slots whose machines are to be replaced or deleted.
+func DataFates(s *state.Snapshot, slots ...string) (lines []string) {
+	// The keys are sentences, in which SLOTS stands for the slots that they are about.
+	var order []string
+	about := map[string][]string{}
 	for _, slot := range slots {
-		m := s.Machine(s.Slot(slot).GetHolder())
-		if !GetsLastBackup(s, m) {
-			if m.GetStatus().GetPhase() == unreachable && state.CanMakeLastBackup(m) {
-				silent = append(silent, slot)
+		for _, sentence := range dataFate(s, s.Machine(s.Slot(slot).GetHolder())) {
+			if about[sentence] == nil {
+				order = append(order, sentence)
 			}
-			continue
-		}
-		saved = append(saved, slot)
-		pool, index := s.Pool(m.GetSpec().GetPool()), m.GetSpec().GetIndex()
-		decision := replace.Decide(s, replace.Slot{Pool: pool, Index: index, Old: m})
-		if hasSuccessor(pool, m) && RestoresEarly(pool, decision) && !DataOutlives(s, m) {
-			overlapping = append(overlapping, slot)
-		}
-		if hasSuccessor(pool, m) && pool.GetSpec().GetBackups().GetStartFrom() != "" && m.GetStatus().GetPhase() == degraded && !Works(m) {
-			failing = append(failing, slot)
+			about[sentence] = append(about[sentence], slot)
 		}
 	}
-	if saved != nil {
-		lines = append(lines, "a last backup of "+text.Few(saved)+" is made first")
-	}
-	if failing != nil {
-		lines = append(lines, "the successor of "+text.Few(failing)+" restores that backup, "+
-			"so if the failure comes from damaged data, skip it with `provisionr delete machine "+s.Slot(failing[0]).GetHolder()+"`")
-	}
-	if overlapping != nil {
-		lines = append(lines, "the successor of "+text.Few(overlapping)+" restores that backup while the old machine still serves, "+
-			"so it lacks what is written later; set safety.maxSurge to 0 to stop the old machine first")
-	}
-	if silent != nil {
-		lines = append(lines, "no last backup of "+text.Few(silent)+" can be made while the agent is disconnected")
+	for _, sentence := range order {
+		line := strings.ReplaceAll(sentence, "SLOTS", text.Few(about[sentence]))
+		lines = append(lines, strings.ReplaceAll(line, "FIRST", about[sentence][0]))
 	}
 	return lines
+}
+
+func dataFate(s *state.Snapshot, m *provisionrv1.Machine) (sentences []string) {
+	pool, index := s.Pool(m.GetSpec().GetPool()), m.GetSpec().GetIndex()
+	if m == nil || !spec.BackedUp(pool.GetSpec()) {
+		return nil
+	}
+	d, phase := replace.Decide(s, replace.Slot{Pool: pool, Index: index, Old: m}), m.GetStatus().GetPhase()
+	switch {
+	case phase == unreachable && state.CanMakeLastBackup(m):
+		sentences = append(sentences, "no last backup of SLOTS can be made while the agent is disconnected")
+	case GetsLastBackup(s, m) && d.Carrier != replace.BySnapshot:
+		sentences = append(sentences, "a last backup of SLOTS is made first")
+	}
+	switch next := hasSuccessor(pool, m); {
+	case d.Carrier == replace.BySnapshot && !next:
+		sentences = append(sentences, "a last backup of SLOTS is made with clients shut out, and is restored if the pool grows again")
+	case d.Carrier == replace.BySnapshot:
+		sentences = append(sentences, "a last backup of SLOTS is made with clients shut out, and the next machine restores it before it serves")
+	case d.Carrier == replace.ByCopy:
+		sentences = append(sentences, "the next machine of SLOTS starts beside the old one and copies "+d.Carried()+
+			", the last changes once the services have stopped")
+	case !next, !s.HoldsData(m), d.Adopted:
+	case m.GetStatus().GetAbandoned():
+		sentences = append(sentences, "the next machine of SLOTS restores nothing")
+	case !s.DataFollows(pool, index) && pool.GetSpec().GetBackups().GetStartFrom() == "" && !DataOutlives(s, m):
+		sentences = append(sentences, "the next machine of SLOTS starts without the backed-up data")
+	case len(d.Plain) > 0 && s.Slot(m.GetSpec().GetSlot()).GetBackup().GetSnapshot() != "" && !repository.OnOwnDisk(s, pool):
+		sentences = append(sentences, "the next machine of SLOTS restores the newest snapshot")
+	}
+	if d.Carrier != replace.NoCarrier && hasSuccessor(pool, m) && phase == degraded && !Works(m) {
+		sentences = append(sentences, "if SLOTS fails because its data is damaged, `provisionr delete machine FIRST` goes back to the newest snapshot")
+	}
+	return sentences
 }

@@ -195,7 +195,7 @@ func (c *census) countMachine(s *state.Snapshot, row *provisionrv1.Slot, m *prov
 	case provisionrv1.FailureKind_FAILURE_KIND_NOTICE:
 		c.delay = cmp.Or(c.delay, join(findings.Headline(slot, f), f.GetNext()))
 	}
-	c.delay = cmp.Or(c.delay, LastBackupHint(s, m), s.DrainHint(m))
+	c.delay = cmp.Or(c.delay, LastBackupHint(s, m), RestoreHint(s, m), s.DrainHint(m))
 	if status.GetPhase() == terminating && status.GetLaunch() != nil && status.GetProviderId() == "" {
 		c.unconfirmed = "the provider never confirmed the launch of " + slot + ", so it takes some minutes to be sure that none appears"
 	}

@@ -44,7 +44,7 @@ type Decision struct {
 	// has the data, so that To can copy from it.
 	To, Via *provisionrv1.MachineSpec
 	Order   Order
-	// Moves is true if the machine stays until a machine at another provider or network takes over.
+	// Moves is true if the machine stays until a machine takes over that is at another provider or network, or that needs its data.
 	Moves bool
 	// Surge is how many extra machines the pool may have in order to replace this machine.
 	Surge int
@@ -60,6 +60,9 @@ type Decision struct {
 	Empty []string
 	// Copies is true if the next machine must copy the kept disks from another provider: see [Copies].
 	Copies bool
+	// Plain are the paths of the pool's backups that kept disks do not pass on, and Carrier is how they reach the next machine.
+	Plain   []string
+	Carrier Carrier
 	// Set is the number of the next machine's set of kept disks. Begun describes that set if it is not the slot's current set.
 	Set   uint32
 	Begun *raftlogv1.BegunSet
@@ -79,10 +82,14 @@ type decision struct {
 	newest *provisionrv1.Pool
 	name   string
 	row    *provisionrv1.Slot
+	// hasPlainData is set if Plain has paths, or if a dump has data that kept disks do not pass on.
+	hasPlainData bool
 }
 
 // Decide returns whether and how a slot's machine is replaced.
-func Decide(s *state.Snapshot, slot Slot) Decision {
+func Decide(s *state.Snapshot, slot Slot) Decision { return decide(s, slot).Decision }
+
+func decide(s *state.Snapshot, slot Slot) decision {
 	pool := slot.Pool.GetMetadata().GetName()
 	d := decision{Slot: slot, s: s, newest: cmp.Or(s.Pool(pool), slot.Pool), name: state.SlotNamed(pool, slot.Index)}
 	d.row = s.Slot(d.name)
@@ -95,9 +102,10 @@ func Decide(s *state.Snapshot, slot Slot) Decision {
 	}
 	d.decideDisks()
 	if d.Old != nil {
+		d.hasPlainData = d.findPlainData()
 		d.decideOrder()
 	}
-	return d.Decision
+	return d
 }
 
 // Of returns the decision on replacing m, at its target generation and with its replacement, if that exists.
@@ -137,6 +145,6 @@ func (d *decision) handsOver() bool {
 	case phase == provisionrv1.Phase_PHASE_READY, phase == provisionrv1.Phase_PHASE_DEGRADED:
 		return true
 	}
-	// In any other phase, the machine stays if it has ever been ready, or if it is starting so that its data can be copied.
-	return state.Served(d.Old) || d.Recovers
+	// In any other phase, the machine stays if it has data, or if it is starting so that its data can be copied.
+	return d.s.HoldsData(d.Old) || d.Recovers
 }

@@ -67,10 +67,21 @@ func (r Decision) Loss() string {
 	if r.Adopted {
 		return "none of its disks (" + findings.KeepsRunning + ")"
 	}
-	if r.anyDiskSurvives() {
+	switch carried := r.Carried(); {
+	case carried != "" && r.anyDiskSurvives():
+		return "all but its kept disks and " + carried
+	case carried != "":
+		return "all but " + carried
+	case r.anyDiskSurvives():
 		return "all but its kept disks"
 	}
 	return "its disks"
+}
+
+// Unplanned returns the decision for a machine that dies or is deleted at once, and so hands nothing over.
+func (r Decision) Unplanned() Decision {
+	r.Carrier = NoCarrier
+	return r
 }
 
 // Lost says what is lost with the machine, as a clause of a sentence about it.
@@ -88,12 +99,17 @@ func (r Decision) Lost() string {
 			surviving = append(surviving, cmp.Or(d.Path, "kept "+d.String()))
 		}
 	}
+	if carried := r.Carried(); carried != "" {
+		surviving = append(surviving, carried)
+	}
 	if len(surviving) == 0 {
 		return "everything on it is lost"
 	}
 	lost := "everything on it outside " + strings.Join(surviving, " and ") + " is lost"
 	for _, d := range r.With(Deleted) {
-		lost += ", as is all of " + d.String() // It may be mounted below a kept one.
+		if r.Carrier == NoCarrier {
+			lost += ", as is all of " + d.String() // It may be mounted below a kept one.
+		}
 	}
 	return lost
 }

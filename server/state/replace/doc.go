@@ -21,5 +21,8 @@
 // a temporary machine at east that attaches the disks, and then moves like any other machine. If the pool was deleted in the meantime, the
 // launch at west is blocked with DataElsewhere.
 //
+// Data that the pool backs up outside kept disks has a [Carrier]. [DataLeftBy] is what the slot records when its machine leaves, and
+// [Awaited] what the next machine must therefore hold before its services start.
+//
 // The state machine uses the decision, so a change to anything but its messages needs a feature level.
 package replace

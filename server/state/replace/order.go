@@ -35,6 +35,10 @@ func (d *decision) decideOrder() {
 	d.Surge = d.surge()
 	d.Moves = (d.Misplaced && d.Surge > 0) || (d.New != nil && elsewhere)
 	d.Announced = d.announced()
+	if d.hasPlainData {
+		d.Carrier = d.carrier()
+	}
+	d.Moves = d.Moves || d.Carrier != NoCarrier && (d.Surge > 0 || d.New != nil)
 	if from, fellBack := ReturnsToSpot(d.newest, d.Old); fellBack && d.Cause == None && d.Announced == "" {
 		d.BackToSpot = d.due(from)
 	}
@@ -45,7 +49,7 @@ func (d *decision) decideOrder() {
 	switch {
 	case !besideOld:
 		d.Order = DeleteFirst
-	case elsewhere && d.standsBy():
+	case d.standsBy(elsewhere):
 		d.Order = StopThenRename
 	// BeforeLeaving returns the pool's drain workflows. Draining first takes the slot out of service, so other machines must be able to
 	// serve.
@@ -67,10 +71,11 @@ func needsSameResources(pool *provisionrv1.Pool, oldSpec *provisionrv1.MachineSp
 }
 
 // surge returns how many extra machines the pool may have during this replacement. safety.maxSurge defaults to 0, except for a move,
-// because the new provider or network may not work at all.
+// because the new provider or network may not work at all, and for a machine with data to copy. An inventory may have no spare host.
 func (d *decision) surge() int {
 	surge := int(d.newest.GetSpec().GetSafety().GetMaxSurge())
-	if safety := d.newest.GetSpec().GetSafety(); d.Misplaced && (safety == nil || safety.MaxSurge == nil) {
+	wantsSpare := d.Misplaced || d.hasPlainData && !d.Adopted
+	if safety := d.newest.GetSpec().GetSafety(); wantsSpare && (safety == nil || safety.MaxSurge == nil) {
 		surge = max(1, state.MaxUnavailable(d.newest))
 	}
 	switch {
@@ -105,13 +110,15 @@ func (d *decision) announced() string {
 	return ""
 }
 
-// standsBy reports whether a replacement at another provider or network must not run its services beside the old machine. That is so if
-// it has yet to get the data, or if peers identify a machine by its name or number, as in a quorum or among replicas that must drain.
-func (d *decision) standsBy() bool {
+// standsBy reports whether a replacement must not run its services beside the old machine. That is so if it has yet to get the data. At
+// another provider or network, it is also so if peers identify a machine by its name or number, as in a quorum or among replicas that must
+// drain.
+func (d *decision) standsBy(elsewhere bool) bool {
 	if d.New != nil && d.row.GetHeir() == d.New.GetMetadata().GetName() {
 		return d.New.GetStatus().GetStandby() != nil // It was decided when the machine was made.
 	}
-	return d.Pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 || d.s.MustDrain(d.Pool) || leavesDisks(d.Old.GetSpec(), d.To)
+	hasPeers := d.Pool.GetSpec().GetRollout().GetMembersAtOnce() > 0 || d.s.MustDrain(d.Pool)
+	return d.awaitsData() || elsewhere && hasPeers || leavesDisks(d.Old.GetSpec(), d.To)
 }
 
 // ReturnsToSpot returns the time from which a machine that fell back to on-demand capacity may be replaced by a spot machine. ok is

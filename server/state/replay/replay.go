@@ -152,4 +152,7 @@ const (
 	PortsUntried Rule = 9
 	// RepositoryKeysAreFixed is the rule that the secret of a default repository cannot get a new value while it is in use.
 	RepositoryKeysAreFixed Rule = 9
+	// DataStaysBehind is the rule that only kept disks pass from a machine to the next, and that replacing the machine which recovers them
+	// for a move gives them up. For an agent, it is the rule that it can hand nothing else over.
+	DataStaysBehind Rule = 9
 )

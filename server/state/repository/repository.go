@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/provisionr/provisionr/internal/manifest/spec"
@@ -111,4 +112,12 @@ func Host(s *state.Snapshot, p *provisionrv1.Pool) string {
 		return ""
 	}
 	return s.Provider(spec.Providers(p.GetSpec())[0]).GetSpec().GetLocal().GetOwner()
+}
+
+// OnOwnDisk reports whether a pool's backup repository is a directory that may be on the backed-up machines' own disks.
+func OnOwnDisk(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	dir := Backups(s, p).GetRepository()
+	elsewhere := func(provider string) bool { return s.Provider(provider).GetSpec().GetLocal() == nil }
+	// The default repository is outside the machines only if all of them run at local providers.
+	return strings.HasPrefix(dir, "/") && (dir != spec.LocalRepository || slices.ContainsFunc(spec.Providers(p.GetSpec()), elsewhere))
 }

@@ -92,6 +92,10 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		add("before-leaving", "its rollout.beforeLeaving command also runs before restarts and workflow steps",
 			`if the machine could not serve again after it, let it exit when PROVISIONR_LEAVING_FOR is "change"`)
 	}
+	if hasReplicas := p.GetBackups().GetOncePer() == "pool" && p.GetSize() > 1; spec.BackedUp(p) && !hasReplicas && p.GetMode() != "audit" {
+		add("data-follows", "its new machines get their slot's backed-up data before their services start, which may take an extra machine",
+			"if its service refills itself, set backups.startEmpty once the upgrade is finished; safety.maxSurge: 0 avoids the extra machine")
+	}
 	for _, o := range s.objects {
 		if !p.GetRollout().GetMustDrain() && drains(o.GetWorkflow(), pool) {
 			add("must-drain", "a draining machine stays until workflow "+spec.Name(o)+" has succeeded, however long that takes",

@@ -71,21 +71,25 @@ The command asks unless you name a single machine.`,
 }
 
 func newReplace(o *session.Options) *cobra.Command {
-	var cancel, yes bool
+	var cancel, abandon, yes bool
 	var reason string
 	var f render.Output
 	cmd := &cobra.Command{
 		Use:   "replace TARGET...",
 		Short: "Replace a machine within its pool's safety limits",
-		Long: `Replace a machine with a new one of the same name. Its data is lost, except on kept disks.
+		Long: `Replace a machine with a new one of the same name. The new machine gets the kept disks and the data
+that the pool backs up, unless the pool starts its machines empty. Everything else is lost.
 
 Unlike "delete machine", which acts immediately, the replacement waits for the machine's turn.
 Follow it with "provisionr rollout status".`,
 		Example: `  provisionr machine replace web-2 --reason "its disk is slow"
-  provisionr machine replace web-2 --cancel`,
+  provisionr machine replace web-2 --cancel
+  provisionr machine replace db-1 --abandon`,
 		ValidArgsFunction: object.CompleteNames(o, "machines"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {
-			request := &provisionrv1.ReplaceMachineRequest{Name: args[0], Reason: reason, Cancel: cancel, RequestId: session.RequestID()}
+			request := &provisionrv1.ReplaceMachineRequest{
+				Name: args[0], Reason: reason, Cancel: cancel, Abandon: abandon, RequestId: session.RequestID(),
+			}
 			r, err := c.Machines.ReplaceMachine(ctx, request)
 			if err != nil {
 				return err
@@ -95,6 +99,7 @@ Follow it with "provisionr rollout status".`,
 	}
 	cmd.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "cancel a replacement that has not started")
+	cmd.Flags().BoolVar(&abandon, "abandon", false, "start the new machine without the data that would be copied to it or restored")
 	session.RegisterYes(cmd, &yes)
 	f.Register(cmd, "text", "json", "yaml")
 	ask := func(ctx context.Context, c *session.Client, names []string) error {
@@ -109,6 +114,11 @@ Follow it with "provisionr rollout status".`,
 		}
 		preview.PrintBackupStatus(ctx, c, o.Streams.Err, names)
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
+		if abandon {
+			question = "replace " + target.Describe(target.Machine, names) + " and give up the data that would be copied or restored?"
+		} else if preview.AllHandDataOver(ctx, c, names) {
+			question = "replace " + target.Describe(target.Machine, names) + " and lose all data that is neither backed up nor on kept disks?"
+		}
 		if preview.WarnIfAllAdopted(ctx, c, o.Streams.Err, names) {
 			question = "replace " + target.Describe(target.Machine, names) + "?"
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/provisionr/provisionr/cmd/provisionr/internal/cli/session"
@@ -47,4 +48,14 @@ func PrintBackupStatus(ctx context.Context, c *session.Client, w io.Writer, mach
 			}
 		}
 	}
+}
+
+// AllHandDataOver reports whether the pools of all the machines pass the data that they back up on to a slot's next machine.
+func AllHandDataOver(ctx context.Context, c *session.Client, machines []string) bool {
+	return !slices.ContainsFunc(machines, func(name string) bool {
+		m, _ := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name}) // The request itself reports an error.
+		p, _ := c.Pools.GetPool(ctx, &provisionrv1.GetPoolRequest{Name: m.GetSpec().GetPool()})
+		backups := p.GetSpec().GetBackups()
+		return backups == nil || backups.GetStartEmpty() || backups.GetOncePer() == "pool" || p.GetStatus().GetBackups().GetOnOwnDisk()
+	})
 }
