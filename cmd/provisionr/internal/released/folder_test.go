@@ -42,8 +42,9 @@ const (
 var agentParts = []string{"etc/provisionr", "var/lib/provisionr-agent"}
 
 // notPrinted matches the recorded output that may differ, as "VERSION PATH". blockUnrouted is withdrawn. Version 0.1.0 did not store which
-// generation a machine has proven, so a pool is not up to date until its agents connect.
-var notPrinted = regexp.MustCompile(`\.blockUnrouted$|^0\.1\.0 \[web]\.status\.(ready|state)$`)
+// generation a machine has proven, so a pool is not up to date until its agents connect. The commands of the generated workflows
+// have become backup steps, and expectObjects compares what those run.
+var notPrinted = regexp.MustCompile(`\.blockUnrouted$|^0\.1\.0 \[web]\.status\.(ready|state)$| \[backups-[-a-z]+]\.spec\..*\.run\[\d]$`)
 
 // The current server starts on the data directory of each release. Finishing the upgrade migrates the state, after which the server has
 // every stored value and prints everything that the release printed.
