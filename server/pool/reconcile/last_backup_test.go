@@ -95,7 +95,7 @@ func (b *backupWorld) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*ag
 		result.State = "running"
 	case b.failing.Load():
 		result.Exit, result.Output = 1, []byte("the repository is full\n")
-	} else {
+	default:
 		b.reportSnapshot(id, fmt.Sprint("s", len(b.tasks)))
 	}
 	return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: result}}, nil
