@@ -26,15 +26,16 @@ spec:
   safety: {silentAfter: 6s}
 `
 
-// TestStoppedAgentCostsNoDisk stops a machine's agent. Every status command must announce the coming restart and replacement. The
-// restart must then bring back the same machine, with its data.
+// TestStoppedAgentCostsNoDisk stops a machine's agent and sshd, so that no port answers. Every status command must announce the coming
+// restart and replacement. The restart must then bring back the same machine, with its data.
 func TestStoppedAgentCostsNoDisk(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	d.CLI("apply", "-f", d.WriteManifest(quietPoolManifest), "--yes", "--timeout", "8m")
 	d.DrainQuickly()
 	id := d.MachinesBySlot("quiet")["quiet-1"].Metadata.Name
-	d.CLI("exec", "quiet-1", "--", "sh", "-c", "echo kept >/root/data; systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")
+	d.CLI("exec", "quiet-1", "--", "sh", "-c",
+		"echo kept >/root/data; systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent '*ssh*'")
 	d.WaitForOutput("it is restarted at", "get", "machines")
 	d.WaitForOutput("it is restarted at", "rollout", "status")
 	for _, command := range []string{
@@ -48,7 +49,6 @@ func TestStoppedAgentCostsNoDisk(t *testing.T) {
 			}
 		}
 	}
-	d.CLI("ssh", "quiet-1", "--", "sudo", "true")
 	d.Eventually("the machine is restarted", 3*time.Minute, func() error {
 		if events := d.CLI("events"); !strings.Contains(events, "RestartBegun") {
 			return fmt.Errorf("the events are\n%s", events)
@@ -61,17 +61,16 @@ func TestStoppedAgentCostsNoDisk(t *testing.T) {
 	}
 }
 
-// TestSilentMachineIsMendedByHand follows the manual's advice for an unresponsive agent: pausing the rollout prevents the machine's
-// restart while an operator starts the agent over SSH.
+// TestSilentMachineIsMendedByHand follows the manual's advice for an unresponsive agent. The machine's SSH port answers, so it is left
+// alone until an operator starts the agent.
 func TestSilentMachineIsMendedByHand(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	d.CLI("apply", "-f", d.WriteManifest(quietPoolManifest), "--yes", "--timeout", "8m")
 	d.CLI("exec", "quiet-1", "--", "systemd-run", "--on-active=1", "--timer-property=AccuracySec=1", "systemctl", "stop", "provisionr-agent")
-	d.RunScript(t, doctest.Line(t, "explanation/repair.md: rollout pause web", "web", "quiet"))
-	d.WaitForOutput("neither restarted nor replaced", "get", "machines")
+	d.WaitForOutput("neither restarted nor replaced for now: its ports answer", "status")
+	d.WaitForOutput("RepairHeld", "events") // The restart would have been due.
 	d.RunScript(t, doctest.Line(t, "explanation/repair.md: ssh web-2", "web-2", "quiet-1"))
-	d.RunScript(t, doctest.Line(t, "explanation/repair.md: rollout resume web", "web", "quiet"))
 	d.WaitReady("quiet", 1)
 	if events := d.CLI("events"); strings.Contains(events, "RestartBegun") {
 		t.Errorf("the machine was restarted:\n%s", events)

@@ -56,6 +56,6 @@ func TestDefaultRepository(t *testing.T) {
 
 	// Snapshots can be listed while the agent is down.
 	d.CLI(harness.ShellArgs("copy-1", "systemd-run --on-active=1 --timer-property=AccuracySec=1 systemctl stop provisionr-agent")...)
-	d.WaitForOutput("does not answer", "status")
+	d.WaitForOutput("the agent is silent", "status")
 	d.ExpectOutput("copy-1", "backup", "list", "copy")
 }

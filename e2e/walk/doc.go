@@ -8,6 +8,7 @@
 //   - No service starts without its slot's latest kept data, and no machine that has served is deleted, unless a plan or a fault said so.
 //   - A protected pool is not deleted, does not shrink and does not expire, until a plan has said that the protection is lifted.
 //   - A machine that is switched off, and can be started, is not replaced for that unless its pool says so.
+//   - A dead machine of a protected pool is not deleted by repair while its cloud still has it.
 //   - What a plan predicts happens, and a command or run reaches each slot once, or names it.
 //   - While the clouds answer, no machine is interrupted while a load balancer sends it requests.
 //   - After the state is restored from a snapshot, no machine is deleted, doubled or given an older configuration unasked, and no run acts.

@@ -42,10 +42,10 @@ func (w *walk) injectMachineFault(fault, target string) error {
 		return nil
 	case "dies":
 		cloud.Change(m.id, func(i *sim.Instance) bool { i.State, i.Broken = provider.Stopped, true; return false })
-		m.off = true
+		m.off, m.diedProtected = true, w.Read().Machine(m.id).GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY
 	case "vanishes":
 		cloud.Remove(reconciletest.ClusterID, m.id)
-		m.off = true
+		m.off, m.diedProtected = true, false
 	case "silent":
 		m.silent = true
 	default:

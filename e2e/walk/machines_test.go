@@ -41,6 +41,8 @@ type machine struct {
 	boots, restarts int
 	// mayBeDeleted is set once a fault or the operator has justified deleting the machine.
 	mayBeDeleted bool
+	// diedProtected is set if the machine has died in a pool that has been protected ever since, and its cloud still has its disks.
+	diedProtected bool
 
 	// desired is the desired state that was compiled from the cluster state seen. own and pool are its decoded components.
 	seen    *state.Snapshot
@@ -99,6 +101,7 @@ func (w *walk) syncWithClouds() {
 				w.count("seen", "stopped machines that were started")
 			}
 			m.mayBeDeleted = m.mayBeDeleted || m.off && w.mayBeReplacedWhenOff(m)
+			m.diedProtected = m.diedProtected && w.pools[m.launch.Pool].protected
 			if m.off = i.State != provider.Running; m.restarts != i.Restarts {
 				m.restarts, m.silent = i.Restarts, false
 			}

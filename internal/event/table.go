@@ -254,6 +254,9 @@ var (
 		"The provider has an instance of this cluster that has no machine record. It is deleted after ten minutes, unless the "+
 			"cluster is paused.",
 		"Save its data now if you need it. `provisionr audit cloud` lists all.")
+	DeletionWaits = declare[AboutMachine](providers, "DeletionWaits", warning, viewers,
+		"An instance that belongs to no slot, or a machine whose last backup fails, stays because it may have the only copy of a pool's data.",
+		"Save what you need, and then run the command in the message.")
 	OrphanReaped = declare[AboutMachine](providers, "OrphanReaped", warning, viewers,
 		"An instance without a machine record was deleted.", "")
 	DuplicatePruned = declare[AboutMachine](providers, "DuplicatePruned", warning, viewers,

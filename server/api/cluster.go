@@ -53,7 +53,8 @@ func visibleCluster(ctx context.Context, s *state.Snapshot) *provisionrv1.Cluste
 	cluster.Recovery = visibleRecovery(ctx, currentRecovery(s))
 	cluster.LastRecovery = visibleRecovery(ctx, lastRecovery(s))
 	if auth.CallerOf(ctx).GetRole() == provisionrv1.Role_ROLE_UNSPECIFIED {
-		cluster.DefaultRepository, cluster.LastRestore, cluster.Takeover = nil, nil, nil // These fields need a cluster-wide role.
+		// These fields need a cluster-wide role.
+		cluster.DefaultRepository, cluster.LastRestore, cluster.Takeover, cluster.KeptInstances = nil, nil, nil, nil
 	}
 	hidden := func(d *provisionrv1.AutomaticDeletion) bool { return !auth.Sees(ctx, d.GetPool()) }
 	cluster.AutomaticDeletions = slices.DeleteFunc(loss.RecentDeletions(cluster, time.Now()), hidden)

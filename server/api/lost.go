@@ -47,8 +47,7 @@ func loseMachines(provider string) *raftlogv1.Command {
 }
 
 // checkReachable returns an error if a provider cannot list its machines, or if its credentials belong to a different account than its
-// machines. A single listed machine makes the provider reachable, because machines that were declared lost are deleted as soon as the
-// provider lists them.
+// machines. A single listed machine makes the provider reachable, because machines that were declared lost leave their slots for good.
 func (s *infraService) checkReachable(ctx context.Context, snapshot *state.Snapshot, name string) error {
 	p, err := s.Providers.Provider(name)
 	if err != nil {

@@ -71,7 +71,7 @@ func (s *machineService) DeleteMachine(ctx context.Context, req *provisionrv1.De
 	if err != nil {
 		return nil, err
 	}
-	if snapshot.UnknownInstance(req.Name) != nil {
+	if snapshot.UnknownInstance(req.Name) != nil || snapshot.KeptInstance(req.Name) != nil {
 		return s.writeAndRespond(ctx, req.RequestId, deleteObject("machines", req.Name))
 	}
 	// Commit the id, because the name could pass to a replacement in the meantime.

@@ -32,7 +32,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 		return nil, errs.New(errs.Invalid, "a replacement cannot be cancelled and abandon its data").WithHint("give only one of the two")
 	case req.Cancel && pendingReason == "":
 		return noChangeResponse(s.State.Read(), "there is nothing to cancel: no replacement of %s was requested", slot)
-	case !req.Cancel && pendingReason != "" && req.Abandon == m.GetStatus().GetAbandoned():
+	case !req.Cancel && pendingReason != "" && req.Abandon == m.GetStatus().GetAbandoned() && !findings.AwaitsPerson(m):
 		return noChangeResponse(s.State.Read(), "%s is already scheduled for replacement: %s", slot, pendingReason)
 	}
 	effect := why.Replacing(s.State.Read(), m, req.Abandon)
@@ -61,7 +61,7 @@ func (s *machineService) ReplaceMachine(ctx context.Context, req *provisionrv1.R
 		if hold := m.GetStatus().GetHold(); hold != nil {
 			message += "; first, " + findings.HoldLine(slot, hold)
 		}
-		if snapshot := s.State.Read(); snapshot.Paused(snapshot.Pool(m.GetSpec().GetPool())) {
+		if snapshot := s.State.Read(); snapshot.Paused(snapshot.Pool(m.GetSpec().GetPool())) && !findings.AwaitsPerson(m) {
 			message += "; its pool is paused, so the replacement waits while the machine is ready"
 		}
 		if run := s.State.Read().RunOutsideTurns(m); run != "" {

@@ -99,18 +99,17 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 		}
 	}
 	for next = next.Next(); r.Prefix.Contains(next); next = next.Next() {
-		// An unknown instance runs at a provider but has no record, because the state was restored from an older snapshot.
-		if r.Usable(next) && s.HolderElsewhere(name, next.String(), "") == "" && !s.usedByUnknownInstance(next.String()) {
+		if r.Usable(next) && s.HolderElsewhere(name, next.String(), "") == "" && !s.usedWithoutRecord(next.String()) {
 			return next, nil
 		}
 	}
-	if free := s.LeastRecentlyReleased(name); free != nil && !s.usedByUnknownInstance(free.GetAddress()) {
+	if free := s.LeastRecentlyReleased(name); free != nil && !s.usedWithoutRecord(free.GetAddress()) {
 		if addr, err := netip.ParseAddr(free.GetAddress()); err == nil {
 			return addr, nil
 		}
 	}
 	// A network that was not always managed may have holes below its highest claim. The number of claims bounds the search.
-	claims := len(s.LastRestore().GetUnknown())
+	claims := len(s.LastRestore().GetUnknown()) + len(s.Cluster().GetKeptInstances())
 	for range s.Claims(name) {
 		if claims++; claims >= maxHoles {
 			break
@@ -118,7 +117,7 @@ func (s *Snapshot) FreeAddress(network *provisionrv1.Network) (netip.Addr, *errs
 	}
 	for addr, tries := r.Prefix.Addr(), claims+4; r.Prefix.Contains(addr) && tries > 0; addr, tries = addr.Next(), tries-1 {
 		unclaimed := s.Claim(name, addr.String()).GetMachine() == "" && s.HolderElsewhere(name, addr.String(), "") == ""
-		if r.Usable(addr) && unclaimed && !s.usedByUnknownInstance(addr.String()) {
+		if r.Usable(addr) && unclaimed && !s.usedWithoutRecord(addr.String()) {
 			return addr, nil
 		}
 	}

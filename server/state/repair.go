@@ -65,8 +65,11 @@ func describeRepair(m *provisionrv1.Machine, r *provisionrv1.Repair) string {
 		if restart != nil {
 			restarted = "the provider has not confirmed a restart, so it is kept, and that is tried again"
 		}
-		return fmt.Sprintf("%s at %s; if that does not bring its agent back, it is replaced at %s and %s%s",
-			restarted, Moment(due), Moment(due.Add(r.GetReplaceAfter().AsDuration())), loss, pause)
+		then := fmt.Sprintf("it is replaced at %s and %s", Moment(due.Add(r.GetReplaceAfter().AsDuration())), loss)
+		if r.GetHasOnlyCopy() {
+			then = "its replacement waits for your approval"
+		}
+		return fmt.Sprintf("%s at %s; if that does not bring its agent back, %s%s", restarted, Moment(due), then, pause)
 	case step == provisionrv1.Repair_STEP_START:
 		return fmt.Sprintf("it is being started; if it still does not start at %s, it is replaced and %s%s", Moment(due), loss, pause)
 	case step == provisionrv1.Repair_STEP_AWAIT_START:

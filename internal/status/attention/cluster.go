@@ -55,10 +55,10 @@ func ReadCluster(ctx context.Context, api grpc.ClientConnInterface) (Cluster, er
 }
 
 // Concerns returns the cluster-wide concerns in this order: a restore from a snapshot, pending approvals, paused runs, failing
-// workflows, servers, an unfinished upgrade, providers and failing notification targets.
+// workflows, servers, an unfinished upgrade, providers, kept instances and failing notification targets.
 func (c Cluster) Concerns(events []*provisionrv1.Event, now time.Time) []Concern {
 	return slices.Concat(recoveryConcerns(c.Record), runConcerns(c.Runs), workflowConcerns(c.Workflows), serverConcerns(c.Members),
-		upgradeConcerns(c.Record, c.Members), providerConcerns(c.Providers, now), notificationConcerns(events, now))
+		upgradeConcerns(c.Record, c.Members), providerConcerns(c.Providers, now), instanceConcerns(c.Record), notificationConcerns(events, now))
 }
 
 // Gate returns the approval that a run waits for, or nil.
@@ -166,6 +166,20 @@ func providerConcerns(providers []*provisionrv1.Provider, now time.Time) (concer
 			continue
 		}
 		concerns = append(concerns, c)
+	}
+	return concerns
+}
+
+// instanceConcerns returns a concern for each instance whose deletion waits for approval.
+func instanceConcerns(cluster *provisionrv1.Cluster) (concerns []Concern) {
+	for _, k := range cluster.GetKeptInstances() {
+		if !k.GetDeleted() {
+			concerns = append(concerns, Concern{
+				State: "waiting", Title: "Instance " + k.GetId() + " is not deleted until you approve",
+				Detail: findings.KeptInstance(k) + "; save what you need first", Since: k.GetSince(),
+				URL: "/events?q=" + url.QueryEscape(k.GetId()), Command: "provisionr delete machine " + k.GetId(),
+			})
+		}
 	}
 	return concerns
 }

@@ -154,10 +154,14 @@ func machineConcerns(pool *provisionrv1.PoolStatus, machines []*provisionrv1.Mac
 
 func newMachineConcern(m *provisionrv1.Machine, state, what, detail string, f *provisionrv1.Failure) Concern {
 	name := findings.Name(m)
+	command := "provisionr describe machine " + name
+	if findings.LastBackupFails(m) {
+		command = "provisionr why " + m.GetMetadata().GetName() // The slot's name may have passed to its successor.
+	}
 	return Concern{
 		State: state, Title: name + " " + what, Detail: detail, Since: cmp.Or(f.GetSince(), m.GetStatus().GetSince()),
 		URL: "/machines/" + m.GetMetadata().GetName(), Failure: findings.OnSlot(name, f), Machine: name,
-		Command: cmp.Or(f.GetCommand(), "provisionr describe machine "+name),
+		Command: cmp.Or(f.GetCommand(), command),
 	}
 }
 
@@ -169,6 +173,8 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		return "failed", "failed to start", s.GetReason()
 	case phase == provisionrv1.Phase_PHASE_DRAINING && s.GetFailure().GetSubject() == findings.DrainSubject:
 		return "waiting", "cannot finish draining", s.GetFailure().GetCause()
+	case findings.LastBackupFails(m):
+		return "waiting", "stays because its last backup fails", s.GetLastBackup().GetError()
 	case findings.HoldOverdue(s.GetHold(), now) && !findings.Leaves(m):
 		return "waiting", "is held for longer than planned", findings.HoldLine(findings.Name(m), s.GetHold())
 	case findings.Leaves(m), findings.AppearanceOf(m, now).InTurn,
@@ -179,6 +185,8 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 		return "quarantined", "is no longer trusted", s.GetQuarantined()
 	case findings.Stopped(m):
 		return "unreachable", "has stopped", s.GetReason()
+	case s.GetRepair().GetAnswers():
+		return "unreachable", "answers, but its agent does not", s.GetReason()
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
 		return "unreachable", "does not answer", s.GetReason()
 	case waitsForOperator(s):

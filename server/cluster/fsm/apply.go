@@ -198,6 +198,8 @@ func (a *applier) dispatch(c *raftlogv1.Command) *errs.Error {
 		return a.bootStage(kind.BootStage)
 	case *raftlogv1.Command_DeleteInstance:
 		return a.deleteInstance(kind.DeleteInstance)
+	case *raftlogv1.Command_KeepInstances:
+		return a.keepInstances(kind.KeepInstances)
 	case *raftlogv1.Command_TakeBack:
 		return a.takeBack(kind.TakeBack.GetReceipt())
 	case *raftlogv1.Command_RecordComparison:

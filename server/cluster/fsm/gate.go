@@ -66,8 +66,11 @@ func (a *applier) deleteInstance(c *raftlogv1.DeleteInstance) *errs.Error {
 		return errs.New(errs.Conflict, "instance %s is not deleted while the cluster is paused", l.Name)
 	case a.KeepsInstance(c.GetId()):
 		return errs.New(errs.Conflict, "instance %s is not deleted: it may be newer than the restored snapshot", l.Name)
-	// An operator has declared the machine lost, or has asked to delete this instance after a restore.
-	case m.GetStatus().GetLost(), a.UnknownInstance(c.GetId()).GetDeleted():
+	case a.KeptInstance(c.GetId()).GetDeleted(), a.UnknownInstance(c.GetId()).GetDeleted():
+		permission = provisionrv1.Permission_PERMISSION_COMMAND
+	case loss.InstanceHasOnlyCopy(&a.Snapshot, c.GetId()):
+		return errs.New(errs.Conflict, "instance %s is not deleted: it may have the only copy of a pool's data", l.Name)
+	case m.GetStatus().GetLost():
 		permission = provisionrv1.Permission_PERMISSION_COMMAND
 	default:
 		why = "provider " + provider + " listed it with this cluster's tags"

@@ -161,6 +161,10 @@ func (a *applier) deleteObject(kind, name string) *errs.Error {
 			a.deleteUnknown(u)
 			return nil
 		}
+		if k := a.KeptInstance(name); k != nil {
+			a.deleteKept(k)
+			return nil
+		}
 		if err := rules.DeleteMachine(&a.Snapshot, a.MachineNamed(name)); err != nil {
 			return err
 		}

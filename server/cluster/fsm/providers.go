@@ -96,6 +96,7 @@ func (a *applier) deleteProvider(name string) *errs.Error {
 		}
 	}
 	a.forgetBakes(name)
+	a.replaceKept(func(k *provisionrv1.KeptInstance) bool { return k.GetProvider() == name })
 	a.Delete(provider)
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/event"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
@@ -156,8 +157,9 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 	if m.GetMetadata().GetDeleted() != nil || rules.Rank(m.GetStatus().GetPhase()) > rules.Rank(provisionrv1.Phase_PHASE_FAILED) {
 		return errs.New(errs.Conflict, "machine %s is already being removed", slot)
 	}
+	approvesRepair := c.GetReason() != "" && findings.AwaitsPerson(m)
 	// Replace stores the reason for the request, and an empty reason cancels it. An equal reason changes nothing.
-	if m.GetStatus().GetReplace() == c.GetReason() && m.GetStatus().GetAbandoned() == c.GetAbandon() {
+	if m.GetStatus().GetReplace() == c.GetReason() && m.GetStatus().GetAbandoned() == c.GetAbandon() && !approvesRepair {
 		return nil
 	}
 	// Recovers means that the machine is starting at the old provider only to recover the slot's data.
@@ -174,6 +176,10 @@ func (a *applier) replaceMachine(c *raftlogv1.ReplaceMachine) *errs.Error {
 		a.record(event.ReplacementCancelled.New(m, slot+" stays"))
 	} else {
 		a.record(event.ReplacementAsked.New(m, fmt.Sprintf("%s will be replaced: %s", slot, m.GetStatus().GetReplace())))
+	}
+	// Without its agent, the machine can neither take a turn nor hand over.
+	if approvesRepair {
+		return a.deleteMachine(c.GetId())
 	}
 	return nil
 }

@@ -14,6 +14,8 @@ import (
 	"github.com/provisionr/provisionr/server/cluster/fsm/rules"
 	"github.com/provisionr/provisionr/server/network/dnszone"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/replay"
 )
 
 // Limits on one report and on stored report data; the excess is dropped.
@@ -50,6 +52,7 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		agent.Failure = rules.CleanFailure(agent.GetFailure())
 		agent.Reported = cmp.Or(agent.Reported, a.now)
 		m.Status.Agent = agent
+		m.Status.RanServices = m.Status.RanServices || a.takesEarlyWrites(m)
 		a.endReboot(m)
 	}
 	switch {
@@ -76,6 +79,16 @@ func (a *applier) reportMachine(c *raftlogv1.ReportMachine) *errs.Error {
 		}
 	}
 	return nil
+}
+
+// takesEarlyWrites reports whether a machine that has never been ready runs services with declared data, under its slot's name.
+func (a *applier) takesEarlyWrites(m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
+	runs := status.GetStandby() == nil && (status.GetAgent().GetConverged() || status.GetAgent().GetStartedServices())
+	if !runs || state.Served(m) || a.Replays(replay.RepairsNeedNoApproval) {
+		return false
+	}
+	return loss.DeclaresData(a.Pool(m.GetSpec().GetPool())) && a.Slot(m.GetSpec().GetSlot()).GetHolder() == m.GetMetadata().GetName()
 }
 
 // markDNSIfFactsChanged sets dnsChanged if storing m will change the facts that DNS publishes for it. Call it before storing m.

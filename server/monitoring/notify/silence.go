@@ -99,7 +99,7 @@ func byUrgency(a, b *provisionrv1.Machine) int {
 }
 
 // silenceKey returns the key by which notices are deduplicated. It changes with the pool's most urgent silent machine m, its deadline
-// and failed restart, and the count.
+// and failed restart, whether it waits for a person, and the count.
 func silenceKey(m *provisionrv1.Machine, count int) string {
 	key := findings.Name(m) + " is silent" + andOthers(count)
 	if deadline := m.GetStatus().GetDeadline(); deadline != nil {
@@ -107,6 +107,9 @@ func silenceKey(m *provisionrv1.Machine, count int) string {
 	}
 	if len(m.GetStatus().GetFailure().GetEvidence()) > 0 {
 		key += "; its restart has failed"
+	}
+	if findings.AwaitsPerson(m) {
+		key += "; it waits for a person"
 	}
 	return key
 }
@@ -124,8 +127,14 @@ func silenceNotice(m *provisionrv1.Machine, count int) Notice {
 	for _, line := range f.GetEvidence() {
 		reason += "; " + line
 	}
-	return Notice{Pool: pool, State: silent, Reason: reason, Next: f.GetNext(), Remedies: []*provisionrv1.Remedy{
-		{Command: f.GetCommand(), Effect: "is the first thing to try"},
-		{Command: "provisionr describe pool " + pool, Effect: "shows the deadlines as they stand"},
-	}}
+	then := &provisionrv1.Remedy{Command: "provisionr describe pool " + pool, Effect: "shows the deadlines as they stand"}
+	if findings.AwaitsPerson(m) {
+		then = &provisionrv1.Remedy{
+			Command: "provisionr machine replace " + m.GetMetadata().GetName(), Effect: "replaces it now; its data is lost, except on kept disks",
+		}
+	}
+	return Notice{
+		Pool: pool, State: silent, Reason: reason, Next: f.GetNext(),
+		Remedies: []*provisionrv1.Remedy{{Command: f.GetCommand(), Effect: "is the first thing to try"}, then},
+	}
 }

@@ -36,8 +36,8 @@ type Warner struct {
 	Members     func(context.Context) ([]*provisionrv1.MemberStatus, error)
 }
 
-// Run reports expiring credentials, unhealthy servers, overdue backups and holds, and failing targets until ctx ends. Only the leader may
-// call it.
+// Run reports expiring credentials, unhealthy servers, overdue backups and holds, waiting deletions and failing targets until ctx ends.
+// Only the leader may call it.
 func (w *Warner) Run(ctx context.Context) error {
 	tick := time.NewTicker(warningInterval)
 	defer tick.Stop()
@@ -51,6 +51,7 @@ func (w *Warner) Run(ctx context.Context) error {
 		case <-renewals.C:
 			announced = w.announceRenewals(ctx, announced)
 			w.announceOverdueHolds(ctx)
+			w.announceWaitingDeletions(ctx)
 			continue
 		case <-tick.C:
 		}

@@ -202,6 +202,8 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{replace}
 	case status.GetHold() != nil:
 		return []*provisionrv1.Remedy{findings.HoldRemedy(id, status.GetHold())}
+	case findings.LastBackupFails(m):
+		return []*provisionrv1.Remedy{logs, remedy("delete machine "+id, "deletes it without the backup")}
 	// The machine should be deleted, but that loss has not been approved.
 	case refusal >= 0:
 		return []*provisionrv1.Remedy{{Command: status.GetWarnings()[refusal].GetCommand(), Effect: "lets it be deleted"}}
@@ -223,6 +225,9 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 			all = append(all, remedy("rollout pause "+pool, "keeps it from being started, restarted or replaced"))
 		}
 		all = append(all, brakeRemedies(s, m, brake.ReplaceLost)...)
+		if findings.AwaitsPerson(m) {
+			return append(all, audit, replace)
+		}
 		if !status.GetStillServes() {
 			effect := "replaces it now; its data is lost, except on kept disks"
 			if state.Protected(s.Pool(pool)) {

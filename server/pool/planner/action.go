@@ -102,6 +102,8 @@ const (
 	UpgradeAgent Op = "upgrade agent"
 	// Reap deletes an orphaned instance: Machine, Provider, ProviderID.
 	Reap Op = "reap"
+	// Keep records the orphaned instances whose deletion needs approval: Kept.
+	Keep Op = "keep"
 	// Forget removes the record of a machine that is gone: Machine.
 	Forget Op = "forget"
 	// RecordEvent records an event: Event. Identical events are recorded at most once in ten minutes.
@@ -147,6 +149,7 @@ type Action struct {
 	Steer    *raftlogv1.SteerRollout
 	Undo     *provisionrv1.Undo
 	Ports    []uint32
+	Kept     *raftlogv1.KeepInstances
 	History  scaling.History
 	Growth   replace.Growth
 	Stage    provisionrv1.Turn_Stage
@@ -167,6 +170,8 @@ func (a Action) Key() string {
 		return "firewall/" + a.Provider + "/" + a.Pool
 	case Ensure:
 		return "network/" + a.Network
+	case Keep:
+		return "keep/" + a.Kept.GetProvider()
 	case Release, Steer, Undo:
 		return "rollout/" + a.Pool
 	case PublishWait, RunChecks, UpgradeAgent, Survey, Autoscale, Expire, CarryProofs:
@@ -198,6 +203,8 @@ func (a Action) String() string {
 		return string(a.Op) + " " + a.Pool
 	case Ensure:
 		return "ensure " + a.Network
+	case Keep:
+		return fmt.Sprintf("keep %d instances of %s", len(a.Kept.GetInstances()), a.Kept.GetProvider())
 	case Release, Undo, RunChecks, Survey, Autoscale, Expire:
 		return strings.TrimSpace(fmt.Sprintf("%s %s %s", a.Op, a.Pool, strings.Join(a.Machines, " ")))
 	case Steer:

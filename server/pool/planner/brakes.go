@@ -48,6 +48,7 @@ var purposes = map[Op][]brake.Action{
 	Ensure:         {brake.Maintain},
 	EnsureFirewall: {brake.Maintain},
 	Forget:         {brake.Maintain},
+	Keep:           {brake.Maintain},
 	ProveRoutes:    {brake.Maintain},
 	Prune:          {brake.Maintain},
 	PublishWait:    {brake.Maintain},

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/event"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/pool/rollout"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -66,7 +68,7 @@ func (p *planner) awaitsSurvey(ps *poolState, m *provisionrv1.Machine, kind roll
 // from taking new ones.
 func (p *planner) jobEnded(ps *poolState, m *provisionrv1.Machine) bool {
 	since := m.GetStatus().GetSince().AsTime()
-	if !mayRunJob(ps.pool, m) || p.seenIdle(m, later(since, p.memoryOf(m.GetMetadata().GetName()).Left)) || p.diedDraining(ps, m) {
+	if !mayRunJob(ps.pool, m) || p.seenIdle(m, later(since, p.memoryOf(m.GetMetadata().GetName()).Left)) || p.seemsDead(ps, m) {
 		return true
 	}
 	limit := ps.pool.GetSpec().GetJobs().GetFinishWithin()
@@ -78,9 +80,15 @@ func (p *planner) jobEnded(ps *poolState, m *provisionrv1.Machine) bool {
 	return true
 }
 
-// diedDraining reports whether a draining machine is dead, by the same criteria as for a repair. A disconnected agent is not enough,
-// because the job may still be running.
+// diedDraining reports whether a draining machine is given up for dead, so that nothing waits for its data any more. If that data needs a
+// last backup or copy, this takes a provider that no longer lists the machine.
 func (p *planner) diedDraining(ps *poolState, m *provisionrv1.Machine) bool {
+	return p.seemsDead(ps, m) && (p.instanceState(m) == findings.InstanceUnlisted || !loss.NeedsBackup(p.Snapshot, m))
+}
+
+// seemsDead reports whether a draining machine is dead, by the same criteria as for a repair. A disconnected agent is not enough, because
+// the job may still be running.
+func (p *planner) seemsDead(ps *poolState, m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
 	seen, known := p.Presence[id]
 	if !known || seen.Connected || !listing.Complete || !p.due(seen.SilentSince.Add(ps.safety.silentAfter)) {

@@ -28,6 +28,10 @@ func (p *planner) beginLaunch(ps *poolState, m *provisionrv1.Machine) {
 		p.showLaunchOutage(m)
 		return
 	}
+	if id := p.keptPredecessor(ps, m); id != "" {
+		p.showWaiting(m, "the lost machine of its slot has returned, and has its kept disks or address until `provisionr delete machine "+id+"`")
+		return
+	}
 	network := p.Snapshot.Network(m.GetSpec().GetNetwork())
 	networkMissing := network == nil && m.GetSpec().GetNetwork() != ""
 	if networkMissing || !p.networkUsable(network) {

@@ -197,7 +197,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 		// The record was restored from a snapshot, and this call has planned a new deadline.
 		case p.extendAfterRestore(m):
 		// The machine has data, was adopted, or is starting on the slot's existing disks (Recovers). A restore would only begin again.
-		case p.Snapshot.HoldsData(m), status.GetPhase() == converging && (p.adopted(m) || p.replaceDecision(ps, m).Recovers),
+		case p.mayHaveData(m), status.GetPhase() == converging && (p.adopted(m) || p.replaceDecision(ps, m).Recovers),
 			status.GetPhase() == converging && replace.Restores(p.Snapshot, m) != nil:
 			// It may have data, so it is not failed. Replacing it is subject to the budget.
 			d.failure = bootFailure(m, p.missedDeadline(ps, m), p.now)
@@ -221,7 +221,7 @@ func (p *planner) planStartup(ps *poolState, m *provisionrv1.Machine) {
 // stoppedWhileStarting reports whether a new machine has been down for longer than its provider's lists may lag.
 func (p *planner) stoppedWhileStarting(m *provisionrv1.Machine) bool {
 	id, listing := m.GetMetadata().GetName(), p.Listings[m.GetSpec().GetProvider()]
-	if !p.stopped(m) || p.Presence[id].Connected || state.Served(m) || listing.Capabilities.Adopted {
+	if !p.stopped(m) || p.Presence[id].Connected || p.mayHaveData(m) || listing.Capabilities.Adopted {
 		return false
 	}
 	since := later(p.memoryOf(id).DownSince, m.GetStatus().GetSince().AsTime())

@@ -114,7 +114,7 @@ func (mem *Memory) agentCountsByDomain(s *state.Snapshot) map[failureDomain]*age
 func (p *planner) outageWaitReason(ps *poolState, m *provisionrv1.Machine) string {
 	// A stopped machine that has never been ready is not started, so it would not return when the outage ends. If it waited, a few such
 	// machines would count as an outage for ever.
-	if !state.Served(m) && p.instanceState(m) == findings.InstanceStopped {
+	if !p.mayHaveData(m) && p.instanceState(m) == findings.InstanceStopped {
 		return ""
 	}
 	if inOutage(p.Snapshot, p.agentCountsByDomain(p.Snapshot), m) {

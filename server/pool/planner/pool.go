@@ -9,6 +9,7 @@ import (
 	"github.com/provisionr/provisionr/internal/times"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
@@ -120,6 +121,7 @@ func (p *planner) beginRound(ps *poolState) {
 		s.returnsToSpot = false
 		s.relocation = relocation{}
 		s.unapproved, s.uninstallable = nil, nil
+		s.silentWithOnlyCopy = loss.SilentWithOnlyCopy(p.Snapshot, s.holder)
 		s.proven = false
 		if !s.member {
 			ps.countLeavers(s)

@@ -6,10 +6,12 @@ import (
 	"time"
 
 	"github.com/provisionr/provisionr/internal/event"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/brake"
+	"github.com/provisionr/provisionr/server/state/loss"
 )
 
 // repair is the next automatic step for a silent machine, one whose agent is disconnected. Both the planned actions and the stored
@@ -20,7 +22,8 @@ import (
 //	the machine is running                    restarted at 3:20, replaced at 3:30
 //	the restart fails                         requested at 3:20, again at 3:30, and so on
 //
-// The zero value means that the machine is never repaired.
+// A person decides instead about the restart or replacement of a machine whose ports answer, and about the replacement of one that may have
+// the only copy of its data. The zero value means that the machine is never repaired.
 type repair struct {
 	// restarts is set if the step is a restart, and otherwise it is a replacement.
 	restarts bool
@@ -29,6 +32,8 @@ type repair struct {
 	at     time.Time
 	// blockedBy is why the step is postponed, or "".
 	blockedBy string
+	// answers is set if a port of the machine takes connections, and hasOnlyCopy if its replacement needs approval.
+	answers, hasOnlyCopy bool
 }
 
 // deadline returns when the step is taken, or zero if that is unknown.
@@ -45,19 +50,54 @@ func (p *planner) repairOf(ps *poolState, m *provisionrv1.Machine, serves bool) 
 	if !ps.safety.repair || p.Listings[m.GetSpec().GetProvider()].Capabilities.Adopted {
 		return repair{}
 	}
+	r := repair{at: p.repairDueAt(ps, m), hasOnlyCopy: p.wouldLoseOnlyCopy(m)}
 	if p.stopped(m) {
-		return p.repairOfStopped(ps, m)
+		return p.repairOfStopped(ps, m, r)
 	}
-	r, step := repair{at: p.repairDueAt(ps, m), restarts: p.needsRestart(m)}, brake.ReplaceLost
+	return p.repairOfRunning(ps, m, r, serves)
+}
+
+// approvalReason returns why the step waits for a person's approval, or "".
+func (r repair) approvalReason(m *provisionrv1.Machine) string {
+	if !r.hasOnlyCopy || r.restarts {
+		return ""
+	}
+	return "it may have the only copy of its data; " + approvalHint(m)
+}
+
+// wouldLoseOnlyCopy reports whether a machine may have the only copy of its pool's data, on disks that its provider may still have.
+func (p *planner) wouldLoseOnlyCopy(m *provisionrv1.Machine) bool {
+	return p.instanceState(m) != findings.InstanceUnlisted && loss.HasOnlyCopy(p.Snapshot, m)
+}
+
+// mayHaveData reports whether a machine holds its slot's data, or may have taken writes before it was ever ready.
+func (p *planner) mayHaveData(m *provisionrv1.Machine) bool {
+	return p.Snapshot.HoldsData(m) || loss.HasOnlyCopy(p.Snapshot, m)
+}
+
+func approvalHint(m *provisionrv1.Machine) string {
+	return "`provisionr machine replace " + m.GetMetadata().GetName() + "` replaces it anyway"
+}
+
+// repairOfRunning completes r for a silent machine that is not known to have stopped.
+func (p *planner) repairOfRunning(ps *poolState, m *provisionrv1.Machine, r repair, serves bool) repair {
+	r.restarts, r.answers = p.needsRestart(m), p.hasOpenPort(m)
+	step := brake.ReplaceLost
 	if r.restarts {
 		step = brake.Restart
 	}
-	r.blockedBy = cmp.Or(p.whyBraked(ps, m, step), p.repairWaitReason(ps, m, serves))
+	r.blockedBy = cmp.Or(p.whyBraked(ps, m, step), p.repairWaitReason(ps, m, serves), r.approvalReason(m))
+	if r.answers {
+		r.blockedBy = "its ports answer, so only its agent or the way to the servers may be broken; " + approvalHint(m)
+	}
 	switch {
 	// The machine is not recorded as unreachable yet, or the repair is blocked. The time needs no adjustment.
 	case m.GetStatus().GetPhase() != unreachable, r.blockedBy != "":
 	case !announced(m).IsZero():
 		r.at = later(r.at, announced(m))
+	// Its ports have only just stopped answering. Somebody may be rebooting it, or one probe may have been lost.
+	case m.GetStatus().GetRepair().GetAnswers():
+		r.at = later(r.at, p.now.Add(ps.safety.bootDeadline))
 	// No time has been announced, which means that the repair was blocked until this plan.
 	default:
 		r.at = later(r.at, p.now.Add(p.cacheTime(m))) // The repair was just unblocked: allow time to leave DNS.
@@ -99,8 +139,8 @@ func (p *planner) needsRestart(m *provisionrv1.Machine) bool {
 	restart := m.GetStatus().GetRestart()
 	lifeless := p.memoryOf(m.GetMetadata().GetName()).PortProbe.unanswered() && !m.GetStatus().GetStillServes()
 	switch {
-	// Skip the restart if the machine has never been ready (!Served), or if the provider has already accepted a restart.
-	case !state.Served(m), restart.GetAccepted():
+	// Skip the restart if the machine has nothing to lose, or if the provider has already accepted a restart.
+	case !p.mayHaveData(m), restart.GetAccepted():
 		return false
 	case restart.GetError() != "":
 		return !lifeless
@@ -150,6 +190,8 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 			p.record(event.RepairHeld.New(m.GetSpec().GetPool(), r.blockedBy))
 		}
 	case !p.due(r.at):
+	// This leader has yet to try the ports of the running machine.
+	case !p.stopped(m) && p.shouldProbePorts(ps, m) && p.memoryOf(id).PortProbe == nil:
 	case r.restarts:
 		p.add(Action{Op: Restart, Machine: id, Provider: m.GetSpec().GetProvider(), Since: m.GetStatus().GetRestart().GetSince()})
 	case m.GetStatus().GetRestart().GetAccepted() && !p.stopped(m):

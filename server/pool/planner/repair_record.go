@@ -51,6 +51,7 @@ func (p *planner) repairRecord(ps *poolState, m *provisionrv1.Machine, r repair)
 	default:
 		record.Step, record.Expected = provisionrv1.Repair_STEP_REPLACE, p.stopped(m) && p.endedAsPlanned(ps, m)
 	}
+	record.Answers, record.HasOnlyCopy = r.answers, r.hasOnlyCopy
 	record.BlockedBy = text.Clip(r.blockedBy, maxRepairText)
 	record.KeptDisks = text.Clip(p.replaceDecision(ps, m).Exceptions(), maxRepairText)
 	// The wait of a stopped machine begins again after whatever blocks it, and that of a running one only after its maintenance.

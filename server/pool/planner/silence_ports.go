@@ -42,7 +42,7 @@ func (p *planner) planPortProbe(ps *poolState, m *provisionrv1.Machine) {
 // machine as running, because the machine may have been moved to a host that the provider does not list.
 func (p *planner) shouldProbePorts(ps *poolState, m *provisionrv1.Machine) bool {
 	ended := p.stopped(m) && (p.endedAsPlanned(ps, m) || p.endedWithProvider(m))
-	return p.CanProbePorts && state.Served(m) && !ended
+	return p.CanProbePorts && p.mayHaveData(m) && !ended
 }
 
 // probedSinceStop reports whether a machine's ports have been tried since its provider last listed it as running, even without a result.
@@ -75,6 +75,16 @@ func (p *planner) portsAnswer(ps *poolState, m *provisionrv1.Machine) bool {
 func (p *planner) takesConnections(m *provisionrv1.Machine) bool {
 	k := p.probeSinceStop(m)
 	return k != nil && len(k.Open) > 0
+}
+
+// hasOpenPort reports whether a port of a silent machine took a connection when it was last tried, by this leader or an earlier one. It is
+// false while no repair record is stored, because the approval to go on depends on that record.
+func (p *planner) hasOpenPort(m *provisionrv1.Machine) bool {
+	record := m.GetStatus().GetRepair()
+	if k := p.memoryOf(m.GetMetadata().GetName()).PortProbe; k != nil && record != nil {
+		return len(k.Open) > 0
+	}
+	return record.GetAnswers()
 }
 
 // PortsOf returns the TCP ports on which a machine may answer.

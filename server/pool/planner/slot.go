@@ -32,6 +32,8 @@ type slot struct {
 	replace.Decision
 	// unapproved is set if the holder should be replaced, but its deletion has not been approved.
 	unapproved *provisionrv1.Failure
+	// silentWithOnlyCopy is set if the holder's data can neither be saved nor be given up without approval.
+	silentWithOnlyCopy bool
 	// outdated is the reason for the Decision, if the holder can keep running while a replacement comes up.
 	outdated string
 	// uninstallable is set if the holder stays because its successor could not install the pool's packages.
@@ -80,7 +82,7 @@ func (s *slot) carrying() bool { return s.replacement != nil && s.Carries() }
 
 // mustStay reports whether the holder should be replaced, but cannot be yet.
 func (s *slot) mustStay() bool {
-	return s.blocked() || s.unapproved != nil || s.uninstallable != nil || cannotHandOverYet(s.holder, s.Decision)
+	return s.blocked() || s.unapproved != nil || s.uninstallable != nil || s.silentWithOnlyCopy || cannotHandOverYet(s.holder, s.Decision)
 }
 
 // blocked reports whether the holder should be replaced, but its data could not be passed to the new machine.

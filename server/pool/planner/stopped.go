@@ -1,6 +1,7 @@
 package planner
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -55,19 +56,18 @@ func (p *planner) surelyDown(m *provisionrv1.Machine) bool {
 
 // awaitsStart reports whether a machine is switched off and gets time to be started, through its provider or by a person.
 func (p *planner) awaitsStart(ps *poolState, m *provisionrv1.Machine) bool {
-	return p.instanceState(m) == findings.InstanceStopped && state.StartsStopped(ps.pool) && state.Served(m) && !p.endedAsPlanned(ps, m)
+	return p.instanceState(m) == findings.InstanceStopped && state.StartsStopped(ps.pool) && p.mayHaveData(m) && !p.endedAsPlanned(ps, m)
 }
 
 // repairOfStopped decides what happens to a machine whose agent is disconnected ("silent") and that its provider does not list as
 // running. If the machine is only switched off and its pool allows it, the machine is started, which preserves its disks, and is
 // replaced only if starting keeps failing. Other machines are replaced at the returned time.
-func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine) repair {
-	r := repair{at: p.repairDueAt(ps, m)}
+func (p *planner) repairOfStopped(ps *poolState, m *provisionrv1.Machine, r repair) repair {
 	if p.endedAsPlanned(ps, m) {
-		r.blockedBy = p.whyBraked(ps, m, brake.ReplaceEnded)
+		r.blockedBy = cmp.Or(p.whyBraked(ps, m, brake.ReplaceEnded), r.approvalReason(m))
 		return r
 	}
-	r.blockedBy = p.stoppedRepairWaitReason(ps, m)
+	r.blockedBy = cmp.Or(p.stoppedRepairWaitReason(ps, m), r.approvalReason(m))
 	if !p.awaitsStart(ps, m) {
 		r.at = p.withWarningTime(ps, m, r.at)
 		return r

@@ -1,16 +1,11 @@
 package planner
 
 import (
-	"maps"
-	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
-	"github.com/provisionr/provisionr/server/state/brake"
 )
 
 // terminate repeats the Terminate call until the machine is absent from a complete list of instances, and then marks it gone. The list
@@ -78,37 +73,6 @@ func (p *planner) lastLaunch(m *provisionrv1.Machine) time.Time {
 	}
 	// No instance is recorded, and a former leader may have begun a call until the machine entered its current phase.
 	return status.GetSince().AsTime().Add(LaunchTimeout)
-}
-
-// planOrphans plans to terminate instances that carry this cluster's tags but have no machine record.
-func (p *planner) planOrphans() {
-	grace, description := OrphanGrace, "that is not on record"
-	if p.Snapshot.Cluster().GetIncarnation() > 1 && p.Snapshot.LastRestore() == nil { // Servers of an earlier release have restored it.
-		grace, description = max(grace, RestoredGrace), "that is not on record, perhaps because it is newer than the snapshot that was restored"
-	}
-	for _, key := range slices.Sorted(maps.Keys(p.Unexplained)) {
-		name, id, _ := strings.Cut(key, "/")
-		instance, listed := p.Listings[name].Instances[id]
-		// Skip an instance that is not known to exist or that has a record after all. An instance that a restored state lacks is kept
-		// until an operator deletes it.
-		if !p.Listings[name].Complete || !listed || LiveRecord(p.Snapshot.Machine(id)) || p.Snapshot.KeepsInstance(id) {
-			continue
-		}
-		orphan := &provisionrv1.Machine{Metadata: &provisionrv1.Metadata{Name: id}}
-		if brake.On(p.Snapshot, nil, nil).Stop(brake.DeleteOrphan) {
-			p.record(event.OrphanFound.New(orphan,
-				"provider "+name+" has a machine "+description+": it is kept while the cluster is paused"))
-			continue
-		}
-		// A machine that was declared lost gets no grace period: its replacement may already be running.
-		givenUp := p.Snapshot.Machine(id).GetStatus().GetLost() || p.Snapshot.UnknownInstance(id).GetDeleted()
-		if !givenUp && !p.due(p.Unexplained[key].Add(grace)) {
-			p.record(event.OrphanFound.New(orphan,
-				"provider "+name+" has a machine "+description+": it is terminated after "+grace.String()))
-			continue
-		}
-		p.add(Action{Op: Reap, Machine: id, Provider: name, ProviderID: instance.ProviderID})
-	}
 }
 
 // LiveRecord reports whether the record exists and is not gone, so that its instance is no orphan.

@@ -145,6 +145,8 @@ func (c executor) command(a planner.Action) (*raftlogv1.Command, error) {
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{SteerRollout: a.Steer}}, nil
 	case planner.Expire:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ExpirePool{ExpirePool: &raftlogv1.ExpirePool{Pool: a.Pool}}}, nil
+	case planner.Keep:
+		return &raftlogv1.Command{Kind: &raftlogv1.Command_KeepInstances{KeepInstances: a.Kept}}, nil
 	case planner.Forget:
 		return &raftlogv1.Command{Kind: &raftlogv1.Command_ForgetMachine{ForgetMachine: &raftlogv1.ForgetMachine{Id: a.Machine}}}, nil
 	case planner.RecordEvent:

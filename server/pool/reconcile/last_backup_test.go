@@ -50,6 +50,7 @@ func withBackups(t *testing.T, base specChange, f func(*backupWorld)) {
 		cloud := &providertest.Cloud{Capabilities: provider.Capabilities{ManagedAddresses: true}}
 		clouds, config.Providers[name] = append(clouds, &world{cloud: cloud}), cloud.Provider(reconciletest.ClusterID)
 	}
+	b.cloud = clouds[0].cloud
 	config.Instances = func() []reconciletest.Instance { return append(clouds[0].instances(), clouds[1].instances()...) }
 	reconciletest.Run(t, config, func(ctx context.Context, w *reconciletest.World) {
 		b.World, b.cloud = w, clouds[0].cloud
@@ -290,8 +291,8 @@ func TestFailedLastBackupKeepsAFailingMachine(t *testing.T) {
 		outcome func(*backupWorld)
 		want    []string
 	}{
-		"until it succeeds": {func(b *backupWorld) { b.failing.Store(false) }, []string{"last draining 1", "last draining 1"}},
-		"until it dies":     {(*backupWorld).disconnect, []string{"last draining 1"}},
+		"until it succeeds":   {func(b *backupWorld) { b.failing.Store(false) }, []string{"last draining 1", "last draining 1"}},
+		"until it is deleted": {func(b *backupWorld) { b.Remove("machines", b.id) }, []string{"last draining 1"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, startsEmpty, func(b *backupWorld) {

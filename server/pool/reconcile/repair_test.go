@@ -21,7 +21,7 @@ import (
 )
 
 // silentAgentFixture is a fixture with two web servers, in which web-1 has just been marked unreachable because its agent is disconnected.
-// safety.silentAfter is 20 s, so the restart is due after 200 s.
+// At first, nobody can reach its ports. safety.silentAfter is 20 s, so the restart is due after 200 s.
 type silentAgentFixture struct {
 	*world
 	id string
@@ -33,7 +33,7 @@ type silentAgentFixture struct {
 func withSilentAgent(t *testing.T, hook reconciletest.Hook, f func(*silentAgentFixture)) {
 	inWorld(t, func(ctx context.Context, w *world) {
 		s := &silentAgentFixture{world: w}
-		s.ports.Store(&planner.PortProbe{Open: []uint32{80}, ByPeer: true})
+		s.ports.Store(&planner.PortProbe{})
 		w.Loop = func(c *reconcile.Config) {
 			c.Knock = func(context.Context, string, []uint32) ([]uint32, []uint32, bool) {
 				k := s.ports.Load()
@@ -103,7 +103,7 @@ func TestSilentMachineIsRestartedAndReplacedAsAnnounced(t *testing.T) {
 			restarts         int
 			serves, replaced bool
 		}{
-			// The machine leaves the pool's DNS names one TTL (30 s) before each step. It returns in between, because its port answers.
+			// The machine leaves the pool's DNS names one TTL (30 s) before each step. It returns in between, because nothing shows that it is down.
 			{at: restart.Add(-31 * time.Second), serves: true},
 			{at: restart.Add(-29 * time.Second)},
 			{at: restart.Add(5 * time.Second), restarts: 1},
@@ -159,8 +159,8 @@ func TestPausePostponesRepairOfASilentMachine(t *testing.T) {
 	})
 }
 
-// Safeguard: If the provider refuses a restart, a machine that still answers is kept.
-func TestRefusedRestartKeepsARespondingMachine(t *testing.T) {
+// Safeguard: If the provider refuses a restart, a machine that may still serve is kept.
+func TestRefusedRestartKeepsAMachineThatMayServe(t *testing.T) {
 	withSilentAgent(t, nil, func(s *silentAgentFixture) {
 		s.cloud.SetFault(func(op, _ string) error {
 			if op == "restart" {

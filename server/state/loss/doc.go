@@ -8,5 +8,8 @@
 // 1 and 2 with the new generation. If db-3 also turns out to differ from its pool, it keeps running until `provisionr machine replace
 // db-3`.
 //
+// Missing evidence is no permission: a machine that may have the only copy of its pool's data ([HasOnlyCopy]) is not deleted because it is
+// silent, stopped or unaccounted for, while its provider still lists it.
+//
 // The package does no I/O. The state machine uses its results, so a change to them needs a feature level.
 package loss

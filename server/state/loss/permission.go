@@ -23,18 +23,34 @@ const None = provisionrv1.Permission_PERMISSION_UNSPECIFIED
 func (l Loss) Permission(s *state.Snapshot, now time.Time) provisionrv1.Permission {
 	pool, status := s.Pool(l.Pool), l.Machine.GetStatus()
 	switch poolDeleted := pool == nil || pool.GetMetadata().GetDeleted() != nil; {
-	// The machine has never been ready, so no clients or data depend on it.
-	case !state.Served(l.Machine) && status.GetPhase() != provisionrv1.Phase_PHASE_READY:
+	case l.isUnused(s):
 		return provisionrv1.Permission_PERMISSION_UNUSED
 	case poolDeleted && pool.GetFleet().GetExpired():
 		return provisionrv1.Permission_PERMISSION_LIFETIME
-	case poolDeleted, l.Machine.GetMetadata().GetDeleted() != nil, status.GetReplace() != "":
+	case poolDeleted, l.Machine.GetMetadata().GetDeleted() != nil:
+		return provisionrv1.Permission_PERMISSION_COMMAND
+	// Whoever approved a replacement expected the data to pass to the successor. Only a shrink has accepted its loss.
+	case SilentWithOnlyCopy(s, l.Machine):
+		if l.Surplus {
+			return l.consent(s, pool)
+		}
+		return None
+	case status.GetReplace() != "":
 		return provisionrv1.Permission_PERMISSION_COMMAND
 	}
 	if permission := l.consent(s, pool); permission != None {
 		return permission
 	}
 	return l.automaticPermission(s, pool, now)
+}
+
+// isUnused reports whether the machine has never been ready, so that no clients or data depend on it. If it may have taken writes all the
+// same, it counts as unused only for a change of its pool or a person's command.
+func (l Loss) isUnused(s *state.Snapshot) bool {
+	if state.Served(l.Machine) || l.Machine.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_READY {
+		return false
+	}
+	return l.Surplus || l.Decision.Cause != replace.None || !HasOnlyCopy(s, l.Machine)
 }
 
 // consent returns the permission under which a change of the pool approved every kind of this loss, or [None]. It accepts approvals
@@ -71,7 +87,7 @@ func (l Loss) automaticPermission(s *state.Snapshot, pool *provisionrv1.Pool, no
 		return provisionrv1.Permission_PERMISSION_JOB
 	case l.Decision.Cause == replace.Aged:
 		return provisionrv1.Permission_PERMISSION_LIFETIME
-	case repairIsDue && mayRepair:
+	case repairIsDue && mayRepair && !status.GetRepair().GetAnswers():
 		return provisionrv1.Permission_PERMISSION_REPAIR
 	case s.Works()[l.Machine.GetMetadata().GetName()].Action == "replace":
 		return provisionrv1.Permission_PERMISSION_WORKFLOW
@@ -100,9 +116,9 @@ func PlannedEnd(pool *provisionrv1.Pool, m *provisionrv1.Machine, instanceState 
 }
 
 // Wait returns why a machine that its pool would remove or replace must wait for approval. It returns nil if the machine is still
-// wanted, or may be deleted.
+// wanted, or may be deleted. If only its silence is in the way, its repair record says so instead.
 func (l Loss) Wait(s *state.Snapshot, now time.Time) *provisionrv1.Failure {
-	if len(l.Kinds()) == 0 || findings.Leaves(l.Machine) {
+	if len(l.Kinds()) == 0 || findings.Leaves(l.Machine) || !l.Surplus && SilentWithOnlyCopy(s, l.Machine) {
 		return nil
 	}
 	return l.Refusal(s, l.Permission(s, now))

@@ -155,4 +155,8 @@ const (
 	// DataStaysBehind is the rule that only kept disks pass from a machine to the next, and that replacing the machine which recovers them
 	// for a move gives them up. For an agent, it is the rule that it can hand nothing else over.
 	DataStaysBehind Rule = 9
+	// RepairsNeedNoApproval is the rule that a silent machine, or an instance that belongs to no slot, is deleted whatever data it has.
+	RepairsNeedNoApproval Rule = 9
+	// OwnDisksKeepBackups is the rule that a pool that once kept its backups on its machines does so again when it enables them anew.
+	OwnDisksKeepBackups Rule = 9
 )

@@ -30,7 +30,8 @@ command fails while the provider still responds.
 
 The machines are marked as gone without the provider's confirmation, and their disks count as lost.
 To get replacements, give the Provider a new owner or working credentials, or move the pools to
-another provider. If the provider comes back, the lost machines are deleted immediately.`,
+another provider. If the provider comes back, the lost machines are deleted, except that those with the only copy
+of a pool's data wait for your approval.`,
 		Args:              cobra.ExactArgs(1),
 		ValidArgsFunction: object.CompleteNames(o, "providers"),
 		RunE: o.Run(func(ctx context.Context, c *session.Client, args []string) error {

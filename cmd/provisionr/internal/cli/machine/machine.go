@@ -81,7 +81,7 @@ func newReplace(o *session.Options) *cobra.Command {
 that the pool backs up, unless the pool starts its machines empty. Everything else is lost.
 
 Unlike "delete machine", which acts immediately, the replacement waits for the machine's turn.
-Follow it with "provisionr rollout status".`,
+Follow it with "provisionr rollout status". A silent machine whose repair waits for a person is replaced at once.`,
 		Example: `  provisionr machine replace web-2 --reason "its disk is slow"
   provisionr machine replace web-2 --cancel
   provisionr machine replace db-1 --abandon`,

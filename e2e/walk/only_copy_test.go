@@ -1,0 +1,30 @@
+package walk
+
+import (
+	"slices"
+
+	"github.com/provisionr/provisionr/internal/status/findings"
+)
+
+// approveLossOfOnlyCopy approves one deletion that waits because the machine may have the only copy of its data, and reports whether there
+// was one. Such a wait is right only for a machine that is dead, or was declared lost.
+func (w *walk) approveLossOfOnlyCopy(p *pool, commands []string) bool {
+	for _, m := range w.machinesOf(p.name) {
+		var command string
+		switch kept := w.Read().KeptInstance(m.id); {
+		case kept != nil && !kept.Deleted:
+			command = "delete machine " + m.id
+		case findings.AwaitsPerson(w.Read().Machine(m.id)) && slices.Contains(commands, "machine replace "+m.id):
+			command = "machine replace " + m.id
+		default:
+			continue
+		}
+		if !m.mayBeDeleted {
+			w.fail("a machine that could recover waits for its deletion", "%s (%.6s)", m.slot, m.id)
+		}
+		w.count("waits", "an only copy until its loss is approved")
+		w.step(command)
+		return true
+	}
+	return false
+}
