@@ -78,6 +78,8 @@ type Config struct {
 	Plugins map[string]string
 	// Local switches the local provider on; nil leaves it off.
 	Local *Local
+	// Dev is set if `provisionr dev` runs this server. Default: pools with backups need a repository that outlasts their machines.
+	Dev bool
 	// Notify lists the targets that this member notifies, while it leads, of problems that need an operator. See notify.Parse.
 	Notify []string
 	// NonVoting makes this member replicate the log and serve clients without voting or leading.

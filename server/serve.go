@@ -150,7 +150,7 @@ func (s *Server) serveAPI(ctx context.Context, group *errgroup.Group, hosts []ne
 		Raft: membership{s.node, s}, Fault: s.node.Fault, Archive: s.node, Files: s.files, Locks: s.lockResolver(),
 		Agents: s.router, Consoles: s.providers, ZoneKeys: s.zoneKeys, Providers: s.providers, Seed: s.plannedSeed, Adoption: s.adoption,
 		Future: cluster.Future, Preview: (&desired.Compiler{Programs: s.agents.Helpers(), Newest: true}).Preview, NewHasher: s.newHasher,
-		AgentProgram: s.agents.Agent, LocalBackups: local.BackupsDir(s.config.DataDir),
+		AgentProgram: s.agents.Agent, LocalBackups: local.BackupsDir(s.config.DataDir), Dev: s.config.Dev,
 		FormerServers: s.member.Fence.FormerServersRunning, SignInLink: sessions.CreateLink, TestNotice: s.testNotice, Logs: s.logs,
 		AuditTrail: s.trail, LogLevel: s.config.LogLevel, Boot: bootHandler, Console: newConsole, Version: s.config.Version, Logger: log,
 	})

@@ -102,6 +102,12 @@ func newCluster(t *testing.T) *cluster {
 	c.api, err = client.Connect(client.Config{Servers: []string{address.String() + ":7443"}, CA: admin.Roots, Certificate: &certificate})
 	c.must(err)
 	t.Cleanup(func() { c.api.Close() })
+	_, err = c.api.Secrets.PutSecret(t.Context(), &provisionrv1.PutSecretRequest{Name: "backup-key", Value: []byte("0123456789abcdef0123456789abcdef")})
+	c.must(err)
+	_, err = c.api.Cluster.SetDefaultRepository(t.Context(), &provisionrv1.SetDefaultRepositoryRequest{
+		Repository: &provisionrv1.DefaultRepository{Url: "rest:http://backups.example.com", Secret: "backup-key"},
+	})
+	c.must(err)
 	return c
 }
 

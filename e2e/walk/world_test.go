@@ -108,6 +108,7 @@ func runScript(t *testing.T, script []string) result {
 		operator := &provisionrv1.Caller{Name: "operator", Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN}
 		w.World, w.ctx = world, auth.NewContext(ctx, &auth.Session{Caller: operator})
 		w.serveAPI()
+		w.setDefaultRepository()
 		w.lead()
 		for _, line := range slices.Concat(script[1:], []string{"settle"}) {
 			if w.passing() {
@@ -117,6 +118,14 @@ func runScript(t *testing.T, script []string) result {
 		w.history = w.History()
 	})
 	return w.result
+}
+
+// setDefaultRepository gives the cluster the repository without which it refuses pools with backups.
+func (w *walk) setDefaultRepository() {
+	must(w.PutSecret(w.ctx, &provisionrv1.PutSecretRequest{Name: "backup-key", Value: []byte("0123456789abcdef0123456789abcdef")}))
+	must(w.SetDefaultRepository(w.ctx, &provisionrv1.SetDefaultRepositoryRequest{
+		Repository: &provisionrv1.DefaultRepository{Url: "rest:http://backups.example.com", Secret: "backup-key"},
+	}))
 }
 
 func must[T any](value T, err error) T {

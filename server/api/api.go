@@ -153,6 +153,8 @@ type Config struct {
 	AgentProgram func(goarch string) []byte
 	// LocalBackups is the directory in which local providers keep their pools' repositories. Default: the working directory.
 	LocalBackups string
+	// Dev is set in a cluster that `provisionr dev` runs. Default: pools with backups need a repository that outlasts their machines.
+	Dev bool
 	// ZoneKeys has the DNSSEC keys of zones. Default: there are none.
 	ZoneKeys ZoneKeys
 	// Fault returns the error that prevents this server from writing, or nil. Default: always nil.

@@ -15,7 +15,7 @@ import (
 
 // planRequest returns r completed with the starting state, the current time and the caller's identity.
 func (b *base) planRequest(ctx context.Context, before *state.Snapshot, r plan.Request) plan.Request {
-	r.Before, r.Now, r.NewID = before, time.Now(), newID
+	r.Before, r.Now, r.NewID, r.Dev = before, time.Now(), newID, b.Dev
 	r.Sees = func(pool string) bool { return auth.Sees(ctx, pool) }
 	r.Future = func(cmd *raftlogv1.Command) (*state.Snapshot, error) {
 		return b.Future(before, auth.CallerOf(ctx), cmd)

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -145,4 +146,63 @@ func TestPlanWarnsOfBackupsOnTheMachinesOwnDisk(t *testing.T) {
 	c.reportBackup(c.addRunningMachine("db", 1))
 	wantLines(t, "warnings", containing(c.planOne(deletePlanReq("Pool", "db")).Warnings, "backup"),
 		"there is no backup of db-1 that is known to outlast the machine: the repository is its directory /backups")
+}
+
+// applyAtCloud applies the pool db, with backups, at the provider amazon.
+func (c *cluster) applyAtCloud(backups string) error {
+	objects := []*provisionrv1.Object{c.poolWith("db", "provider: amazon, backups: {"+backups+"}")}
+	_, err := provisionrv1.NewManifestServiceClient(c.dialAs(admin)).Apply(c.t.Context(), &provisionrv1.ApplyRequest{Objects: objects})
+	return errs.FromRPC(err)
+}
+
+func (c *cluster) wantRefusalWithHint(err error, hint string) {
+	c.t.Helper()
+	if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.HintOf(err), hint) {
+		c.t.Fatalf("got %v with the hint %q, want a refusal with %q", err, errs.HintOf(err), hint)
+	}
+}
+
+func withCloudAndKeys(t *testing.T, options ...func(*Config)) *cluster {
+	c := newCluster(t, options...)
+	c.addCloud("amazon", &fakeCloud{})
+	c.must(c.setSecret("key", "0123456789abcdef0123456789abcdef\n"))
+	c.must(c.setSecret("s3", "credential"))
+	return c
+}
+
+// Safeguard: A pool whose backups would be lost with its machines is refused.
+func TestBackupsNeedALastingRepository(t *testing.T) {
+	c := withCloudAndKeys(t)
+	c.wantRefusalWithHint(c.applyAtCloud("paths: [/srv]"), "`provisionr backup default s3:HOST/BUCKET`")
+	c.must(c.setDefaultRepo("s3:host/first", "key"))
+	c.wantRefusalWithHint(c.applyAtCloud("paths: [/srv], secret: s3"), "set backups.repository")
+	c.must(c.applyAtCloud("paths: [/srv]"))
+}
+
+func TestDevelopmentClusterNeedsNoRepository(t *testing.T) {
+	c := withCloudAndKeys(t, func(config *Config) { config.Dev = true })
+	c.must(c.applyAtCloud("paths: [/srv]"))
+}
+
+func TestStoredPoolWithoutARepositoryGoesOn(t *testing.T) {
+	c := withCloudAndKeys(t)
+	c.commit(c.poolWith("db", "provider: amazon, backups: {paths: [/srv]}"))
+	c.commit(c.poolWith("db", "provider: amazon, backups: {paths: [/srv, /home]}"))
+	_, err := provisionrv1.NewRolloutServiceClient(c.dialAs(admin)).UndoRollout(t.Context(), &provisionrv1.UndoRolloutRequest{Pool: "db", To: 1})
+	c.must(err)
+	_, err = provisionrv1.NewPoolServiceClient(c.dialAs(admin)).ScalePool(t.Context(), &provisionrv1.ScalePoolRequest{Name: "db", Size: 3})
+	c.must(err)
+	c.wantRefusalWithHint(c.applyAtCloud("paths: [/opt]"), "`provisionr backup default s3:HOST/BUCKET --move db`")
+	c.must(c.setDefaultRepo("s3:host/first", "key", "db"))
+	c.must(c.applyAtCloud("paths: [/opt]"))
+}
+
+// Such a pool cannot be moved to the default, because it makes no backups.
+func TestPoolThatEnablesItsBackupsAnewGetsTheDefault(t *testing.T) {
+	c := withCloudAndKeys(t)
+	c.commit(c.poolWith("db", "provider: amazon, backups: {paths: [/srv]}"))
+	c.commit(c.poolWith("db", "provider: amazon"))
+	c.must(c.setDefaultRepo("s3:host/first", "key"))
+	c.must(c.applyAtCloud("paths: [/srv]"))
+	c.wantResticEnv("db", "RESTIC_REPOSITORY", "s3:host/first/db")
 }

@@ -44,6 +44,40 @@ func (r *Plan) describeBackups(c *provisionrv1.Change) {
 	}
 }
 
+// refuseBackupsOnOwnDisk refuses an apply that leaves one of its pools with backups that would be lost with its machines. A pool that is
+// stored like that can still be scaled, undone, protected and locked, and its changes can be repeated after a restore of the cluster.
+func (r *Plan) refuseBackupsOnOwnDisk() error {
+	if r.Dev || r.Refused != nil || r.Undo != nil || len(r.PackageLocks) > 0 || r.Before.Recovering() || onlyTogglesProtection(r.Before, r.Apply) {
+		return nil
+	}
+	for _, o := range r.Objects {
+		if o.GetPool() == nil {
+			continue
+		}
+		name := spec.Name(o)
+		if p := r.After.Pool(name); repository.Missing(r.After, p) {
+			return errs.New(errs.Conflict, "cannot apply Pool %q: it has no repository, so its backups would be lost with its machines", name).
+				WithHint("%s", r.repositoryHint(p))
+		}
+	}
+	return nil
+}
+
+// repositoryHint says how a pool gets a repository that outlasts its machines.
+func (r *Plan) repositoryHint(p *provisionrv1.Pool) string {
+	if !spec.TakesDefaultRepository(p.GetSpec()) {
+		return "set backups.repository to storage outside the machines, or leave out repository and secret to use the cluster's default"
+	}
+	name, command := p.GetMetadata().GetName(), "provisionr backup default"
+	if r.Before.Cluster().GetDefaultRepository() == nil {
+		command += " s3:HOST/BUCKET"
+	}
+	if spec.TakesDefaultRepository(r.Before.Pool(name).GetSpec()) {
+		command += " --move " + name
+	}
+	return "have an admin run `" + command + "`, or set backups.repository and backups.secret"
+}
+
 // backupScope says what a pool's backups contain.
 func backupScope(p *provisionrv1.Pool) string {
 	if !spec.BackedUp(p.GetSpec()) {

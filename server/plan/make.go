@@ -23,6 +23,9 @@ type Request struct {
 	// PackageLocks maps pool names to the IDs of new package locks. It applies to the pools in Apply that resolve their own lock.
 	PackageLocks map[string]string
 
+	// Dev is set in a development cluster, whose backups need not outlast its machines.
+	Dev bool
+
 	Before *state.Snapshot
 	Now    time.Time
 	NewID  func() string
@@ -109,7 +112,7 @@ func (r *Plan) planApply(ctx context.Context) (err error) {
 		return err
 	}
 	r.simulate(r.applyCommand(r.Apply))
-	if err := r.refuseSharedAddresses(); err != nil {
+	if err := cmp.Or(r.refuseSharedAddresses(), r.refuseBackupsOnOwnDisk()); err != nil {
 		return err
 	}
 	return r.describeObjects(ctx)

@@ -99,9 +99,17 @@ func (a *applier) defaultRepository(pool *provisionrv1.Pool) *provisionrv1.Defau
 	if has := earlier.GetDefaultRepository(); has != nil {
 		return has
 	}
+	if !spec.BackedUp(pool.Spec) || !spec.TakesDefaultRepository(pool.Spec) {
+		return nil
+	}
+	// A pool that enables its backups anew does not return to its machines' own disks.
+	enablesAnew := !spec.TakesDefaultRepository(a.Pool(name).GetSpec())
+	if enablesAnew && repository.OnOwnDisk(&a.Snapshot, pool) && !a.Replays(replay.OwnDisksKeepBackups) {
+		return a.Cluster().GetDefaultRepository()
+	}
 	// A pool whose earlier spec already asked for the default, but has none recorded, stays without one. The loop checks older specs
 	// too.
-	if !spec.BackedUp(pool.Spec) || !spec.TakesDefaultRepository(pool.Spec) || spec.TakesDefaultRepository(earlier.GetSpec()) {
+	if spec.TakesDefaultRepository(earlier.GetSpec()) {
 		return nil
 	}
 	for r := range a.Revisions(name) {
@@ -117,7 +125,7 @@ func (a *applier) rememberRepository(p *provisionrv1.Pool) {
 	if a.Replays(replay.RepositoriesForgotten) || !spec.BackedUp(p.Spec) {
 		return
 	}
-	if repository.Backups(&a.Snapshot, p).Repository == spec.LocalRepository && repository.OnOwnDisk(&a.Snapshot, p) {
+	if repository.Missing(&a.Snapshot, p) {
 		return // The snapshots were on the machines' own disks, and were deleted with them.
 	}
 	name, b := p.Metadata.Name, p.Spec.Backups

@@ -121,3 +121,9 @@ func OnOwnDisk(s *state.Snapshot, p *provisionrv1.Pool) bool {
 	// The default repository is outside the machines only if all of them run at local providers.
 	return strings.HasPrefix(dir, "/") && (dir != spec.LocalRepository || slices.ContainsFunc(spec.Providers(p.GetSpec()), elsewhere))
 }
+
+// Missing reports whether a pool has backups but no repository, so that they go to the default directory on its own machines. Another
+// directory is the user's choice, and may be storage that a service mounts.
+func Missing(s *state.Snapshot, p *provisionrv1.Pool) bool {
+	return spec.BackedUp(p.GetSpec()) && Backups(s, p).GetRepository() == spec.LocalRepository && OnOwnDisk(s, p)
+}

@@ -100,7 +100,7 @@ func (m *serverFlags) args() []string {
 		"--domain", m.domain, "--listen", strings.Join(m.listen, ","), "--cache", m.cache, "--local-cidr", m.cidr,
 		"--api-port", port(m.ports.API), "--agent-port", port(m.ports.Agent), "--member-port", port(m.ports.Member), "--dns-port", port(m.ports.DNS),
 		"--ds-resolver", "none",
-		"--hold-feature-level=false",
+		"--hold-feature-level=false", "--dev",
 	}
 	if m.agentDir != "" {
 		args = append(args, "--agent-dir", m.agentDir)

@@ -178,7 +178,7 @@ func (f *devFlags) lockData() (release func(), err error) {
 func (f *devFlags) member(n int) *serverFlags {
 	shift := uint16(10 * (n - 1))
 	m := &serverFlags{
-		kinds: f.kinds, plugins: f.plugins,
+		kinds: f.kinds, plugins: f.plugins, dev: true,
 		// For n = 1, the name must equal firstServer.
 		name: "s" + strconv.Itoa(n), data: f.file("s" + strconv.Itoa(n)), advertise: "127.0.0.1",
 		clusterName: f.name, domain: f.domain, agentDir: f.agentDir, cidr: f.cidr, cache: f.cache, access: f.access,

@@ -43,7 +43,7 @@ type serverFlags struct {
 	clusterName, domain, agentDir, cidr, cache    string
 	listen, notify, notifyFiles, plugins          []string
 	networkHosts                                  map[string]string
-	bootstrap, local, auditStrict                 bool
+	bootstrap, local, auditStrict, dev            bool
 	ports                                         server.Ports
 	dnsRate, auditDays                            int
 	dsResolver                                    string
@@ -139,6 +139,8 @@ func (f *serverFlags) register(cmd *cobra.Command) *cobra.Command {
 	flags.StringVar(&f.domain, "domain", "provisionr.internal", "domain of a new cluster's default zone")
 	flags.StringVar(&f.agentDir, "agent-dir", "", "directory of the agent binaries (default: those installed with this program)")
 	flags.BoolVar(&f.local, "local", false, "boot machines of the provider local on this host; needs root")
+	flags.BoolVar(&f.dev, "dev", false, "run as a server of a development cluster")
+	flags.Lookup("dev").Hidden = true
 	flags.StringVar(&f.cidr, "local-cidr", "10.213.0.0/24", "network of the provider local")
 	flags.StringVar(&f.cache, "cache", "/var/cache/provisionr", "cache of images, root file systems and packages of providers on this host")
 	flags.StringArrayVar(&f.plugins, "plugin", nil, pluginUsage+"; give it to all servers")
@@ -222,6 +224,7 @@ func (f *serverFlags) config(s render.Streams) (server.Config, error) {
 		}
 		c.Listen = append(c.Listen, addr)
 	}
+	c.Dev = f.dev
 	if f.local {
 		cidr, err := netip.ParsePrefix(f.cidr)
 		if err != nil || cidr != cidr.Masked() {

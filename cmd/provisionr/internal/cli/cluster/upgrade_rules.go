@@ -88,6 +88,14 @@ func (s *storedState) checkPool(pool *provisionrv1.Pool, add addDifference) {
 		add("package-lock", "its next apply after the upgrade is finished locks its packages, at the versions that its machines run",
 			"update them with `provisionr lock update` from then on, or add packageLock: none to that apply")
 	}
+	if pool.GetStatus().GetBackups().GetOnOwnDisk() && spec.Backups(p).GetRepository() == spec.LocalRepository {
+		add("no-repository", "it keeps making its backups, but cannot be applied again while they are on its own machines",
+			"run `provisionr backup default s3:HOST/BUCKET --move "+pool.GetMetadata().GetName()+"`, or set backups.repository")
+	}
+	if (p.GetSafety().GetProtect() || spec.BackedUp(p)) && !p.GetSafety().GetRepairDisabled() && !adopts {
+		add("repair-approval", "a silent or stopped machine that may have the only copy of its data is not replaced without approval",
+			"make sure that notifications reach a person, who approves with `provisionr machine replace`")
+	}
 	if len(p.GetRollout().GetBeforeLeaving()) > 0 && p.GetJobs() == nil {
 		add("before-leaving", "its rollout.beforeLeaving command also runs before restarts and workflow steps",
 			`if the machine could not serve again after it, let it exit when PROVISIONR_LEAVING_FOR is "change"`)

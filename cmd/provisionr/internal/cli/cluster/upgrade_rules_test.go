@@ -36,6 +36,7 @@ func TestUpgradeDifferences(t *testing.T) {
 		"old defaults":     {local + pool("a", ""), "stopped-started package-lock"},
 		"adopted machines": {declare("Provider", "p", "static: {}") + pool("a", ""), ""},
 		"a hand-over":      {pool("a", safe+"rollout: {beforeLeaving: [x]}"), "before-leaving"},
+		"declared data":    {pool("a", "packageLock: auto, safety: {whenStopped: start, protect: true}"), "repair-approval"},
 		"draining":         {draining + pool("a", safe), "must-drain"},
 		"drains already":   {draining + pool("a", safe+"rollout: {mustDrain: true}"), ""},
 		"step at once":     {declare("Workflow", "w", "steps: [{name: s, machines: {pool: a, steps: [{run: [id]}]}}]"), "step-turns"},
@@ -74,6 +75,22 @@ func TestUpgradeFindsWorkflowsWithAnOldMeaning(t *testing.T) {
 	objects[0].GetWorkflow().Status = &provisionrv1.WorkflowStatus{WrittenFor: meaning.Old}
 	if got := (&storedState{level: version.Previous.Level, objects: objects}).differences(); len(got) != 1 || got[0].Code != "workflow-meaning" {
 		t.Errorf("got %v, want one difference with the code workflow-meaning", got)
+	}
+}
+
+func TestUpgradeFindsPoolsWithoutARepository(t *testing.T) {
+	const manifest = `{apiVersion: provisionr/v1, kind: Pool, metadata: {name: db}, spec: {
+		os: {distribution: debian, release: "12"}, size: 1, provider: p, backups: {paths: [/srv]}}}`
+	objects, err := spec.Parse("test", []byte(manifest))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, onOwnDisk := range []bool{false, true} {
+		objects[0].GetPool().Status = &provisionrv1.PoolStatus{Backups: &provisionrv1.BackupStatus{OnOwnDisk: onOwnDisk}}
+		got := (&storedState{level: version.Previous.Level, objects: objects}).differences()
+		if named := slices.ContainsFunc(got, func(d difference) bool { return d.Code == "no-repository" }); named != onOwnDisk {
+			t.Errorf("with backups on its own disk %v: got %v", onOwnDisk, got)
+		}
 	}
 }
 
