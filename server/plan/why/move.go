@@ -21,7 +21,7 @@ func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine, abandon bool) 
 	case r.Recovers && abandon:
 		return fmt.Sprintf("%s is replaced now, and %s", slot, abandonRecoveryEffect(snapshot, m))
 	case findings.AwaitsPerson(m):
-		return fmt.Sprintf("%s is replaced now, losing %s%s", slot, r.Loss(), r.Surprises())
+		return fmt.Sprintf("%s is replaced now, losing %s%s", slot, r.Unplanned().Loss(), r.Surprises())
 	case r.Recovers:
 		return fmt.Sprintf("%s will be replaced, and its kept disks at %s are still copied", slot, state.PlaceOf(m))
 	case r.Block != nil:

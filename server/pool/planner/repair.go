@@ -9,7 +9,6 @@ import (
 	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
-	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/loss"
 )

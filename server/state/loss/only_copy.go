@@ -9,6 +9,7 @@ import (
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/replace"
 	"github.com/provisionr/provisionr/server/state/replay"
 )
 
@@ -48,19 +49,8 @@ func backsUpOwnDisks(pool *provisionrv1.Pool, m *provisionrv1.Machine) bool {
 	}
 	kept, paths := state.KeptDisks(m.GetSpec().GetHardware()), pool.GetSpec().GetBackups().GetPaths()
 	return len(paths) == 0 || slices.ContainsFunc(paths, func(path string) bool {
-		return !slices.Contains(kept, diskAt(pool, path))
+		return !slices.Contains(kept, replace.DiskBelow(pool, path))
 	})
-}
-
-// diskAt returns the position in hardware.disks of the disk that has a path, or 0 if it is none of them.
-func diskAt(pool *provisionrv1.Pool, path string) uint32 {
-	var innermost *provisionrv1.Filesystem
-	for _, f := range pool.GetSpec().GetFilesystems() {
-		if strings.HasPrefix(path+"/", f.GetPath()+"/") && len(f.GetPath()) > len(innermost.GetPath()) {
-			innermost = f
-		}
-	}
-	return innermost.GetDisk()
 }
 
 // hasReplica reports whether a pool's machines all have the same data, and another one is ready. The successors of a machine that is

@@ -54,7 +54,7 @@ func (d *decision) findPlainData() bool {
 	}
 	backups, next := d.Pool.GetSpec().GetBackups(), state.At(d.Pool, d.To.GetProvider())
 	for _, path := range backups.GetPaths() {
-		if !slices.ContainsFunc(d.Disks, func(disk Disk) bool { return disk.passesTo(diskBelow(next, path)) }) {
+		if !slices.ContainsFunc(d.Disks, func(disk Disk) bool { return disk.passesTo(DiskBelow(next, path)) }) {
 			d.Plain = append(d.Plain, path)
 		}
 	}
@@ -68,8 +68,8 @@ func (d Disk) passesTo(number uint32) bool {
 	return d.Fate == Reattached && d.Number == number || d.Fate == Copied && d.Onto == number
 }
 
-// diskBelow returns the position in hardware.disks of the disk that has a path, or 0 if that is none of them or is unknown.
-func diskBelow(pool *provisionrv1.Pool, path string) uint32 {
+// DiskBelow returns the position in hardware.disks of the disk that has a path, or 0 if that is none of them or is unknown.
+func DiskBelow(pool *provisionrv1.Pool, path string) uint32 {
 	var deepest *provisionrv1.Filesystem
 	for _, f := range pool.GetSpec().GetFilesystems() {
 		if within(path, f.GetPath()) && len(f.GetPath()) > len(deepest.GetPath()) {
