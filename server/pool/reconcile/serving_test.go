@@ -142,6 +142,7 @@ func TestMachineWithoutASessionSharesItsName(t *testing.T) {
 
 func TestSilentMachineWhosePortsAnswerKeepsItsNameToItself(t *testing.T) {
 	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		s.ports.Store(&planner.PortProbe{Open: []uint32{80}, ByPeer: true})
 		p := mismatchedPool{World: s.World, t: t}
 		p.report("web-2", "web-2", "check.page", proofFails)
 		p.expectServing(15*time.Second, "web-1")
