@@ -222,6 +222,7 @@ func TestPauseKeepsNewMachinesThatStopTogether(t *testing.T) {
 // Safeguard: A machine that its provider no longer lists is kept while its ports answer.
 func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
 	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		s.ports.Store(&planner.PortProbe{Open: []uint32{80}, ByPeer: true})
 		s.cloud.Remove(reconciletest.ClusterID, s.id)
 		time.Sleep(15 * time.Minute)
 		s.wantNextStep(t, "its address still answers")
@@ -238,6 +239,7 @@ func TestUnlistedMachineIsKeptWhileItAnswers(t *testing.T) {
 // come from a firewall, and must not keep the machine off.
 func TestStoppedMachineIsNotStartedWhileAPortIsOpen(t *testing.T) {
 	withSilentAgent(t, nil, func(s *silentAgentFixture) {
+		s.ports.Store(&planner.PortProbe{Open: []uint32{80}, ByPeer: true})
 		s.cloud.PowerOff(s.id)
 		time.Sleep(15 * time.Minute)
 		if n := s.cloud.Calls("start"); n > 0 {
