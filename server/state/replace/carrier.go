@@ -88,6 +88,7 @@ func (d *decision) carrier() Carrier {
 	canCopy := stays && len(d.Plain) > 0 && (d.New != nil || d.Surge > 0)
 	// The scripts say how the data is to be read, and may be what writes it into the paths.
 	hasScripts := backups.GetDump() != "" || backups.GetBefore() != ""
+	prefersSnapshot := hasScripts || d.lacksRsync()
 	switch phase := status.GetPhase(); {
 	// The machine goes without a further step.
 	case phase > provisionrv1.Phase_PHASE_DRAINING, d.Old.GetMetadata().GetDeleted() != nil, provider.Reclaims(status.GetNotice()):
@@ -97,12 +98,23 @@ func (d *decision) carrier() Carrier {
 	// The final step has begun, and a change of the pool must not switch to the other kind.
 	case status.GetClosed() != nil:
 		return BySnapshot
-	case canCopy && (d.Copies || status.GetStandby() != nil || !hasScripts || !d.canBackUp()):
+	case canCopy && (d.Copies || status.GetStandby() != nil || !prefersSnapshot || !d.canBackUp()):
 		return ByCopy
 	case d.canBackUp() && status.GetStandby() == nil:
 		return BySnapshot
 	}
 	return NoCarrier
+}
+
+// lacksRsync reports whether a package lock keeps either machine from installing the program that copies. The locks that earlier releases
+// resolved have it only if the pool has file systems.
+func (d *decision) lacksRsync() bool {
+	isRsync := func(p *provisionrv1.LockedPackage) bool { return p.GetName() == "rsync" }
+	lacks := func(p *provisionrv1.Pool) bool {
+		lock := d.s.LockOf(p)
+		return lock != nil && !slices.ContainsFunc(lock.GetPackages(), isRsync)
+	}
+	return lacks(d.Pool) || lacks(d.s.PoolAt(d.newest, d.s.GenerationOn(d.Pool, d.Old)))
 }
 
 // canBackUp reports whether the old machine can make a backup that outlives it.
