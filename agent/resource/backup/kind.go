@@ -34,7 +34,8 @@ func validate(s *desired.State, v *desired.Validator) {
 }
 
 func newResources(s *desired.State, h *host.Host) (all []converge.Resource) {
-	if !handsOver(s.Machine) && conffile.Exists(h, frozenDir) {
+	// A last backup that is being cancelled may still freeze the paths.
+	if !handsOver(s.Machine) && (s.Pool.GetBackups() != nil || conffile.Exists(h, frozenDir)) {
 		all = append(all, thaw{NewPlainPaths(h)})
 	}
 	if s.Pool.GetBackups() == nil && !conffile.Exists(h, journalPath) && !isClosed(h) {
