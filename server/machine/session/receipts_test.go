@@ -180,6 +180,38 @@ func TestRestoreRecallsAnInitialization(t *testing.T) {
 	}
 }
 
+// signingFence signs the stored takeover once it is confirmed.
+type signingFence struct{ State }
+
+func (f signingFence) Takeover() *agentv1.Takeover {
+	if f.Read().Cluster().GetTakeover().GetConfirmed() == nil {
+		return &agentv1.Takeover{Id: 1}
+	}
+	return &agentv1.Takeover{Id: 1, Signature: []byte("signed")}
+}
+
+func (signingFence) Heed(*agentv1.Takeover) error { return nil }
+
+// Until a connected agent has the signature, it would still obey the old servers.
+func TestResumingSendsTheSignedTakeover(t *testing.T) {
+	r := &restorable{testServer: startServer(t, func(c *Config) { c.Fence = signingFence{c.State} }), t: t}
+	r.setSecret("old")
+	r.applyPool("db", 1, "UTC")
+	a := r.addReadyMachine("m-a", "db", 1)
+	tx := r.log.store.Fork().Begin()
+	cluster := state.ShallowCopy(tx.Cluster())
+	cluster.Takeover = &provisionrv1.Takeover{Id: 1}
+	tx.PutCluster(cluster)
+	if err := tx.Save(&r.saved); err != nil {
+		t.Fatal(err)
+	}
+	r.restore()
+	a.mustConnect(r.testServer)
+	a.receiveDesired()
+	r.resume()
+	a.receive(func(m *agentv1.ServerMessage) bool { return m.GetTrust().GetTakeover().GetSignature() != nil })
+}
+
 func TestRestoreRecallsAProtection(t *testing.T) {
 	r := startRestorable(t)
 	a := r.addReadyMachine("m-a", "db", 1)
