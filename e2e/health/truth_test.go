@@ -140,7 +140,8 @@ func (l truthPool) runCase(t *testing.T, r truthCase) {
 	r.want = cmp.Or(r.want, mismatched)
 	serves := r.want.dns == healthy.dns
 	// A pool's only machine stays in its name as the last resort, if it lives and has its data.
-	if r.want == broken && l.onPeer == nil && !strings.Contains(r.proofs, "filesystems") && !strings.Contains(r.proofs, "startup") {
+	aboutData := func(proof string) bool { return slices.Contains([]string{"filesystems", "startup", "data"}, proof) }
+	if r.want == broken && l.onPeer == nil && !slices.ContainsFunc(strings.Fields(r.proofs), aboutData) {
 		r.want.dns = healthy.dns
 	}
 	if l.runScript(r, r.detect) == nil {
