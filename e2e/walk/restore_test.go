@@ -17,7 +17,9 @@ import (
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/cluster/consensus"
 	"github.com/provisionr/provisionr/server/cluster/fsm"
+	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
 	"github.com/provisionr/provisionr/server/state/restored"
 )
 
@@ -237,6 +239,7 @@ func (w *walk) handleRestore() bool {
 func (w *walk) approveAfterRestore(commands []string) bool {
 	for _, c := range commands {
 		approves := strings.HasPrefix(c, "machine replace") || strings.HasPrefix(c, "machine remove")
+		approves = approves && !strings.HasSuffix(c, "--abandon")
 		if slot := slotName.FindString(c); approves && w.slot(slot).needsApproval {
 			w.count("waits", "a restored machine until its loss is approved")
 			if pool, _ := state.SplitSlot(slot); w.pools[pool].protected {
@@ -245,6 +248,42 @@ func (w *walk) approveAfterRestore(commands []string) bool {
 			w.step(c)
 			return true
 		}
+	}
+	return false
+}
+
+// chooseDisksAfterRestore decides for a slot that waits because it has newer kept disks than the restored snapshot, and reports whether
+// there was one. The operator knows whether the move was finished.
+func (w *walk) chooseDisksAfterRestore(p *pool) bool {
+	list := func(at string) ([]*provisionrv1.KeptDisk, error) {
+		return provider.KeptDisks(w.ctx, w.Providers[at], "")
+	}
+	for m := range w.Read().MachinesOf(p.name) {
+		slot, advice := m.Spec.Slot, quoted.FindStringSubmatch(m.Status.GetFailure().GetCause())
+		newer := must(keptdisk.Newer(w.Read(), slot, list))
+		if advice == nil || newer == nil || m.Status.Phase != provisionrv1.Phase_PHASE_PENDING {
+			continue
+		}
+		w.count("waits", "a restored slot until its disks are chosen")
+		if p.protected {
+			w.step("unprotect " + p.name)
+		}
+		disks := slices.DeleteFunc(must(list(newer.Provider)), func(k *provisionrv1.KeptDisk) bool { return k.Slot != slot || k.Set != newer.Set })
+		hasLastWrite := func(k *provisionrv1.KeptDisk) bool {
+			d := w.disks[diskKey(newer.Provider, slot, k.Set, k.Number)]
+			return d != nil && d.stamp > 0 && w.slot(slot).volumes[d.label].stamp == d.stamp
+		}
+		if slices.ContainsFunc(disks, hasLastWrite) {
+			w.count("seen", "returns to newer disks after a restore")
+			w.log("  %s", advice[1])
+			must(w.DeleteInfra(w.ctx, &provisionrv1.DeleteInfraRequest{Kind: "disks", Name: strings.Fields(advice[1])[2], Abandon: true}))
+			w.slot(slot).mayWait = true // Its pool may be at another provider.
+			return true
+		}
+		for _, k := range disks {
+			must(k, w.deleteDisk(newer.Provider, k))
+		}
+		return true
 	}
 	return false
 }
@@ -264,5 +303,13 @@ func TestCatchingUpDoesNotCallALiveDiskOutdated(t *testing.T) {
 	r := runScript(t, []string{"order 1", "apply db", "settle", "snapshot save", "apply db add wal", "settle", "snapshot restore"})
 	if r.failedCheck != "" || r.counts["steps: catch up"] != 1 || slices.ContainsFunc(r.losses, announcesOutdatedData.MatchString) {
 		t.Errorf("failed check %q, counts %v, losses %q", r.failedCheck, r.counts, r.losses)
+	}
+}
+
+// Safeguard: A slot that has moved after the restored snapshot does not return to its old disks, even if its machine has died.
+func TestMovedSlotKeepsItsNewerDisks(t *testing.T) {
+	r := runScript(t, []string{"order 1", "apply db", "settle", "snapshot save", "apply db move west", "settle", "fault dies db-1", "snapshot restore"})
+	if r.failedCheck != "" || r.counts["seen: returns to newer disks after a restore"] != 1 {
+		t.Errorf("failed check %q, counts %v", r.failedCheck, r.counts)
 	}
 }

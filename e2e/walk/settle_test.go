@@ -121,7 +121,7 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 	w.checkHaltReason(p, rollout)
 	w.checkLossesWerePlanned(p)
 	w.checkBlockIsShown(rollout)
-	if w.approveAfterRestore(commands) || w.approveLossOfOnlyCopy(p, commands) {
+	if w.chooseDisksAfterRestore(p) || w.approveAfterRestore(commands) || w.approveLossOfOnlyCopy(p, commands) {
 		return
 	}
 	if command := restart(rollout); command != "" {

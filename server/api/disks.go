@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/plan"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
 )
 
 // diskTimeout bounds the search for a kept disk, and then its deletion.
@@ -111,7 +112,7 @@ func (s *infraService) deleteAtProvider(ctx context.Context, snapshot *state.Sna
 }
 
 // abandonDisks makes the cluster forget the data of the slot that req.Name gives as PROVIDER/SLOT. It deletes no disks, so the provider
-// need not respond or even exist.
+// need not respond or even exist. If the slot has moved on since the snapshot from which the cluster was restored, it gets the newer disks.
 func (s *infraService) abandonDisks(
 	ctx context.Context, snapshot *state.Snapshot, req *provisionrv1.DeleteInfraRequest,
 ) (*provisionrv1.WriteResponse, error) {
@@ -120,15 +121,30 @@ func (s *infraService) abandonDisks(
 		return nil, errs.New(errs.Conflict, "cannot abandon the disks of %s: machine %s has them", slot, holder.GetMetadata().GetName()).
 			WithHint("first take the slot out of its pool with `provisionr machine remove %s`", slot)
 	}
-	if home := snapshot.DiskHome(slot); home == nil || home.GetProvider() != providerName {
-		return nil, errs.New(errs.NotFound, "no slot %q has its data at provider %q", slot, providerName).
-			WithHint("--abandon takes PROVIDER/SLOT, such as east/db-1; `provisionr get disks` shows both")
-	}
-	version, err := s.write(ctx, req.RequestId, plan.ReleaseDisks(slot, providerName))
+	list := s.diskLister(ctx, snapshot, diskTimeout)
+	newer, err := keptdisk.Newer(snapshot, slot, func(name string) ([]*provisionrv1.KeptDisk, error) {
+		disks, err := list(name)
+		if name == providerName {
+			err = nil
+		}
+		return disks, err
+	})
 	if err != nil {
 		return nil, err
 	}
-	return &provisionrv1.WriteResponse{Version: version, Note: plan.DisksGivenUp(slot, providerName)}, nil
+	if home := snapshot.DiskHome(slot); home.GetProvider() != providerName && (home != nil || newer == nil) {
+		return nil, errs.New(errs.NotFound, "no slot %q has its data at provider %q", slot, providerName).
+			WithHint("--abandon takes PROVIDER/SLOT, such as east/db-1; `provisionr get disks` shows both")
+	}
+	command, note := plan.ReleaseDisks(slot, providerName), plan.DisksGivenUp(slot, providerName)
+	if command.GetReleaseDisks().Instead = newer; newer != nil {
+		note = fmt.Sprintf("%s goes on with its newer disks at %s once its pool names that provider; no disk is deleted", slot, newer.GetProvider())
+	}
+	version, err := s.write(ctx, req.RequestId, command)
+	if err != nil {
+		return nil, err
+	}
+	return &provisionrv1.WriteResponse{Version: version, Note: note}, nil
 }
 
 // diskError turns a provider's error, which may be nil, into one for the caller.

@@ -141,9 +141,9 @@ func (r *Plan) describeNewerDisks(o outcome, say slotReporter, c *provisionrv1.C
 	isNewer := func(d *provisionrv1.KeptDisk) bool {
 		return d.GetSlot() == o.slot && d.GetSet() > max(home.GetSet(), home.GetBegun().GetSet())
 	}
-	continues := "its next machine leaves the data behind"
-	if o.Via != nil || len(o.With(replace.Reattached)) > 0 {
-		continues = "it returns to the old disks at provider " + home.GetProvider() + ", without what was written since"
+	continues := "it waits until you choose between them and the old ones"
+	if home.GetReleased() || len(state.KeptDisks(o.To.GetHardware())) == 0 {
+		continues = "its next machine leaves the data behind"
 	}
 	for provider := range r.Before.Providers() {
 		name := provider.GetMetadata().GetName()

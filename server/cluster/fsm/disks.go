@@ -3,6 +3,8 @@ package fsm
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/provisionr/provisionr/internal/errs"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -37,7 +39,7 @@ func (a *applier) deleteDisk(c *raftlogv1.DeleteDisk) *errs.Error {
 	return nil
 }
 
-// giveUpDisks lets a slot start without the data that it has at a provider, at a person's request.
+// giveUpDisks lets a slot start without the data that it has at a provider, or with newer disks instead, at a person's request.
 func (a *applier) giveUpDisks(c *raftlogv1.ReleaseDisks) *errs.Error {
 	if !a.Replays(replay.DeletionsNeedNoPermission) {
 		pool, _ := state.SplitSlot(c.GetSlot())
@@ -46,7 +48,23 @@ func (a *applier) giveUpDisks(c *raftlogv1.ReleaseDisks) *errs.Error {
 			return err
 		}
 	}
-	a.releaseDisks(c.GetSlot(), c.GetProvider())
+	if c.GetInstead() == nil {
+		a.releaseDisks(c.GetSlot(), c.GetProvider())
+		return nil
+	}
+	slot := a.Slot(c.GetSlot())
+	if state.Served(a.Machine(slot.GetHolder())) {
+		return errs.New(errs.Conflict, "%s cannot get other disks: machine %s has served from its present ones", c.GetSlot(), slot.GetHolder())
+	}
+	a.Put(c.GetInstead())
+	if slot != nil {
+		slot = proto.CloneOf(slot)
+		slot.DisksWith, slot.Metadata.Version = nil, a.version
+		a.Put(slot)
+	}
+	if slot.GetHolder() != "" {
+		return a.deleteMachine(slot.GetHolder()) // It was made for the old disks.
+	}
 	return nil
 }
 

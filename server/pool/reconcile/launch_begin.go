@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -9,12 +10,14 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/event"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/keptdisk"
 	"github.com/provisionr/provisionr/server/state/replace"
 )
 
@@ -40,6 +43,10 @@ func (c executor) begin(ctx context.Context, a planner.Action) result {
 		return result{err: errMachineChanged}
 	}
 	c.Hook("begin.before")
+	if err := c.checkNoNewerDisks(ctx, s, m); err != nil {
+		c.recordWaitReason(context.WithoutCancel(ctx), m, state.Sentence(err))
+		return result{err: err}
+	}
 	offer, err := c.pinnedOffer(ctx, p, s, pool, m)
 	var disks []*provisionrv1.KeptDisk
 	if err == nil && len(state.KeptDisks(m.GetSpec().GetHardware())) > 0 {
@@ -90,6 +97,30 @@ func (c executor) begin(ctx context.Context, a planner.Action) result {
 		c.Hook("begin.committed")
 	}
 	return result{err: err}
+}
+
+// checkNoNewerDisks returns an error if a machine would start on kept disks that its slot may have left after the snapshot from which the
+// cluster was restored.
+func (c executor) checkNoNewerDisks(ctx context.Context, s *state.Snapshot, m *provisionrv1.Machine) *errs.Error {
+	slot := m.GetSpec().GetSlot()
+	if len(state.KeptDisks(m.GetSpec().GetHardware())) == 0 || s.Slot(slot).GetHolder() != m.GetMetadata().GetName() {
+		return nil
+	}
+	newer, err := keptdisk.Newer(s, slot, func(name string) ([]*provisionrv1.KeptDisk, error) {
+		p, err := c.provider(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		return provider.KeptDisks(ctx, p, slot)
+	})
+	switch old := cmp.Or(s.DiskHome(slot).GetProvider(), m.GetSpec().GetProvider()); {
+	case err != nil:
+		return errs.New(errs.Unavailable, "cannot tell whether %s has moved since the restored snapshot: %w", slot, err)
+	case newer != nil:
+		return errs.New(errs.Conflict, "%s has kept disks at provider %s that are newer than the restored snapshot", slot, newer.GetProvider()).
+			WithHint("if it had moved there, `provisionr delete disk %s/%s --abandon` goes on with them; if not, delete them", old, slot)
+	}
+	return nil
 }
 
 // wishOf returns the Wish, the requirements that a provider resolves to an offer, for machine m. Count is left unset.

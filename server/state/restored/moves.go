@@ -13,7 +13,7 @@ import (
 
 // unconfirmedMoves returns a difference for each slot whose data may have been moved to other kept disks after the restored snapshot
 // was taken. Only the new machine's receipt (a signed copy of its record, which its agent presents) shows that a move has finished.
-// Without a receipt, the slot continues with the disks that the snapshot names.
+// Without a receipt, the slot continues with the disks that the snapshot names, unless a provider lists newer ones.
 func unconfirmedMoves(s *state.Snapshot) (all []*difference) {
 	canMove := len(slices.Collect(s.Providers())) > 1
 	for _, home := range slices.AppendSeq(disksWithoutRecord(s), s.DiskHomes()) {
@@ -107,8 +107,8 @@ func possibleReturn(slot, provider, suspicion string) *difference {
 		Kind: "slot", Name: slot, Pool: pool, Loss: true,
 		Message: suspicion + "; if its newest machine has stopped, start it at its provider before you resume; " +
 			"if you know that it has not moved, ignore this",
-		OnResume: fmt.Sprintf("if %s has moved, it returns to the old disks at provider %s, without what was written since the move",
-			slot, provider),
+		OnResume: fmt.Sprintf("if %s has moved, it waits until you choose its disks; but if its old machine still runs, or no provider lists "+
+			"the newer disks, it returns to the old disks at provider %s, without what was written since the move", slot, provider),
 	}
 }
 
