@@ -155,11 +155,11 @@ func (h *hadoop) checkPredictedDenial() {
 	h.expectOn(slot, "systemctl restart hadoop-datanode", "")
 }
 
-// checkNoSecondFormat replaces the master with a machine that has no data, because a container has no kept disk. The new machine must
-// refuse to format HDFS again.
+// checkNoSecondFormat replaces the master with a machine that has no data, because a container has no kept disk and the backup is
+// abandoned. The new machine must refuse to format HDFS again.
 func (h *hadoop) checkNoSecondFormat() {
 	h.CLI("unprotect", "hadoop-master", "--yes")
-	h.CLI("delete", "machine", hadoopMaster, "--yes")
+	h.CLI("machine", "replace", hadoopMaster, "--abandon", "--yes")
 	h.awaitOutput("was already initialized", "rollout", "status", "hadoop-master", "-o", "json")
 	h.expectOn(hadoopMaster, "test ! -e /var/lib/hadoop/dfs/name && ! systemctl is-active hadoop-namenode", "")
 }

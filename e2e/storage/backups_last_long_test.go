@@ -17,9 +17,9 @@ func TestLastBackupReachesTheSuccessor(t *testing.T) {
 	t.Parallel()
 	d := harness.StartCluster(t)
 	d.DrainQuickly()
-	d.ApplyAndWait(fmt.Sprintf(notesPoolFormat, "notes", "    stop: [notes]\n    startFrom: self\n    before: test ! -e /run/broken"))
+	d.ApplyAndWait(fmt.Sprintf(notesPoolFormat, "notes", "    stop: [notes]\n    before: test ! -e /run/broken"))
 	d.CLI(harness.ShellArgs("notes-1", "echo unsaved >/var/lib/notes/f; touch /run/old")...)
-	d.ExpectOutput("last backup of notes-1 is made first", "machine", "replace", "notes-1", "--yes")
+	d.ExpectOutput("last backup of notes-1 is made with clients shut out", "machine", "replace", "notes-1", "--yes")
 	d.WaitForOutput("active\nunsaved", harness.ShellArgs("notes-1", "test ! -e /run/old; systemctl is-active notes; cat /var/lib/notes/f")...)
 	d.WaitReady("notes", 1)
 
@@ -27,7 +27,7 @@ func TestLastBackupReachesTheSuccessor(t *testing.T) {
 	d.CLI(harness.ShellArgs("notes-1", "echo later >/var/lib/notes/f; touch /run/old; mkdir -p /run/systemd/system/notes.service.d; "+
 		`printf '[Service]\nExecStartPre=/bin/false\n' >/run/systemd/system/notes.service.d/fail.conf; systemctl daemon-reload; systemctl stop notes`)...)
 	d.WaitForOutput("degraded", "get", "machines")
-	d.ExpectOutput("last backup of notes-1 is made first", "machine", "replace", "notes-1", "--yes")
+	d.ExpectOutput("last backup of notes-1 is made with clients shut out", "machine", "replace", "notes-1", "--yes")
 	d.WaitForOutput("active\nlater", harness.ShellArgs("notes-1", "test ! -e /run/old; systemctl is-active notes; cat /var/lib/notes/f")...)
 	d.WaitReady("notes", 1)
 

@@ -74,16 +74,12 @@ func TestBackupsOfPostgreSQL(t *testing.T) {
 	// This query returns a result only if the table has no gaps, and has every row from before the backup.
 	countIfComplete := harness.PsqlArgs("postgres-1", "SELECT 'rows: ' || count(*) FROM t HAVING count(*) = max(n) AND max(n) > "+before)
 
-	// Lose the machine, and restore its data on the replacement.
+	// Lose the machine. Its replacement restores the data.
 	d.CLI("unprotect", "postgres", "--yes")
+	d.CLI(harness.ShellArgs("postgres-1", "touch /run/old")...)
 	d.CLI("delete", "machine", "postgres-1", "--yes")
-	d.Eventually("the next machine asks for its data", 10*time.Minute, func() error {
-		if out := d.CLI("status", "--full"); !strings.Contains(out, "provisionr backup restore postgres-1") {
-			return fmt.Errorf("%s", out)
-		}
-		return nil
-	})
-	d.CLI("backup", "restore", "postgres-1", "--yes")
+	d.WaitForOutput("new", harness.ShellArgs("postgres-1", "test ! -e /run/old; echo new")...)
+	d.WaitReady("postgres", 1)
 	rows := d.WaitForOutput("rows: ", countIfComplete...)
 	t.Logf("%s rows before the backup; %s", before, rows)
 

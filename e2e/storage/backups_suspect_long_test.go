@@ -24,7 +24,7 @@ spec:
   os: {distribution: debian, release: "12"}
   packages: [redis-server]
   services: [{name: redis-server}]
-  backups: {paths: [/var/lib/redis], before: redis-cli save}
+  backups: {paths: [/var/lib/redis], before: redis-cli save, startEmpty: true}
 `)
 	// Store 1,234 keys and back them up. The replacement starts empty, and is backed up too.
 	d.CLI(harness.ShellArgs("kv-1", "redis-cli mset $(seq 2468)")...)

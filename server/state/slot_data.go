@@ -25,10 +25,18 @@ func HasReplicas(p *provisionrv1.Pool, backups *provisionrv1.Backups, index uint
 	return backups.GetOncePer() == "pool" && others > 0 && p.GetMetadata().GetDeleted() == nil
 }
 
-// HoldsData reports whether a machine may have writes that exist nowhere else: it has been ready, or it has received its slot's data.
+// HoldsData reports whether a machine may have writes that exist nowhere else: it has been ready, it has received a copy of its slot's
+// data, or it has restored that data and run its services.
 func (s *Snapshot) HoldsData(m *provisionrv1.Machine) bool {
-	id := s.Slot(m.GetSpec().GetSlot()).GetData().GetMachine()
-	return Served(m) || id != "" && id == m.GetMetadata().GetName()
+	if Served(m) {
+		return true
+	}
+	id, data := m.GetMetadata().GetName(), s.Slot(m.GetSpec().GetSlot()).GetData()
+	if data == nil || id == "" {
+		return false
+	}
+	restored := s.Proof(id, "data", id).GetState() == provisionrv1.ProofState_PROOF_STATE_PROVEN
+	return data.GetMachine() == id || restored && m.GetStatus().GetRanServices()
 }
 
 // Closing returns the ID under which a machine rejects its clients for its last backup, or 0 if it does not. Like the ID of a [FinalPass],

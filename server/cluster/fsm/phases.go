@@ -64,6 +64,7 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 	}
 	if c.GetClose() && s.Closed == nil {
 		s.Closed, s.LastBackup = a.now, &provisionrv1.LastBackup{Draining: true} // No earlier attempt counts.
+		s.Standby = nil                                                          // A copy that it had stopped for is given up, and the backup may need its services.
 	}
 	if public, err := netip.ParseAddr(c.GetPublicAddress()); err == nil {
 		s.PublicAddress = public.String()

@@ -51,6 +51,9 @@ func (p *planner) noticeWarning(ps *poolState, m *provisionrv1.Machine) *provisi
 	case p.replaceDecision(ps, m).Exclusive:
 		return noticeFailure(m, "it is replaced once the provider has taken it away; its data is lost"+p.replaceDecision(ps, m).Exceptions())
 	}
+	if carried := p.replaceDecision(ps, m).Carried(); carried != "" {
+		return noticeFailure(m, fmt.Sprintf("its replacement starts %s, and gets %s; its other data is lost", from, carried))
+	}
 	return noticeFailure(m, fmt.Sprintf("its replacement starts %s; its data is lost", from))
 }
 

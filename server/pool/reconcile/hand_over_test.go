@@ -176,6 +176,19 @@ func TestSlotComesBackWithItsData(t *testing.T) {
 	})
 }
 
+// Safeguard: A slot that is scaled away while its data is being copied gets a last backup instead.
+func TestShrinkDuringTheCopyBacksUp(t *testing.T) {
+	withBackups(t, plain, func(b *backupWorld) {
+		b.SetCopies(func(c *provisionrv1.CopyProgress) { c.Done = c.Final == 0 })
+		b.replace()
+		b.Until("it has stopped", func(s *state.Snapshot) bool { return state.TakesNoWrites(s.Machine(b.id)) })
+		b.shrink()
+		b.Until("the slot is gone", func(s *state.Snapshot) bool { return s.Slot("db-1") == nil })
+		b.change(1, plain)
+		b.wantSuccessorToAwait(&provisionrv1.SlotData{Snapshot: "s2", Complete: true})
+	})
+}
+
 // Safeguard: A new pool does not get the data of a deleted pool of the same name.
 func TestDataOfRemovedSlotsGoesWithThePool(t *testing.T) {
 	withBackups(t, plain, func(b *backupWorld) {
@@ -263,6 +276,29 @@ func TestFailingSuccessorHandsTheDataOn(t *testing.T) {
 			t.Errorf("the third machine awaits {%v}, want a copy from one that was never ready", data)
 		}
 		b.untilSettled()
+	})
+}
+
+// Safeguard: A machine that has run its services on restored data is backed up before it is replaced, even if it never becomes ready.
+func TestFailingSuccessorWithRestoredDataIsBackedUp(t *testing.T) {
+	withBackups(t, noSpare, func(b *backupWorld) {
+		b.enlarge()
+		b.successor()
+		b.CrashService(b.id)
+		b.Until("its agent reports", func(s *state.Snapshot) bool { return s.Machine(b.id).GetStatus().GetAgent() != nil })
+		report := &raftlogv1.ReportMachine{
+			Id: b.id, Facts: &provisionrv1.Facts{Backup: &provisionrv1.BackupReport{Repository: "r"}},
+			Proofs: []*provisionrv1.Proof{{Assumption: "data", State: provisionrv1.ProofState_PROOF_STATE_PROVEN}},
+		}
+		if err := b.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}}); err != nil {
+			t.Fatal(err)
+		}
+		b.change(1, func(s *provisionrv1.PoolSpec) { s.Hardware = &provisionrv1.Hardware{MemoryMib: 2048} })
+		second := b.id
+		b.wantSuccessorToAwait(&provisionrv1.SlotData{Snapshot: "s3", Complete: true})
+		if state.Served(b.Read().Machine(second)) {
+			t.Error("the second machine was ready")
+		}
 	})
 }
 

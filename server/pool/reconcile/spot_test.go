@@ -291,6 +291,19 @@ func TestFallbacksReturnToSpotOneAtATime(t *testing.T) {
 	})
 }
 
+// Safeguard: A machine that returns to spot capacity hands its backed-up data over.
+func TestReturnToSpotHandsDataOver(t *testing.T) {
+	inSpotWorld(t, func(_ context.Context, w *spotWorld) {
+		w.refuseSpot()
+		w.applyAndWait(1, withReturnToSpot, func(s *provisionrv1.PoolSpec) { s.Backups = &provisionrv1.Backups{Paths: []string{"/srv"}} })
+		time.Sleep(10 * time.Minute)
+		w.cloud.SetFault(nil)
+		time.Sleep(20 * time.Minute)
+		w.Until("a spot machine has a copy", func(s *state.Snapshot) bool { return state.IsSpot(s.Machine(s.Slot("web-1").GetData().GetMachine())) })
+		w.Until("it is ready", w.PoolReady("web", 1))
+	})
+}
+
 // Safeguard: No machine returns to spot without returnAfter, with kept disks, during a pause or outside a window.
 func TestWhatKeepsAFallbackOnDemand(t *testing.T) {
 	for name, keep := range map[string]func(*spotWorld, *provisionrv1.PoolSpec){

@@ -100,7 +100,7 @@ func (d *decision) carrier() Carrier {
 		return BySnapshot
 	case canCopy && (d.Copies || status.GetStandby() != nil || !prefersSnapshot || !d.canBackUp()):
 		return ByCopy
-	case d.canBackUp() && status.GetStandby() == nil:
+	case d.canBackUp():
 		return BySnapshot
 	}
 	return NoCarrier

@@ -116,10 +116,14 @@ func (r Decision) Lost() string {
 
 // Exceptions returns the clauses to append to a message that says that the machine's data is lost.
 func (r Decision) Exceptions() string {
-	if r.anyDiskSurvives() {
-		return ", except on kept disks" + r.Surprises()
+	clauses := r.Surprises()
+	if len(r.Plain) > 0 {
+		clauses += "; its next machine needs a snapshot of " + strings.Join(r.Plain, " and ") + ", and restores the newest"
 	}
-	return r.Surprises()
+	if r.anyDiskSurvives() {
+		return ", except on kept disks" + clauses
+	}
+	return clauses
 }
 
 // Surprises returns clauses, to append to a message, about the kept disks that the next machine does not get, or gets with outdated

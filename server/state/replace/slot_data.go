@@ -36,6 +36,9 @@ func DataLeftBy(s *state.Snapshot, holder, next *provisionrv1.Machine) *provisio
 		data.Snapshot, data.Time, data.Complete = final.GetSnapshot(), holder.GetStatus().GetClosed(), true
 		data.Empty = final.GetSnapshot() == ""
 		return data
+	// The machine has restored a snapshot, and has reported none since.
+	case slot.GetBackup().GetSnapshot() == "" && slot.GetData().GetSnapshot() != "":
+		data.Snapshot, data.Time = slot.GetData().GetSnapshot(), slot.GetData().GetTime()
 	case !repository.OnOwnDisk(s, s.PoolOf(holder)):
 		data.Snapshot, data.Time = slot.GetBackup().GetSnapshot(), slot.GetBackup().GetTime()
 	}
