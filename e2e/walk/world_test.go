@@ -126,6 +126,7 @@ func (w *walk) setDefaultRepository() {
 	must(w.SetDefaultRepository(w.ctx, &provisionrv1.SetDefaultRepositoryRequest{
 		Repository: &provisionrv1.DefaultRepository{Url: "rest:http://backups.example.com", Secret: "backup-key"},
 	}))
+	clear(w.counts) // These calls are not the script's.
 }
 
 func must[T any](value T, err error) T {
