@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -108,7 +109,10 @@ func runScript(t *testing.T, script []string) result {
 		operator := &provisionrv1.Caller{Name: "operator", Kind: "user", Role: provisionrv1.Role_ROLE_ADMIN}
 		w.World, w.ctx = world, auth.NewContext(ctx, &auth.Session{Caller: operator})
 		w.serveAPI()
-		w.setDefaultRepository()
+		// Each command shifts the order of concurrent steps, on which saved scripts depend.
+		if strings.Contains(strings.Join(script, "\n"), "backups") {
+			w.setDefaultRepository()
+		}
 		w.lead()
 		for _, line := range slices.Concat(script[1:], []string{"settle"}) {
 			if w.passing() {
