@@ -847,7 +847,8 @@ type MachineStatus struct {
 	// DNS names, member lists and load balancers.
 	StillServes bool `protobuf:"varint,38,opt,name=still_serves,json=stillServes,proto3" json:"still_serves,omitempty"`
 	// True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or
-	// load balancer only while no machine there is in service.
+	// load balancer only while no machine there is in service. Also true of a serving machine whose agent has disconnected, while all
+	// other live machines are last resorts.
 	LastResort bool `protobuf:"varint,130,opt,name=last_resort,json=lastResort,proto3" json:"last_resort,omitempty"`
 	// True if the machine is degraded and fails a check with gateOnly. Even if it still serves, it counts against safety.maxUnavailable.
 	FailsGate bool `protobuf:"varint,131,opt,name=fails_gate,json=failsGate,proto3" json:"fails_gate,omitempty"`

@@ -6994,7 +6994,6 @@ func (x *BeginIncarnation) GetSerialBase() uint32 {
 type BeginRecovery struct {
 	state         protoimpl.MessageState   `protogen:"open.v1"`
 	Revived       []*v1.RecoveryDifference `protobuf:"bytes,1,rep,name=revived,proto3" json:"revived,omitempty"`
-	Review        []*v1.RecoveryDifference `protobuf:"bytes,2,rep,name=review,proto3" json:"review,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7032,13 +7031,6 @@ func (*BeginRecovery) Descriptor() ([]byte, []int) {
 func (x *BeginRecovery) GetRevived() []*v1.RecoveryDifference {
 	if x != nil {
 		return x.Revived
-	}
-	return nil
-}
-
-func (x *BeginRecovery) GetReview() []*v1.RecoveryDifference {
-	if x != nil {
-		return x.Review
 	}
 	return nil
 }
@@ -9029,10 +9021,9 @@ const file_raftlog_v1_log_proto_rawDesc = "" +
 	"\x10BeginIncarnation\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1f\n" +
 	"\vserial_base\x18\x02 \x01(\rR\n" +
-	"serialBase\"\x87\x01\n" +
+	"serialBase\"R\n" +
 	"\rBeginRecovery\x12;\n" +
-	"\arevived\x18\x01 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\arevived\x129\n" +
-	"\x06review\x18\x02 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\x06review\"\xad\x01\n" +
+	"\arevived\x18\x01 \x03(\v2!.provisionr.v1.RecoveryDifferenceR\arevivedJ\x04\b\x02\x10\x03\"\xad\x01\n" +
 	"\x0eRecordRecovery\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bcompared\x18\x02 \x01(\bR\bcompared\x12C\n" +
@@ -9486,45 +9477,44 @@ var file_raftlog_v1_log_proto_depIdxs = []int32{
 	109, // 165: raftlog.v1.Revocation.time:type_name -> google.protobuf.Timestamp
 	81,  // 166: raftlog.v1.Revoke.revocation:type_name -> raftlog.v1.Revocation
 	146, // 167: raftlog.v1.BeginRecovery.revived:type_name -> provisionr.v1.RecoveryDifference
-	146, // 168: raftlog.v1.BeginRecovery.review:type_name -> provisionr.v1.RecoveryDifference
-	146, // 169: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
-	0,   // 170: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
-	109, // 171: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
-	109, // 172: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
-	137, // 173: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
-	88,  // 174: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
-	93,  // 175: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
-	114, // 176: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
-	115, // 177: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
-	142, // 178: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
-	64,  // 179: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
-	66,  // 180: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
-	74,  // 181: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
-	94,  // 182: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
-	81,  // 183: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
-	92,  // 184: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
-	23,  // 185: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
-	24,  // 186: raftlog.v1.SnapshotRecord.removed_slot:type_name -> raftlog.v1.RemovedSlot
-	88,  // 187: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
-	147, // 188: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
-	109, // 189: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
-	109, // 190: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
-	112, // 191: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
-	112, // 192: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
-	148, // 193: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
-	109, // 194: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
-	149, // 195: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
-	150, // 196: raftlog.v1.KeepInstances.instances:type_name -> provisionr.v1.KeptInstance
-	147, // 197: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
-	151, // 198: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
-	152, // 199: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
-	153, // 200: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
-	154, // 201: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
-	202, // [202:202] is the sub-list for method output_type
-	202, // [202:202] is the sub-list for method input_type
-	202, // [202:202] is the sub-list for extension type_name
-	201, // [201:202] is the sub-list for extension extendee
-	0,   // [0:201] is the sub-list for field type_name
+	146, // 168: raftlog.v1.RecordRecovery.differences:type_name -> provisionr.v1.RecoveryDifference
+	0,   // 169: raftlog.v1.Bake.phase:type_name -> raftlog.v1.Bake.Phase
+	109, // 170: raftlog.v1.Bake.created:type_name -> google.protobuf.Timestamp
+	109, // 171: raftlog.v1.Bake.since:type_name -> google.protobuf.Timestamp
+	137, // 172: raftlog.v1.Bake.launch:type_name -> provisionr.v1.LaunchRequest
+	88,  // 173: raftlog.v1.RecordBake.bake:type_name -> raftlog.v1.Bake
+	93,  // 174: raftlog.v1.SnapshotRecord.header:type_name -> raftlog.v1.SnapshotHeader
+	114, // 175: raftlog.v1.SnapshotRecord.cluster:type_name -> provisionr.v1.Cluster
+	115, // 176: raftlog.v1.SnapshotRecord.object:type_name -> provisionr.v1.Object
+	142, // 177: raftlog.v1.SnapshotRecord.proof:type_name -> provisionr.v1.Proof
+	64,  // 178: raftlog.v1.SnapshotRecord.authority:type_name -> raftlog.v1.Authority
+	66,  // 179: raftlog.v1.SnapshotRecord.sealed_key:type_name -> raftlog.v1.SealedKey
+	74,  // 180: raftlog.v1.SnapshotRecord.join_token:type_name -> raftlog.v1.JoinToken
+	94,  // 181: raftlog.v1.SnapshotRecord.applied_request:type_name -> raftlog.v1.AppliedRequest
+	81,  // 182: raftlog.v1.SnapshotRecord.revocation:type_name -> raftlog.v1.Revocation
+	92,  // 183: raftlog.v1.SnapshotRecord.attribution:type_name -> raftlog.v1.Attribution
+	23,  // 184: raftlog.v1.SnapshotRecord.disk_home:type_name -> raftlog.v1.DiskHome
+	24,  // 185: raftlog.v1.SnapshotRecord.removed_slot:type_name -> raftlog.v1.RemovedSlot
+	88,  // 186: raftlog.v1.SnapshotRecord.bake:type_name -> raftlog.v1.Bake
+	147, // 187: raftlog.v1.SnapshotRecord.package_lock:type_name -> provisionr.v1.PackageLock
+	109, // 188: raftlog.v1.Attribution.time:type_name -> google.protobuf.Timestamp
+	109, // 189: raftlog.v1.Attribution.expires:type_name -> google.protobuf.Timestamp
+	112, // 190: raftlog.v1.SnapshotHeader.version:type_name -> provisionr.v1.Version
+	112, // 191: raftlog.v1.AppliedRequest.version:type_name -> provisionr.v1.Version
+	148, // 192: raftlog.v1.RecordMemberships.memberships:type_name -> provisionr.v1.Membership
+	109, // 193: raftlog.v1.StageTurn.since:type_name -> google.protobuf.Timestamp
+	149, // 194: raftlog.v1.StageTurn.stage:type_name -> provisionr.v1.Turn.Stage
+	150, // 195: raftlog.v1.KeepInstances.instances:type_name -> provisionr.v1.KeptInstance
+	147, // 196: raftlog.v1.StoreLock.lock:type_name -> provisionr.v1.PackageLock
+	151, // 197: raftlog.v1.Command.ConsentsEntry.value:type_name -> provisionr.v1.Consents
+	152, // 198: raftlog.v1.ApplyObjects.OriginsEntry.value:type_name -> provisionr.v1.Origin
+	153, // 199: raftlog.v1.RecordJobs.MachinesEntry.value:type_name -> provisionr.v1.JobStatus
+	154, // 200: raftlog.v1.changes:extendee -> google.protobuf.FieldOptions
+	201, // [201:201] is the sub-list for method output_type
+	201, // [201:201] is the sub-list for method input_type
+	201, // [201:201] is the sub-list for extension type_name
+	200, // [200:201] is the sub-list for extension extendee
+	0,   // [0:200] is the sub-list for field type_name
 }
 
 func init() { file_raftlog_v1_log_proto_init() }

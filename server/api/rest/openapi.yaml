@@ -11279,7 +11279,7 @@ components:
           $ref: '#/components/schemas/Reboot'
           description: The latest reboot request that has ended. If its boot ID is still the agent's, the machine did not reboot.
         lastResort:
-          description: True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or load balancer only while no machine there is in service.
+          description: True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or load balancer only while no machine there is in service. Also true of a serving machine whose agent has disconnected, while all other live machines are last resorts.
           type: boolean
         launch:
           $ref: '#/components/schemas/LaunchRequest'
@@ -11536,7 +11536,7 @@ components:
             - type: "null"
           description: The latest reboot request that has ended. If its boot ID is still the agent's, the machine did not reboot.
         lastResort:
-          description: True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or load balancer only while no machine there is in service.
+          description: True if the machine is out of service, but has been ready before, runs and has its data. It is in a shared DNS name, member list or load balancer only while no machine there is in service. Also true of a serving machine whose agent has disconnected, while all other live machines are last resorts.
           type:
             - boolean
             - "null"
