@@ -63,8 +63,8 @@ func (a *applier) setPhase(c *raftlogv1.SetPhase) *errs.Error {
 		s.Standby = a.now
 	}
 	if c.GetClose() && s.Closed == nil {
-		s.Closed, s.LastBackup = a.now, &provisionrv1.LastBackup{Draining: true} // No earlier attempt counts.
-		s.Standby = nil                                                          // A copy that it had stopped for is given up, and the backup may need its services.
+		// No earlier attempt counts. A copy that it had stopped for is given up, and the backup may need its services.
+		s.Closed, s.Standby, s.LastBackup = a.now, nil, &provisionrv1.LastBackup{Draining: true}
 	}
 	if public, err := netip.ParseAddr(c.GetPublicAddress()); err == nil {
 		s.PublicAddress = public.String()

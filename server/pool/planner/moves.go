@@ -17,8 +17,8 @@ import (
 )
 
 // relocation is the progress of a slot's move to a machine that is in another place (provider or network), or that needs the slot's data.
-// The replacement is launched and prepared while the old machine, the holder, still serves. The holder then needs a turn, the rollout's permission to interrupt it, and the
-// replacement takes over in the given [replace.Order].
+// The replacement is launched and prepared while the old machine, the holder, still serves. The holder then needs a turn, the rollout's
+// permission to interrupt it, and the replacement takes over in the given [replace.Order].
 type relocation struct {
 	// drained is set if the holder has finished draining and still has the slot's name.
 	drained bool
