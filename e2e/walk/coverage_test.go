@@ -30,7 +30,7 @@ var exempt = map[string][]string{
 		"CreateJoinToken", "DeleteJoinToken", "RemoveMember", "TransferLeadership", "RotateAuthority", "RestoreLockFiles", "SetLogLevel", "FinishUpgrade",
 	},
 	"it needs Raft; the verb `snapshot restore` prepares the state with the same code": {"RestoreSnapshot"},
-	"it concerns where backups are stored, and the model's machines store none":        {"SetDefaultRepository", "RevealRepository"},
+	"it concerns where backups are stored, and the model has one repository":           {"SetDefaultRepository", "RevealRepository"},
 	"it needs signed indexes and files on disk; the walk's locks have no packages": {
 		"UpdateLock", "ExportLock", "ImportLock", "SaveLockFiles", "RestoreLockFiles",
 	},

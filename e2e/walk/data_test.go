@@ -24,6 +24,8 @@ type disk struct {
 	// initializedBy is the disk's only writer, if that machine found it empty and has never been ready. It has then had no name and no
 	// clients, so the disk still counts as empty.
 	initializedBy *machine
+	// rows is what it has of the data that its pool backs up.
+	rows *row
 }
 
 // incompleteCopy is the stamp of a disk whose copy is incomplete.
@@ -56,6 +58,9 @@ type slot struct {
 	faults                  int
 	// needsApproval means that `cluster resume` has said that its machine stays until its loss is approved.
 	needsApproval bool
+	ledger        ledger
+	// snapshots are its backups, oldest first.
+	snapshots []*backup
 }
 
 var labels = []string{"data", "wal"}

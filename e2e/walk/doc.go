@@ -6,6 +6,8 @@
 // The checks know nothing of how the servers decide. They compare what users are told with what happens to machines and disks:
 //
 //   - No service starts without its slot's latest kept data, and no machine that has served is deleted, unless a plan or a fault said so.
+//   - In a pool with backups, no machine serves without every row that its slot has acknowledged, unless the operator gave them up. If a
+//     machine has died or a person has deleted it, the next one has the rows of the latest snapshot.
 //   - A protected pool is not deleted, does not shrink and does not expire, until a plan has said that the protection is lifted.
 //   - A machine that is switched off, and can be started, is not replaced for that unless its pool says so.
 //   - A dead machine of a protected pool is not deleted by repair while its cloud still has it.

@@ -25,6 +25,8 @@ import (
 //
 //   - silent: only the agent stops responding.
 //
+//   - cut-off: as silent, but a restart does not help.
+//
 //   - spot, maintenance: the cloud announces that it will remove the instance in two minutes.
 func (w *walk) injectMachineFault(fault, target string) error {
 	m := w.holder(target)
@@ -46,8 +48,8 @@ func (w *walk) injectMachineFault(fault, target string) error {
 	case "vanishes":
 		cloud.Remove(reconciletest.ClusterID, m.id)
 		m.off, m.diedProtected = true, false
-	case "silent":
-		m.silent = true
+	case "silent", "cut-off":
+		m.silent, m.cutOff = true, fault == "cut-off"
 	default:
 		m.reclaimed = time.Now().Add(2 * time.Minute)
 		cloud.Change(m.id, func(i *sim.Instance) bool {
@@ -55,6 +57,7 @@ func (w *walk) injectMachineFault(fault, target string) error {
 			return false
 		})
 	}
+	m.destroyed = m.destroyed || fault != "silent" && fault != "cut-off"
 	w.allowDeletion(m)
 	return nil
 }
@@ -112,6 +115,7 @@ func (w *walk) loseProvider(name string) error {
 	for _, m := range w.machines {
 		if m.provider == name && !m.launch.ForImage {
 			w.clouds[name].PowerOff(m.id)
+			m.destroyed = true
 			w.allowDeletion(m)
 		}
 	}
@@ -145,7 +149,7 @@ func (w *walk) heal() {
 		_ = w.setCloudFault("well", name)
 	}
 	for _, m := range w.machines {
-		m.silent = false
+		m.silent, m.cutOff = false, false
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -34,6 +34,7 @@ type machine struct {
 	id, slot, provider string
 	launch             *provisionrv1.LaunchRequest
 	disks              []*disk
+	root               disk
 	// off is set while the instance is stopped, and silent while only its agent is. reclaimed, if set, is when the cloud removes the
 	// instance.
 	off, silent     bool
@@ -43,6 +44,13 @@ type machine struct {
 	mayBeDeleted bool
 	// diedProtected is set if the machine has died in a pool that has been protected ever since, and its cloud still has its disks.
 	diedProtected bool
+	// destroyed is set once the machine has died, or a person has deleted it. Its rows since the last backup may then be lost.
+	destroyed bool
+	// cutOff means that its agent stays silent after a restart.
+	cutOff bool
+	// hasClients is set once clients have found it.
+	hasClients bool
+	backupState
 
 	// desired is the desired state that was compiled from the cluster state seen. own and pool are its decoded components.
 	seen    *state.Snapshot
@@ -100,10 +108,12 @@ func (w *walk) syncWithClouds() {
 			if m.off && i.State == provider.Running {
 				w.count("seen", "stopped machines that were started")
 			}
-			m.mayBeDeleted = m.mayBeDeleted || m.off && w.mayBeReplacedWhenOff(m)
 			m.diedProtected = m.diedProtected && w.pools[m.launch.Pool].protected
+			if m.off && w.mayBeReplacedWhenOff(m) {
+				m.mayBeDeleted, m.destroyed = true, true
+			}
 			if m.off = i.State != provider.Running; m.restarts != i.Restarts {
-				m.restarts, m.silent = i.Restarts, false
+				m.restarts, m.silent = i.Restarts, m.cutOff
 			}
 			present = append(present, m)
 		}
@@ -177,6 +187,10 @@ func (w *walk) simulateTick(m *machine) {
 	}
 	if m.serves() {
 		w.write(m)
+		w.writeRow(m)
+	}
+	if !m.off {
+		w.runBackups(m)
 	}
 }
 
@@ -188,7 +202,7 @@ func (w *walk) runAgent(m *machine) {
 		return
 	}
 	before := m.config
-	if m.converge(); before != "" && m.config != before {
+	if w.converge(m); before != "" && m.config != before {
 		if before != badConfig { // A crashed service has no requests to finish.
 			w.checkDrained(m, "stops its service")
 		}
@@ -264,8 +278,8 @@ func (m *machine) wantedConfig() string {
 	return string(file.GetContent())
 }
 
-// converge mounts the file systems, and then starts, restarts or stops the service.
-func (m *machine) converge() {
+// converge mounts the file systems, restores the data of a new machine, and then starts, restarts or stops the service.
+func (w *walk) converge(m *machine) {
 	hash, config := hex.EncodeToString(m.desired.Hash), m.wantedConfig()
 	m.status = &provisionrv1.AgentStatus{
 		Version: "1", Level: fsm.Level, TakesTurns: true, BootId: strconv.Itoa(m.boots), DesiredHash: hash, ProvenHash: &hash,
@@ -285,7 +299,12 @@ func (m *machine) converge() {
 	case interrupts && m.serves() && m.desired.Wait:
 		m.status.Interrupts = []string{"restart app.service"}
 	default:
-		m.mount(mounts)
+		if m.mount(mounts); !w.restoreFirst(m) {
+			failure = &provisionrv1.Failure{Kind: provisionrv1.FailureKind_FAILURE_KIND_STEP, Subject: restoreStep, Cause: "no snapshot"}
+			m.status.Failed, m.status.Failure, m.status.Message = true, failure, failure.Cause
+			w.pools[m.launch.Pool].mayHalt = true
+			return
+		}
 		m.status.StartedServices = m.status.StartedServices || config != m.config && config != ""
 		m.mounts, m.config, m.status.Converged = mounts, config, true
 		m.generation = m.desired.PoolGeneration
@@ -340,7 +359,7 @@ func (m *machine) findDisks() (mounts map[string]*disk, failure *provisionrv1.Fa
 const passTicks, failTicks = 4, 8
 
 // receiveDiskCopy advances the copy of data to a replacement machine by one tick. As in agent/transfer, the replacement pulls each
-// mount point, and gets the final pass only once the old machine has applied its desired state.
+// path, and gets the final pass only once the old machine has applied its desired state.
 func (w *walk) receiveDiskCopy(m *machine) {
 	order := m.own.Copy
 	if !order.GetReceives() || !m.status.Converged || m.copied.GetDone() {
@@ -348,29 +367,36 @@ func (w *walk) receiveDiskCopy(m *machine) {
 	}
 	m.copied = &provisionrv1.CopyProgress{Final: order.Final}
 	m.copying++
+	m.receivedCopy = true
 	fails := func(why string) {
 		if m.copying >= failTicks {
 			m.copied.Error = why
 		}
 	}
 	from := w.machine(order.PeerKey)
-	for _, path := range order.Paths {
+	for _, path := range slices.Concat(order.Paths, order.PlainPaths) {
 		switch {
 		case from == nil || from.off || from.silent || from.own.GetCopy().GetPeerKey() != m.id:
 			fails("the old machine does not answer")
 		case from.own.Copy.Final != order.Final, order.Final != 0 && !from.status.Converged:
+		case slices.Contains(order.PlainPaths, path) && m.copying < passTicks:
+			m.diskWith(path).rows = &row{number: incompleteCopy}
+		case slices.Contains(order.PlainPaths, path):
+			m.diskWith(path).rows = from.diskWith(path).rows
+			continue
 		case !slices.Contains(from.own.Copy.Paths, path), from.mounts[path] == nil, m.mounts[path] == nil:
 			fails(path + " is not mounted")
 		case m.copying < passTicks:
-			m.mounts[path].stamp = incompleteCopy
+			m.mounts[path].stamp, m.mounts[path].rows = incompleteCopy, &row{number: incompleteCopy}
 		default:
-			m.mounts[path].stamp = from.mounts[path].stamp
+			m.mounts[path].stamp, m.mounts[path].rows = from.mounts[path].stamp, from.mounts[path].rows
 			continue
 		}
 		return
 	}
 	if m.copied.Done = true; order.Final != 0 {
 		w.count("seen", "final copies")
+		w.noteReceiver(m, m.diskWithRows().rows)
 	}
 }
 
@@ -412,7 +438,10 @@ func (w *walk) report(m *machine) {
 			prove(peer.id, "peer.dns", true)
 		}
 	}
-	if changed || len(report.Proofs) > 0 {
+	if backups := m.backupReport(); !proto.Equal(backups, record.GetStatus().GetFacts().GetBackup()) {
+		report.Facts = &provisionrv1.Facts{Backup: backups}
+	}
+	if changed || len(report.Proofs) > 0 || report.Facts != nil {
 		m.status.Reported = timestamppb.Now()
 		_ = w.Do(&raftlogv1.Command{Kind: &raftlogv1.Command_ReportMachine{ReportMachine: report}})
 	}

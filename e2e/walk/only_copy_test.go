@@ -16,6 +16,10 @@ func (w *walk) approveLossOfOnlyCopy(p *pool, commands []string) bool {
 			command = "delete machine " + m.id
 		case findings.AwaitsPerson(w.Read().Machine(m.id)) && slices.Contains(commands, "machine replace "+m.id):
 			command = "machine replace " + m.id
+		case m.off && findings.LastBackupFails(w.Read().Machine(m.id)) && slices.Contains(commands, "delete machine "+m.id):
+			if command = "delete machine " + m.id; p.protected {
+				w.step("unprotect " + p.name) // The refusal would advise it.
+			}
 		default:
 			continue
 		}

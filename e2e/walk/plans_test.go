@@ -37,6 +37,10 @@ type pool struct {
 	// predictions come from the last executed plan, and generation is the version of the spec that the plan created.
 	generation  uint64
 	predictions []prediction
+	// placeOfRows and startsEmpty are what the pool's record lastRead says about the data that it backs up.
+	lastRead    *provisionrv1.Pool
+	placeOfRows string
+	startsEmpty bool
 }
 
 // prediction is a line of a plan, and a test of whether it has come true.
@@ -56,6 +60,9 @@ var (
 	startsEmpty           = regexp.MustCompile(`^what is in (.+) on .* does not move`)
 	movesTo               = regexp.MustCompile(` will move from .*? to (.*)`)
 )
+
+// noLastBackup begins the warning about machines whose agents are disconnected.
+const noLastBackup = "no last backup of"
 
 // slotsIn returns the slots that a sentence names, one by one or as in db-[1-3,5].
 func slotsIn(sentence string) []string {
@@ -78,6 +85,9 @@ func (w *walk) acceptLosses(sentence string) {
 	for _, name := range slotsIn(sentence) {
 		s := w.slot(name)
 		s.mayLoseMachine = s.mayLoseMachine || announcesDeletion.MatchString(sentence)
+		if strings.HasPrefix(sentence, noLastBackup) {
+			w.acceptLossOfUnsavedRows(name)
+		}
 		for label, v := range s.volumes {
 			names := func(match []string) bool {
 				return path.Base(match[2]) == label || match[2] == "" && w.hasLabel(name, match[1], label)
@@ -121,7 +131,7 @@ func (w *walk) approve(before *state.Snapshot, c *provisionrv1.Change, carryOut 
 	w.recordProtection(p, c)
 	p.deletionsAnnounced = p.deletionsAnnounced || slices.ContainsFunc(slices.Concat(c.Losses, c.Outlook), announcesDeletionRule.MatchString)
 	for _, line := range c.Warnings {
-		if strings.HasPrefix(line, "if the rollout fails") {
+		if strings.HasPrefix(line, "if the rollout fails") || strings.HasPrefix(line, noLastBackup) {
 			w.acceptLosses(line)
 		}
 		for _, name := range slotsIn(line) {
@@ -194,6 +204,7 @@ func (w *walk) checkSettled(p *pool) {
 		}
 		slot := w.slot(m.slot)
 		slot.mayLoseMachine, slot.mayWait, slot.needsApproval, slot.faults, m.mayBeDeleted = false, false, false, 0, false
+		slot.ledger.givenUp = false
 		for _, f := range s.Filesystems {
 			if m.mounts[f.Path].kept && s.Hardware.Disks[f.Disk-1].Keep {
 				slot.volumes[f.Label].mayBeLost, slot.volumes[f.Label].mayBeOutdated = false, false

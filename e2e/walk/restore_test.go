@@ -290,7 +290,7 @@ func (w *walk) chooseDisksAfterRestore(p *pool) bool {
 
 // acceptLossOfWrites allows the loss of each file system whose latest write came from m.
 func (w *walk) acceptLossOfWrites(m *machine) {
-	w.pools[m.launch.Pool].maySkipDrain = true
+	m.destroyed, w.pools[m.launch.Pool].maySkipDrain = true, true
 	for _, v := range w.slot(m.slot).volumes {
 		if v.lastWriter == m {
 			v.mayBeLost, v.mayBeOutdated = true, true

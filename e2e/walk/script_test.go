@@ -79,8 +79,28 @@ func generateScript(seed uint64) []string {
 			script = append(script, fmt.Sprintf("wait %ds", dice.IntN(longest)))
 		}
 	}
+	if seed%4 == 1 {
+		script = withRows(dice, script)
+	}
 	if seed%3 == 0 {
 		return withRestore(dice, script)
+	}
+	return script
+}
+
+// withRows makes the pool db back up data from the start, so that clients write rows to it. It also adds three steps that concern
+// such data.
+func withRows(dice *rand.Rand, script []string) []string {
+	const backups = "backups: <{paths: [/srv/rows]}|{paths: [/srv/rows]}|{paths: [/data/rows]}|{dump: dump, load: load}>"
+	script[1] = pick(dice, expand("apply db <|drop data; |drop data; |unkeep data; >"+backups))
+	for range 3 {
+		steps := pick(dice, expand(pick(dice, []string{
+			"machine replace SLOT<|| --abandon>;wait <4|20|60|300>s",
+			"fault cut-off SLOT;wait <1|35>m",
+			"apply db <backups.startEmpty: true|backups.startEmpty: false|safety.maxSurge: 0|hardware.cpus: 8>;wait 20s",
+		})))
+		at := 3 + dice.IntN(len(script)-3)
+		script = slices.Insert(script, at, strings.Split(steps, ";")...)
 	}
 	return script
 }

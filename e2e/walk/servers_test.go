@@ -17,6 +17,7 @@ import (
 
 	"github.com/provisionr/provisionr/e2e/support/reconciletest"
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/machine/backupop"
 	agentv1 "github.com/provisionr/provisionr/proto/agent/v1"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
@@ -177,10 +178,12 @@ type fakeAgentState struct {
 	// tasks is the set of tasks that have run. marks lists, for each NAME, the slots on which the command `mark NAME` ran.
 	tasks map[string]bool
 	marks map[string][]string
+	// lastBackups has each machine's latest task of that kind.
+	lastBackups map[string]*backupTask
 }
 
 func newFakeAgentState() fakeAgentState {
-	return fakeAgentState{map[string]int{}, map[string]bool{}, map[string]bool{}, map[string][]string{}}
+	return fakeAgentState{map[string]int{}, map[string]bool{}, map[string]bool{}, map[string][]string{}, map[string]*backupTask{}}
 }
 
 // agents fakes the agents' responses to the servers' requests, such as running a command, rebooting or evaluating a check.
@@ -218,6 +221,9 @@ func (a agents) Ask(ctx context.Context, id string, ask *agentv1.Ask) (*agentv1.
 		}
 	case *agentv1.Ask_Task:
 		task := kind.Task
+		if slices.Equal(task.Command, backupop.Op{Action: backupop.Last}.Command()) {
+			return &agentv1.Answer{Kind: &agentv1.Answer_Task{Task: a.lastBackupResult(id, task)}}, nil
+		}
 		if task.Command[0] == "mark" && !task.Cancel && !a.tasks[id+task.Id] {
 			a.marks[task.Command[1]] = append(a.marks[task.Command[1]], m.GetSlot())
 		}

@@ -114,7 +114,7 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 		w.step("apply " + p.name + " config mended")
 		return
 	}
-	if w.zeroDisks(p) {
+	if w.zeroDisks(p) || w.abandonWaitingSlot(p) {
 		return
 	}
 	rollout, commands := w.advice(p.name)
@@ -233,7 +233,7 @@ func (w *walk) zeroDisks(p *pool) (did bool) {
 			v.mayBeLost = true
 		}
 		maps.DeleteFunc(m.mounts, func(_ string, mounted *disk) bool { return mounted == d })
-		d.label, d.stamp, m.seen, did = "", 0, nil, true
+		d.label, d.stamp, d.rows, m.seen, did = "", 0, nil, nil, true
 	}
 	return did
 }

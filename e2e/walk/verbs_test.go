@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 )
 
@@ -187,8 +188,17 @@ func (w *walk) adoptImage(name string) error {
 }
 
 func (w *walk) replace(name, flag string) error {
-	answer, err := w.ReplaceMachine(w.ctx, &provisionrv1.ReplaceMachineRequest{Name: name, Cancel: flag != ""})
+	stored := w.Read().MachineNamed(name)
+	request := &provisionrv1.ReplaceMachineRequest{Name: name, Cancel: flag == "--cancel", Abandon: flag == "--abandon"}
+	answer, err := w.ReplaceMachine(w.ctx, request)
 	w.acceptLosses(answer.GetMessage())
+	if err == nil && request.Abandon {
+		w.slot(stored.Spec.Slot).ledger.givenUp = true
+	}
+	// For a machine whose repair waits for a person, the command approves the loss.
+	if m := w.machine(stored.GetMetadata().GetName()); err == nil && m != nil && !request.Cancel && findings.AwaitsPerson(stored) {
+		m.destroyed = true
+	}
 	return err
 }
 
@@ -221,6 +231,7 @@ func (w *walk) release(name string) error {
 
 func (w *walk) deleteMachine(name string) error {
 	if m := w.machine(w.Read().MachineNamed(name).GetMetadata().GetName()); m != nil && !w.pools[m.launch.Pool].protected {
+		m.destroyed = true
 		w.allowDeletion(m)
 	}
 	return errorOf(w.DeleteMachine(w.ctx, &provisionrv1.DeleteMachineRequest{Name: name}))

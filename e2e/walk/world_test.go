@@ -54,6 +54,8 @@ type walk struct {
 	disks map[string]*disk
 	// stamp is a counter that gives each disk write and each workflow run a unique number.
 	stamp int
+	// rows is the number of the latest row.
+	rows  int
 	slots map[string]*slot
 	pools map[string]*pool
 	runs  []*run
@@ -190,6 +192,7 @@ func (w *walk) advance(d time.Duration) {
 		time.Sleep(tick)
 		w.checkProtection()
 		w.checkChurn()
+		w.noteRowsGivenUp()
 		w.syncWithClouds()
 		for _, m := range w.machines {
 			w.simulateTick(m)
