@@ -28,8 +28,9 @@ func DataLeftBy(s *state.Snapshot, holder, next *provisionrv1.Machine) *provisio
 	copied := state.FinalPass(holder) != 0 && state.CopyProgress(holder, next).GetDone()
 	data := &provisionrv1.SlotData{KeptPaths: lastingMounts(s, holder)}
 	switch final := state.FinalBackup(holder); {
-	case !d.follows(), copied && len(d.Plain) == 0:
+	case !d.follows():
 		return nil
+	// A copy of only kept disks is recorded too. In a restored cluster, a slot without a record would restore a snapshot over it.
 	case copied:
 		return &provisionrv1.SlotData{Machine: next.GetMetadata().GetName()}
 	case final != nil:
