@@ -15,6 +15,7 @@ import (
 	"github.com/provisionr/provisionr/server/pool/scaling"
 	"github.com/provisionr/provisionr/server/state"
 	"github.com/provisionr/provisionr/server/state/brake"
+	"github.com/provisionr/provisionr/server/state/loss"
 	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
@@ -35,7 +36,11 @@ func (c executor) autoscale(ctx context.Context, a planner.Action) result {
 	}
 	in.Ceiling = s.Ceiling(a.Pool)
 	for slot := range s.SlotsOf(a.Pool) {
-		switch m := s.Machine(slot.GetHolder()); {
+		m := s.Machine(slot.GetHolder())
+		if loss.SilentWithOnlyCopy(s, m) {
+			in.Silent = cmp.Or(in.Silent, m.GetSpec().GetSlot())
+		}
+		switch {
 		// The slot is already being removed from the pool, so its job is not counted.
 		case !state.Stays(pool, slot.GetIndex()):
 		case m.GetStatus().GetJob().GetState() == state.JobBusy:

@@ -25,6 +25,8 @@ type Input struct {
 	Paused bool
 	// Protected is set while the pool has safety.protect.
 	Protected bool
+	// Silent names a silent machine that may have the only copy of the pool's data, or is "". A shrink would choose it first.
+	Silent string
 	// Ceiling is the maximum size that the access grants on the pool allow (maxMachines), or nil.
 	Ceiling *uint32
 }
@@ -90,6 +92,9 @@ func (in Input) need(now time.Time) *provisionrv1.ScalingStatus {
 	}
 	if in.Protected {
 		atLeast(in.Size, "it does not shrink while safety.protect is set")
+	}
+	if in.Silent != "" {
+		atLeast(in.Size, "it does not shrink while "+in.Silent+" is silent and may have the only copy of its data")
 	}
 	if status.Needed > in.Policy.GetMax() {
 		status.Needed = in.Policy.GetMax()
