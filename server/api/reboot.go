@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/provisionr/provisionr/internal/errs"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/pool/planner"
@@ -39,8 +40,10 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	// A dead or unreachable machine cannot receive the request, and the grace period of a reboot must not delay its repair.
 	s.Agents.Refresh(ctx)
 	if connected, complete := s.Agents.Connected(); complete && !connected[id] {
-		return nil, errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected", slot).
-			WithHint("`provisionr why %s` shows how to get in, and when its provider restarts it", slot)
+		if err := refuseRebootWithoutAgent(s.State.Read(), m, req.AtOnce); err != nil {
+			return nil, err
+		}
+		return request(cmp.Or(req.Reason, recordedReason(ctx, ""))) // The leader asks the provider.
 	}
 	snapshot, reason := s.State.Read(), cmp.Or(req.Reason, recordedReason(ctx, ""))
 	// A machine that is held, or does not serve, counts as out of service already, and might never get a turn.
@@ -54,4 +57,17 @@ func (s *machineService) RebootMachine(ctx context.Context, req *provisionrv1.Re
 	return s.writeAndRespond(ctx, req.RequestId, &raftlogv1.Command{Kind: &raftlogv1.Command_BeginReboot{BeginReboot: &raftlogv1.BeginReboot{
 		Id: id, BootId: bootID, Reason: reason, Deadline: timestamppb.New(deadline), AtOnce: req.AtOnce,
 	}}})
+}
+
+// refuseRebootWithoutAgent returns why a machine whose agent is not connected is not reset through its provider, or nil.
+func refuseRebootWithoutAgent(s *state.Snapshot, m *provisionrv1.Machine, atOnce bool) *errs.Error {
+	slot := m.GetSpec().GetSlot()
+	refusal := errs.New(errs.Unavailable, "cannot reboot %s: its agent is not connected", slot)
+	if m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE || findings.InstanceState(m) != "" {
+		return refusal.WithHint("`provisionr why %s` shows what happens to it next", slot)
+	}
+	if err := poolview.RefuseReset(s, m); err != nil || atOnce {
+		return err
+	}
+	return refusal.WithHint("--at-once resets it through its provider, which may not shut it down first")
 }

@@ -73,3 +73,20 @@ func TestRebootWaitsForAStepThatHasStoppedTheMachinesServices(t *testing.T) {
 		t.Errorf("status = %v, want only a request", s)
 	}
 }
+
+// Safeguard: An unreachable machine is reset through its provider only with --at-once.
+func TestRebootOfAnUnreachableMachine(t *testing.T) {
+	c := newCluster(t)
+	c.commit(poolWithVariables("web", 1, nil))
+	id := c.addRunningMachine("web", 1)
+	c.report(id, &provisionrv1.AgentStatus{BootId: "b1"})
+	c.setPhase(id, provisionrv1.Phase_PHASE_CONVERGING, provisionrv1.Phase_PHASE_UNREACHABLE)
+	c.agents.connected = map[string]bool{}
+	client := provisionrv1.NewMachineServiceClient(c.dialAs(operator))
+	for _, atOnce := range []bool{false, true} {
+		_, err := client.RebootMachine(t.Context(), &provisionrv1.RebootMachineRequest{Name: "web-1", AtOnce: atOnce})
+		if recorded := c.store.Read().Machine(id).GetStatus().GetRequestedReboot() != nil; recorded != atOnce || (err == nil) != atOnce {
+			t.Errorf("at once %v: got %v, and a recorded request: %v", atOnce, err, recorded)
+		}
+	}
+}

@@ -51,10 +51,13 @@ func proposeReplace(ctx context.Context, r *request) (*proposal, error) {
 	if p, _ := r.infra.GetProvider(ctx, &provisionrv1.GetObjectRequest{Name: m.GetSpec().GetProvider()}); p.GetSpec().GetStatic() != nil {
 		loss = findings.KeepsRunning
 	}
+	if findings.AwaitsPerson(m) {
+		loss = findings.ReplacedAtOnce(m)
+	} else {
+		form.Effects = append(form.Effects, "the replacement waits until the pool's safety limits allow it")
+	}
 	form.Losses, form.Fields = []string{loss}, reasonField()
-	form.Effects = append(form.Effects,
-		"the replacement waits until the pool's safety limits allow it",
-		"a new machine takes the name "+m.GetSpec().GetFqdn()+", and may get another address")
+	form.Effects = append(form.Effects, "a new machine takes the name "+m.GetSpec().GetFqdn()+", and may get another address")
 	return form, nil
 }
 

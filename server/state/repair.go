@@ -49,7 +49,7 @@ func ExplainRepair(m *provisionrv1.Machine, f *provisionrv1.Failure, r *provisio
 
 // describeRepair returns a message that says what will happen to a silent machine and when, which data is lost, and how to prevent it.
 func describeRepair(m *provisionrv1.Machine, r *provisionrv1.Repair) string {
-	loss := "everything on its disks is lost" + r.GetKeptDisks()
+	loss := findings.RepairLoss(r)
 	switch {
 	case r.GetStep() == provisionrv1.Repair_STEP_UNSPECIFIED:
 		return "it stays as it is until its agent is back"
@@ -87,13 +87,14 @@ func describeRepair(m *provisionrv1.Machine, r *provisionrv1.Repair) string {
 
 // describeBlockedRepair returns a message that says what does not happen to a silent machine, and why.
 func describeBlockedRepair(r *provisionrv1.Repair, loss string) string {
+	waits := "it is not replaced"
 	switch r.GetStep() {
 	case provisionrv1.Repair_STEP_RESTART:
-		return "it is neither restarted nor replaced for now: " + r.GetBlockedBy()
+		waits = "it is neither restarted nor replaced"
 	case provisionrv1.Repair_STEP_START:
-		return "it is being started, and is not replaced for now: " + r.GetBlockedBy()
+		waits = "it is being started, and is not replaced"
 	case provisionrv1.Repair_STEP_AWAIT_START:
-		return "it is neither started nor replaced for now: " + r.GetBlockedBy()
+		waits = "it is neither started nor replaced"
 	}
-	return fmt.Sprintf("it is not replaced for now: %s; when it is, %s", r.GetBlockedBy(), loss)
+	return fmt.Sprintf("%s for now: %s; if it is replaced, %s", waits, r.GetBlockedBy(), loss)
 }

@@ -171,7 +171,7 @@ func machineTrouble(m *provisionrv1.Machine, now time.Time) (state, what, detail
 	switch phase, age := s.GetPhase(), now.Sub(s.GetSince().AsTime()); {
 	case phase == provisionrv1.Phase_PHASE_FAILED:
 		return "failed", "failed to start", s.GetReason()
-	case phase == provisionrv1.Phase_PHASE_DRAINING && s.GetFailure().GetSubject() == findings.DrainSubject:
+	case phase == provisionrv1.Phase_PHASE_DRAINING && s.GetFailure().GetSubject() == findings.DrainSubject, findings.DrainsSilently(m):
 		return "waiting", "cannot finish draining", s.GetFailure().GetCause()
 	case findings.LastBackupFails(m):
 		return "waiting", "stays because its last backup fails", s.GetLastBackup().GetError()

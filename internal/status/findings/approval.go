@@ -15,6 +15,29 @@ func AwaitsPerson(m *provisionrv1.Machine) bool {
 	return waits && m.GetStatus().GetHold() == nil
 }
 
+// RepairLoss says what is lost if a silent machine with the repair record r is replaced.
+func RepairLoss(r *provisionrv1.Repair) string {
+	return "everything on its disks is lost" + r.GetKeptDisks()
+}
+
+// ReplacedAtOnce says what `provisionr machine replace` does to a machine that [AwaitsPerson].
+func ReplacedAtOnce(m *provisionrv1.Machine) string {
+	return Name(m) + " is silent, so it is deleted at once and hands nothing over: " + RepairLoss(m.GetStatus().GetRepair())
+}
+
+// ConsoleRemedy returns the command that shows the boot console of the named machine.
+func ConsoleRemedy(name string) *provisionrv1.Remedy {
+	return &provisionrv1.Remedy{Command: "provisionr console " + name, Effect: "shows its boot console"}
+}
+
+// SilentDrainSubject is the subject of the failure of a draining machine whose agent has fallen silent before its last backup.
+const SilentDrainSubject = "drain/agent"
+
+// DrainsSilently reports whether a draining machine stays because its agent has fallen silent before its last backup.
+func DrainsSilently(m *provisionrv1.Machine) bool {
+	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DRAINING && m.GetStatus().GetFailure().GetSubject() == SilentDrainSubject
+}
+
 // LastBackupFails reports whether a machine is draining, and its last backup has failed.
 func LastBackupFails(m *provisionrv1.Machine) bool {
 	return m.GetStatus().GetPhase() == provisionrv1.Phase_PHASE_DRAINING && m.GetStatus().GetLastBackup().GetError() != ""

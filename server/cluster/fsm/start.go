@@ -7,6 +7,7 @@ import (
 
 	"github.com/provisionr/provisionr/internal/errs"
 	"github.com/provisionr/provisionr/internal/event"
+	"github.com/provisionr/provisionr/internal/status/findings"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	raftlogv1 "github.com/provisionr/provisionr/proto/raftlog/v1"
 	"github.com/provisionr/provisionr/server/state"
@@ -24,7 +25,7 @@ func (a *applier) recordStart(c *raftlogv1.RecordStart) *errs.Error {
 	}
 	slot, s := m.GetSpec().GetSlot(), m.Status
 	switch isResponse := c.GetAccepted() || c.GetError() != ""; {
-	case s.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE:
+	case s.GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE && !findings.DrainsSilently(m):
 		return errs.New(errs.Conflict, "machine %s is %s: it is not started", slot, state.PhaseName(s.GetPhase()))
 	case isResponse && s.GetStart() == nil:
 		return errs.New(errs.Conflict, "machine %s is not being started", slot)

@@ -130,7 +130,8 @@ func silenceNotice(m *provisionrv1.Machine, count int) Notice {
 	then := &provisionrv1.Remedy{Command: "provisionr describe pool " + pool, Effect: "shows the deadlines as they stand"}
 	if findings.AwaitsPerson(m) {
 		then = &provisionrv1.Remedy{
-			Command: "provisionr machine replace " + m.GetMetadata().GetName(), Effect: "replaces it now; its data is lost, except on kept disks",
+			Command: "provisionr machine replace " + m.GetMetadata().GetName(),
+			Effect:  "replaces it now; " + findings.RepairLoss(m.GetStatus().GetRepair()),
 		}
 	}
 	return Notice{

@@ -21,7 +21,7 @@ func Replacing(snapshot *state.Snapshot, m *provisionrv1.Machine, abandon bool) 
 	case r.Recovers && abandon:
 		return fmt.Sprintf("%s is replaced now, and %s", slot, abandonRecoveryEffect(snapshot, m))
 	case findings.AwaitsPerson(m):
-		return fmt.Sprintf("%s is replaced now, losing %s%s", slot, r.Unplanned().Loss(), r.Surprises())
+		return fmt.Sprintf("%s is replaced now, losing %s%s%s", slot, r.Unplanned().Loss(), r.Surprises(), poolview.LostWrites(snapshot, m))
 	case r.Recovers:
 		return fmt.Sprintf("%s will be replaced, and its kept disks at %s are still copied", slot, state.PlaceOf(m))
 	case r.Block != nil:
@@ -36,10 +36,19 @@ func replaceEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
 	if r.Adopted {
 		return "frees its name for another machine; " + findings.KeepsRunning
 	}
+	if findings.AwaitsPerson(m) {
+		return deleteEffect(snapshot, m)
+	}
 	if r.Carrier != replace.NoCarrier {
 		return "replaces it, losing " + r.Loss() + r.Surprises()
 	}
 	return "replaces it; its data is lost, except on kept disks" + r.Surprises()
+}
+
+// deleteEffect describes the effect of a command that deletes a machine at once.
+func deleteEffect(snapshot *state.Snapshot, m *provisionrv1.Machine) string {
+	surprises := replace.Of(snapshot, m, time.Time{}).Surprises()
+	return "replaces it now; its data is lost, except on kept disks" + surprises + poolview.LostWrites(snapshot, m)
 }
 
 // abandonRecoveryEffect describes what happens to a slot's data if its recovery machine is abandoned. A recovery machine is launched where

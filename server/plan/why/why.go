@@ -43,7 +43,7 @@ func Machine(s *state.Snapshot, m *provisionrv1.Machine, now time.Time) *provisi
 	if line := waits.describe(s.Works()[out.Id], &out.Remedies); line != "" {
 		out.Summary += "; " + line
 	}
-	if m.GetStatus().GetRequestedReboot() != nil {
+	if m.GetStatus().GetRequestedReboot() != nil && m.GetStatus().GetPhase() != provisionrv1.Phase_PHASE_UNREACHABLE {
 		out.Summary += withReason("; it waits for its turn to reboot", waits.Of(m, nil).String())
 	}
 	return out
@@ -186,12 +186,13 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return &provisionrv1.Remedy{Command: "provisionr " + command, Effect: effect}
 	}
 	var (
-		console = remedy("console "+id, "shows its boot console")
+		console = findings.ConsoleRemedy(id)
 		logs    = remedy("logs "+id, "shows its agent's log")
 		rollout = remedy("rollout status "+pool, "shows what the pool is waiting for")
 		replace = remedy("machine replace "+id, replaceEffect(s, m))
 		audit   = remedy("audit cloud "+m.GetSpec().GetProvider(), "shows what the provider reports")
 	)
+	skipBackup := remedy("delete machine "+id, "deletes it without the backup"+poolview.LostWrites(s, m))
 	refusal := slices.IndexFunc(status.GetWarnings(), loss.IsRefusal)
 	switch phase := status.GetPhase(); {
 	case phase == provisionrv1.Phase_PHASE_GONE:
@@ -202,8 +203,10 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 		return []*provisionrv1.Remedy{replace}
 	case status.GetHold() != nil:
 		return []*provisionrv1.Remedy{findings.HoldRemedy(id, status.GetHold())}
+	case findings.DrainsSilently(m):
+		return []*provisionrv1.Remedy{console, skipBackup}
 	case findings.LastBackupFails(m):
-		return []*provisionrv1.Remedy{logs, remedy("delete machine "+id, "deletes it without the backup")}
+		return []*provisionrv1.Remedy{logs, skipBackup}
 	// The machine should be deleted, but that loss has not been approved.
 	case refusal >= 0:
 		return []*provisionrv1.Remedy{{Command: status.GetWarnings()[refusal].GetCommand(), Effect: "lets it be deleted"}}
@@ -217,9 +220,9 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 	case phase <= provisionrv1.Phase_PHASE_JOINING, phase == provisionrv1.Phase_PHASE_FAILED:
 		return []*provisionrv1.Remedy{console}
 	case phase == provisionrv1.Phase_PHASE_UNREACHABLE:
-		all := []*provisionrv1.Remedy{remedy("ssh "+id+" -- sudo systemctl restart provisionr-agent", "starts its agent again"), console}
-		if findings.Stopped(m) {
-			all = []*provisionrv1.Remedy{console}
+		all := []*provisionrv1.Remedy{console}
+		if first := poolview.AgentRemedy(s, m, id); findings.InstanceState(m) == "" && first.GetCommand() != console.GetCommand() {
+			all = []*provisionrv1.Remedy{first, console}
 		}
 		if status.GetDeadline() != nil {
 			all = append(all, remedy("rollout pause "+pool, "keeps it from being started, restarted or replaced"))
@@ -229,7 +232,7 @@ func remedies(s *state.Snapshot, m *provisionrv1.Machine) []*provisionrv1.Remedy
 			return append(all, audit, replace)
 		}
 		if !status.GetStillServes() {
-			effect := "replaces it now; its data is lost, except on kept disks"
+			effect := deleteEffect(s, m)
 			if state.Protected(s.Pool(pool)) {
 				effect += "; first run `provisionr unprotect " + pool + "`"
 			}

@@ -56,6 +56,7 @@ func (p *planner) drain(ps *poolState, m *provisionrv1.Machine) {
 	// A machine stops taking writes only once it has drained. A workflow or command that is added later must not prolong that.
 	stopped := s.awaitsReplacement(m) && m.GetStatus().GetStandby() != nil || state.Closing(m) != 0
 	switch {
+	case p.planSilentDrain(ps, s, m):
 	case !stopped && !p.advanceDrain(ps, m, p.removal(m)):
 		p.showStuckDrain(ps, m)
 	case ps.needsReconfiguration(m) && !ps.allUpToDate(p): // Wait for the remaining members.

@@ -56,6 +56,19 @@ func (p *planner) requestReboot(ps *poolState, m *provisionrv1.Machine) {
 	}
 }
 
+// planRequestedReset plans to restart a silent machine through its provider, once for each reboot that a person has asked for during its
+// silence. It reports whether it did.
+func (p *planner) planRequestedReset(m *provisionrv1.Machine) bool {
+	status := m.GetStatus()
+	asked, last := status.GetRequestedReboot().GetSince().AsTime(), status.GetRestart().GetSince()
+	isNew := asked.After(later(status.GetSince().AsTime(), last.AsTime()))
+	if !isNew || p.stopped(m) || poolview.RefuseReset(p.Snapshot, m) != nil {
+		return false
+	}
+	p.add(Action{Op: Restart, Machine: m.GetMetadata().GetName(), Provider: m.GetSpec().GetProvider(), Since: last})
+	return true
+}
+
 // overdueRebootFailure returns a failure if m has missed its reboot deadline, or nil. The failure lasts while the reboot request is
 // open. After the request is closed, it lasts only while m has the same boot ID and still requires a reboot.
 func (p *planner) overdueRebootFailure(m *provisionrv1.Machine) *provisionrv1.Failure {

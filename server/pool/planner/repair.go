@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/server/provider"
 	"github.com/provisionr/provisionr/server/state/brake"
 	"github.com/provisionr/provisionr/server/state/loss"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // repair is the next automatic step for a silent machine, one whose agent is disconnected. Both the planned actions and the stored
@@ -72,6 +73,14 @@ func (p *planner) wouldLoseOnlyCopy(m *provisionrv1.Machine) bool {
 // mayHaveData reports whether a machine holds its slot's data, or may have taken writes before it was ever ready.
 func (p *planner) mayHaveData(m *provisionrv1.Machine) bool {
 	return p.Snapshot.HoldsData(m) || loss.HasOnlyCopy(p.Snapshot, m)
+}
+
+// lossIfReplaced returns a clause that says which writes the replacement of a silent machine loses, or "".
+func (p *planner) lossIfReplaced(m *provisionrv1.Machine) string {
+	if lost := poolview.LostWrites(p.Snapshot, m); lost != "" {
+		return "; " + m.GetSpec().GetSlot() + " can hand nothing over" + lost + " if it is replaced"
+	}
+	return ""
 }
 
 func approvalHint(m *provisionrv1.Machine) string {
@@ -186,7 +195,7 @@ func (p *planner) planRepair(ps *poolState, m *provisionrv1.Machine, r repair) {
 	// Something else blocks the repair. Warn once the repair would have been due.
 	case r.blockedBy != "":
 		if p.due(p.repairDueAt(ps, m)) {
-			p.record(event.RepairHeld.New(m.GetSpec().GetPool(), r.blockedBy))
+			p.record(event.RepairHeld.New(m.GetSpec().GetPool(), r.blockedBy+p.lossIfReplaced(m)))
 		}
 	case !p.due(r.at):
 	// This leader has yet to try the ports of the running machine.

@@ -11,6 +11,7 @@ import (
 	"github.com/provisionr/provisionr/internal/text"
 	provisionrv1 "github.com/provisionr/provisionr/proto/provisionr/v1"
 	"github.com/provisionr/provisionr/server/state"
+	"github.com/provisionr/provisionr/server/state/poolview"
 )
 
 // maxRepairText bounds each text of a repair record in bytes, so that the state machine stores it unchanged.
@@ -53,7 +54,7 @@ func (p *planner) repairRecord(ps *poolState, m *provisionrv1.Machine, r repair)
 	}
 	record.Answers, record.HasOnlyCopy = r.answers, r.hasOnlyCopy
 	record.BlockedBy = text.Clip(r.blockedBy, maxRepairText)
-	record.KeptDisks = text.Clip(p.replaceDecision(ps, m).Exceptions(), maxRepairText)
+	record.KeptDisks = text.Clip(p.replaceDecision(ps, m).Exceptions()+poolview.LostWrites(p.Snapshot, m), maxRepairText)
 	// The wait of a stopped machine begins again after whatever blocks it, and that of a running one only after its maintenance.
 	if r.blockedBy == "" || !p.stopped(m) && !p.Snapshot.InMaintenance(m) {
 		record.Due = timestamppb.New(r.at)

@@ -77,7 +77,9 @@ func (p *planner) planSilence(ps *poolState, m *provisionrv1.Machine) {
 		return
 	}
 	d, r := p.diagnoseSilence(ps, m)
-	p.planRepair(ps, m, r)
+	if !p.planRequestedReset(m) {
+		p.planRepair(ps, m, r)
+	}
 	p.recordSilence(ps, m, d, r)
 	p.planPortProbe(ps, m)
 }
@@ -88,8 +90,7 @@ func (p *planner) diagnoseSilence(ps *poolState, m *provisionrv1.Machine) (diagn
 	id, status := m.GetMetadata().GetName(), m.GetStatus()
 	s, cause, r := p.assessSilentMachine(ps, m)
 	f := &provisionrv1.Failure{
-		Kind: silent, Subject: "agent", Cause: cause,
-		Command: "provisionr ssh " + m.GetSpec().GetSlot() + " -- sudo systemctl restart provisionr-agent",
+		Kind: silent, Subject: "agent", Cause: cause, Command: poolview.AgentRemedy(p.Snapshot, m, m.GetSpec().GetSlot()).GetCommand(),
 	}
 	// SSH cannot work on a machine that is off or does not answer.
 	seemsDead := p.stopped(m) || p.memoryOf(id).PortProbe.unanswered()

@@ -113,7 +113,9 @@ func LastBackupHint(s *state.Snapshot, m *provisionrv1.Machine) string {
 		return ""
 	}
 	slot, attempt := m.GetSpec().GetSlot(), m.GetStatus().GetLastBackup()
-	switch {
+	switch f := m.GetStatus().GetFailure(); {
+	case findings.DrainsSilently(m):
+		return fmt.Sprintf("%s stays because %s; %s", slot, f.GetCause(), f.GetNext())
 	case attempt.GetError() != "":
 		return fmt.Sprintf("%s stays because its last backup has failed: %s; %s", slot, attempt.GetError(), LastBackupAdvice(m))
 	case state.LastBackupRuns(m):
@@ -171,7 +173,14 @@ func dataFate(s *state.Snapshot, m *provisionrv1.Machine) (sentences []string) {
 		return nil
 	}
 	d, phase := replace.Decide(s, replace.Slot{Pool: pool, Index: index, Old: m}), m.GetStatus().GetPhase()
-	switch {
+	if phase == unreachable {
+		d = d.Unplanned()
+	}
+	switch lost := LostWrites(s, m); {
+	case m.GetMetadata().GetDeleted() != nil:
+	case phase == unreachable && lost != "":
+		sentences = append(sentences, "no last backup of SLOTS can be made, and nothing is copied, while the agent is disconnected"+
+			lost+" if the machine is deleted before the agent is back")
 	case phase == unreachable && state.CanMakeLastBackup(m):
 		sentences = append(sentences, "no last backup of SLOTS can be made while the agent is disconnected")
 	case GetsLastBackup(s, m) && d.Carrier != replace.BySnapshot:

@@ -38,6 +38,8 @@ The command returns once the request is recorded. "provisionr wait POOL" waits f
 "provisionr why NAME" says what delays one, such as a pause or a maintenance window. A machine that is
 held or does not serve needs no turn. One that is not back after ten minutes is marked degraded.
 
+With --at-once, an unreachable machine is reset through its provider.
+
 The command asks unless you name a single machine.`,
 		Example: `  provisionr machine reboot web-2 --reason "a new kernel"
   provisionr machine reboot pool/web
@@ -106,8 +108,13 @@ Follow it with "provisionr rollout status". A silent machine whose repair waits 
 		if yes || cancel {
 			return nil
 		}
+		anySilent := false
 		for _, name := range names {
 			m, _ := c.Machines.GetMachine(ctx, &provisionrv1.GetMachineRequest{Name: name}) // The request itself reports the error.
+			if findings.AwaitsPerson(m) {
+				anySilent = true
+				fmt.Fprintln(o.Streams.Err, "warning:", render.Clean(findings.ReplacedAtOnce(m)))
+			}
 			if warning := findings.ReplaceWarning(m); warning != "" {
 				fmt.Fprintln(o.Streams.Err, "warning:", render.Clean(warning))
 			}
@@ -116,7 +123,7 @@ Follow it with "provisionr rollout status". A silent machine whose repair waits 
 		question := "replace " + target.Describe(target.Machine, names) + " and lose all data that is not on kept disks?"
 		if abandon {
 			question = "replace " + target.Describe(target.Machine, names) + " and give up the data that would be copied or restored?"
-		} else if preview.AllHandDataOver(ctx, c, names) {
+		} else if !anySilent && preview.AllHandDataOver(ctx, c, names) {
 			question = "replace " + target.Describe(target.Machine, names) + " and lose all data that is neither backed up nor on kept disks?"
 		}
 		if preview.WarnIfAllAdopted(ctx, c, o.Streams.Err, names) {
