@@ -471,6 +471,11 @@ func (e *explainer) explainHalt() {
 	if others != nil {
 		e.Next = "nothing until you act: " + text.Few(others) + " will stay unchanged"
 	}
+	// Nothing points to the manifest, as when the hand-over for a requested replacement was given up.
+	if r := e.pool.GetRollout(); e.rollbackTo == 0 && e.broken == nil && r.GetFailed() == "" && r.GetFailure() == nil && e.paused == "" {
+		e.addRemedy("tries again", "provisionr rollout resume %s", e.Pool)
+		return
+	}
 	e.addRemediesForBadChange()
 }
 

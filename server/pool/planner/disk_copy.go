@@ -128,7 +128,7 @@ func (p *planner) planAbortCopy(ps *poolState, s *slot) bool {
 	case !s.replacementViable() && s.replacement.GetStatus().GetPhase() != unreachable:
 		why = "its replacement was lost"
 	case c.GetError() != "" && !p.Presence[s.holder.GetMetadata().GetName()].Connected:
-		why = "its agent fell silent in the final pass; " + s.lostHolderAdvice()
+		why = "its agent fell silent in the final pass"
 	case c.GetError() != "":
 		why = c.GetError()
 	// Nothing has failed, and the final pass still has time. The cases below explain a timeout.

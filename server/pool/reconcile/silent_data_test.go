@@ -96,6 +96,9 @@ func TestMachineThatStopsWhileItDrainsIsStarted(t *testing.T) {
 				b.SetCopies(func(c *provisionrv1.CopyProgress) { c.Done = true })
 				if c.halts {
 					b.Until("it serves again", func(*state.Snapshot) bool { return b.phase() == "ready" })
+					if got := why.Rollout(b.Read(), b.Read().Pool("db"), time.Now()).GetRemedies(); got[0].GetCommand() != "provisionr rollout resume db" {
+						t.Errorf("the remedies are %v, want the one that resumes first", got)
+					}
 					b.mustDo(t, &raftlogv1.Command{Kind: &raftlogv1.Command_SteerRollout{
 						SteerRollout: &raftlogv1.SteerRollout{Pool: "db", Halted: new("")},
 					}})

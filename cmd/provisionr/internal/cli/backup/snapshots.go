@@ -151,6 +151,9 @@ A replacement of the machine does not take that data along.`,
 			for _, line := range append(snapshotWarnings(s), restoreEffectText(backups, slot)) {
 				fmt.Fprintf(o.Streams.Err, "! %s\n", render.Clean(line))
 			}
+			if id != latest {
+				fmt.Fprintf(o.Streams.Err, "! run `provisionr backup run %s` afterwards, or the loss of the machine brings a later snapshot back\n", pool)
+			}
 			if err := session.Confirm(ctx, o.Streams, yes, "restore "+slot+"?"); err != nil {
 				return err
 			}
