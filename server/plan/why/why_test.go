@@ -105,8 +105,13 @@ func TestLongHistoryKeepsItsOriginAndEnd(t *testing.T) {
 func TestRemediesForUnreachableMachineListDeletionLast(t *testing.T) {
 	m := degradedMachine()
 	m.Status.Phase, m.Status.Deadline = provisionrv1.Phase_PHASE_UNREACHABLE, at(9)
+	tx := state.New().Begin()
+	defer tx.Abort()
+	tx.Put(&provisionrv1.Pool{
+		Metadata: &provisionrv1.Metadata{Name: "web"}, Spec: &provisionrv1.PoolSpec{Users: []*provisionrv1.UserAccount{{Name: "ops", Admin: true}}},
+	})
 	var got []string
-	for _, r := range Machine(state.New().Read(), m, time.Time{}).Remedies {
+	for _, r := range Machine(&tx.Snapshot, m, time.Time{}).Remedies {
 		got = append(got, strings.Fields(r.Command)[1])
 	}
 	if diff := cmp.Diff([]string{"ssh", "console", "rollout", "audit", "delete"}, got); diff != "" {
