@@ -187,7 +187,6 @@ func dataFate(s *state.Snapshot, m *provisionrv1.Machine) (sentences []string) {
 		sentences = append(sentences, "a last backup of SLOTS is made first")
 	}
 	switch next := hasSuccessor(pool, m); {
-	case phase == unreachable && !next: // It is deleted without waiting for its agent.
 	case d.Carrier == replace.BySnapshot && !next:
 		sentences = append(sentences, "a last backup of SLOTS is made with clients shut out, and is restored if the pool grows again")
 	case d.Carrier == replace.BySnapshot:
