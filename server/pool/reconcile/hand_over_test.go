@@ -246,13 +246,15 @@ func TestUndoDuringTheFinalStepKeepsTheMachine(t *testing.T) {
 	for name, pool := range map[string]specChange{"copy": plain, "dump": dumps, "no spare machine": noSpare} {
 		t.Run(name, func(t *testing.T) {
 			withBackups(t, pool, func(b *backupWorld) {
+				// Only a return to a proven generation reaches all machines at once.
+				b.Until("the generation is proven", func(s *state.Snapshot) bool { return s.CurrentRevision(s.Pool("db")).GetProven() })
 				b.SetCopies(func(c *provisionrv1.CopyProgress) { c.Done = c.Final == 0 })
 				b.enlarge()
 				b.Until("it takes no writes", func(s *state.Snapshot) bool { return state.TakesNoWrites(s.Machine(b.id)) })
 				b.change(1, plain)
 				b.untilSettled()
 				if s := b.Read(); s.Slot("db-1").GetHolder() != b.id || state.TakesNoWrites(s.Machine(b.id)) {
-					t.Error("the machine does not serve again")
+					t.Errorf("the machine does not serve again:\n%s", b.Describe())
 				}
 			})
 		})
