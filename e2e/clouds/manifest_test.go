@@ -56,6 +56,7 @@ func (c cloud) launchManifest(t *testing.T, path string, edit *strings.Replacer,
 		t.Fatal(err)
 	}
 	withCluster(t, 1, c.start, faultConfig{}, &runStats{}, func(l *testCluster) {
+		l.setDefaultRepository()
 		before := l.Read()
 		l.Apply(objects[1:]...)
 		l.checkPlan(before, objects[1:])
@@ -70,6 +71,20 @@ func (c cloud) launchManifest(t *testing.T, path string, edit *strings.Replacer,
 		}
 		then(l)
 	})
+}
+
+// setDefaultRepository gives the cluster what a pool with backups needs on a cloud.
+func (l *testCluster) setDefaultRepository() {
+	secret := &provisionrv1.Secret{Metadata: &provisionrv1.Metadata{Name: "backup-key"}, Revision: 1, Ciphertext: []byte("key"), KeyVersion: 1}
+	repository := &provisionrv1.DefaultRepository{Url: "rest:http://backups.example.com", Secret: "backup-key"}
+	for _, c := range []*raftlogv1.Command{
+		{Kind: &raftlogv1.Command_PutSecret{PutSecret: &raftlogv1.PutSecret{Secret: secret}}},
+		{Kind: &raftlogv1.Command_SetDefaultRepository{SetDefaultRepository: &raftlogv1.SetDefaultRepository{Repository: repository}}},
+	} {
+		if err := l.Do(c); err != nil {
+			l.t.Fatal(err)
+		}
+	}
 }
 
 // singleProvider returns the same provider for every name.

@@ -140,7 +140,7 @@ func (c *Cluster) ReplaceAndWait(pool, slot string) {
 func (c *Cluster) RebootAndCheck(t *testing.T, pool, slot string, size int) {
 	before := c.MachinesBySlot(pool)[slot].Metadata.Name
 	c.CLI("exec", slot, "--", "sh", "-c", "echo kept >/root/kept; touch /run/before")
-	c.CLI(doctest.Args(t, "explanation/repair.md: machine reboot", "NAME", slot)...)
+	c.CLI(doctest.Args(t, "explanation/repair.md: machine reboot NAME", "NAME", slot)...)
 	c.Eventually(slot+" has booted with its disk", 2*time.Minute, func() error {
 		out, err := c.TryCLI("exec", slot, "--", "sh", "-c", "test ! -e /run/before && cat /root/kept")
 		if err != nil || out != "kept\n" {

@@ -76,3 +76,18 @@ func TestSilentMachineIsMendedByHand(t *testing.T) {
 		t.Errorf("the machine was restarted:\n%s", events)
 	}
 }
+
+// TestSilentMachineIsResetByHand follows the manual's advice for an unresponsive agent on a machine where nobody can log in.
+func TestSilentMachineIsResetByHand(t *testing.T) {
+	t.Parallel()
+	d := harness.StartCluster(t)
+	d.CLI("apply", "-f", d.WriteManifest(quietPoolManifest), "--yes", "--timeout", "8m")
+	id := d.MachinesBySlot("quiet")["quiet-1"].Metadata.Name
+	d.CLI("exec", id, "--", "systemd-run", "--on-active=1", "--timer-property=AccuracySec=1", "systemctl", "stop", "provisionr-agent")
+	d.WaitForOutput("unreachable", "get", "machines")
+	d.CLI(append(doctest.Args(t, "explanation/repair.md: machine reboot web-2", "web-2", "quiet-1"), "--yes")...)
+	d.WaitReady("quiet", 1)
+	if now := d.MachinesBySlot("quiet")["quiet-1"].Metadata.Name; now != id {
+		t.Errorf("the slot has machine %s, want %s", now, id)
+	}
+}

@@ -73,10 +73,27 @@ func TestDocsKeptDisk(t *testing.T) {
 	s.eventually(`would abandon the kept disks `+disk, s.manualCommand("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
 	s.eventually(`web-1 is a slot`, "provisionr delete disk lab/web-1", "--yes")
 	s.eventually(`(?s)1 GiB, of web-1 is deleted.*No backup of web-1`, "provisionr delete disk "+disk)
-	s.eventually(`no slot "web-2" has its data`, "provisionr delete disk lab/web-2 --abandon", "--yes")
+	s.eventually(`no slot "web-2" has its data`,
+		s.manualCommand("how-to/servers/recover.md: delete disk PROVIDER/SLOT", "PROVIDER/SLOT", "lab/web-2"), "--yes")
 	s.eventually(`(?s)of web-1 is deleted.*is being deleted|is being deleted.*of web-1 is deleted`,
 		s.manualCommand("explanation/kept-disks.md: delete disk", "PROVIDER/ID", disk), "--yes")
 	s.eventually(`is being deleted`, s.manualCommand("how-to/servers/providers.md: delete provider", "NAME", "lab"), "--yes")
+}
+
+// The commands with which a person takes a repair over ask before they delete anything.
+func TestDocsRepairByHand(t *testing.T) {
+	t.Parallel()
+	s := newSite(t)
+	s.addServer("s1")
+	s.runWithStdin(poolOnS1, "apply", "--yes", "--no-wait", "-f", "-")
+	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
+	id := s.expect(`\bm-\w+`, "provisionr describe machine web-1")
+	s.expect(`paused`, s.manualCommand("explanation/repair.md: rollout pause", "POOL", "web"))
+	s.confirm(`web-1|`+id, s.manualCommand("explanation/repair.md: delete machine ID", "ID", id))
+	s.runWithStdin("", "wait", "machine", id, "--for", "deleted")
+	s.eventuallyPrints("get machines", `(?i)web-1 .*booting`)
+	s.confirm(`will be replaced`, s.manualCommand("how-to/troubleshooting.md: machine replace NAME", "NAME", "web-1"))
+	s.expect(`resumed|goes on`, s.manualCommand("explanation/repair.md: rollout resume", "POOL", "web"))
 }
 
 // A pool keeps ("pins") its machine image. `rollout image` changes the image for new machines only, and `plan` mentions a newer image.

@@ -91,6 +91,7 @@ func TestRebuildFromScheduledBackup(t *testing.T) {
 	s.awaitLog("s1", "serves")
 	s.confirm(`admin`, s.manualCommand("how-to/servers/recover.md: server admin"), "--data", s.path("new"))
 	s.checkIntact("from a backup")
+	s.expect(`user admin`, s.manualCommand("how-to/servers/recover.md: cluster resume --dry-run"))
 	s.confirm(`has resumed`, s.manualCommand("how-to/servers/recover.md: cluster resume"))
 }
 
