@@ -149,6 +149,7 @@ func (w *walk) boot(at string, r *provisionrv1.LaunchRequest) *machine {
 // simulateTick simulates one tick of a machine. A command that is refused is retried at the next tick.
 func (w *walk) simulateTick(m *machine) {
 	if !m.reclaimed.IsZero() && time.Now().After(m.reclaimed) {
+		m.diedProtected = false // The cloud removes it, and no repair.
 		w.clouds[m.provider].Remove(reconciletest.ClusterID, m.id)
 		m.off = true
 	}
