@@ -146,7 +146,7 @@ func (w *walk) checkDeletion(m *machine) {
 	switch status := w.Read().Machine(m.id).GetStatus(); {
 	case w.pausedAfterRestore() && !m.mayBeDeleted:
 		w.fail("a machine is deleted during a recovery", "%s (%.6s)", m.slot, m.id)
-	case m.diedProtected && repaired.MatchString(status.GetReason()):
+	case m.diedProtected && !m.abandoned && repaired.MatchString(status.GetReason()):
 		w.fail("a repair deletes protected data", "%s (%.6s): %s", m.slot, m.id, status.GetReason())
 	case !m.served, m.mayBeDeleted:
 	case m.off && repaired.MatchString(status.GetReason()):

@@ -44,6 +44,8 @@ type machine struct {
 	mayBeDeleted bool
 	// diedProtected is set if the machine has died in a pool that has been protected ever since, and its cloud still has its disks.
 	diedProtected bool
+	// abandoned is set while the operator's last `machine replace` of it is one with --abandon, which gives up even protected data.
+	abandoned bool
 	// destroyed is set once the machine has died, or a person has deleted it. Its rows since the last backup may then be lost.
 	destroyed bool
 	// cutOff means that its agent stays silent after a restart.
@@ -367,6 +369,11 @@ func (w *walk) receiveDiskCopy(m *machine) {
 		return
 	}
 	m.copied = &provisionrv1.CopyProgress{Final: order.Final}
+	from := w.machine(order.PeerKey)
+	// The real agent takes the order and answers even during a restart. This one takes it afterwards, which must not count as a failure.
+	if from != nil && !from.off && !from.silent && time.Now().Before(from.busyUntil) && from.own.GetCopy().GetPeerKey() != m.id {
+		return
+	}
 	m.copying++
 	m.receivedCopy = true
 	fails := func(why string) {
@@ -374,7 +381,6 @@ func (w *walk) receiveDiskCopy(m *machine) {
 			m.copied.Error = why
 		}
 	}
-	from := w.machine(order.PeerKey)
 	for _, path := range slices.Concat(order.Paths, order.PlainPaths) {
 		switch {
 		case from == nil || from.off || from.silent || from.own.GetCopy().GetPeerKey() != m.id:

@@ -11,12 +11,15 @@ import (
 func (w *walk) approveLossOfOnlyCopy(p *pool, commands []string) bool {
 	for _, m := range w.machinesOf(p.name) {
 		var command string
+		stored := w.Read().Machine(m.id)
+		// A stopped machine that can be started is for the servers to start, so the operator gives up only a dead one's silent drain.
+		lacksLastBackup := m.off && (findings.LastBackupFails(stored) || m.destroyed && findings.DrainsSilently(stored))
 		switch kept := w.Read().KeptInstance(m.id); {
 		case kept != nil && !kept.Deleted:
 			command = "delete machine " + m.id
-		case findings.AwaitsPerson(w.Read().Machine(m.id)) && slices.Contains(commands, "machine replace "+m.id):
+		case findings.AwaitsPerson(stored) && slices.Contains(commands, "machine replace "+m.id):
 			command = "machine replace " + m.id
-		case m.off && findings.LastBackupFails(w.Read().Machine(m.id)) && slices.Contains(commands, "delete machine "+m.id):
+		case lacksLastBackup && slices.Contains(commands, "delete machine "+m.id):
 			if command = "delete machine " + m.id; p.protected {
 				w.step("unprotect " + p.name) // The refusal would advise it.
 			}

@@ -195,9 +195,10 @@ func (w *walk) replace(name, flag string) error {
 	if err == nil && request.Abandon {
 		w.slot(stored.Spec.Slot).ledger.givenUp = true
 	}
-	// For a machine whose repair waits for a person, the command approves the loss.
-	if m := w.machine(stored.GetMetadata().GetName()); err == nil && m != nil && !request.Cancel && findings.AwaitsPerson(stored) {
-		m.destroyed = true
+	if m := w.machine(stored.GetMetadata().GetName()); err == nil && m != nil {
+		m.abandoned = request.Abandon
+		// For a machine whose repair waits for a person, the command approves the loss.
+		m.destroyed = m.destroyed || !request.Cancel && findings.AwaitsPerson(stored)
 	}
 	return err
 }
