@@ -11,7 +11,7 @@ import (
 func (ps *poolState) knowsLast(p *planner) bool {
 	r := ps.rollout
 	r.Health = p.Health[ps.name]
-	known := r.KnowsLast(p.now)
+	known := r.KnowsLast(p.due)
 	ps.asksLast = ps.asksLast || !known
 	return known
 }

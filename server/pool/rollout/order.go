@@ -38,15 +38,16 @@ func (l Last) MayLead(id string) bool {
 	return selected || !answered && len(l) > 0
 }
 
-// KnowsLast reports whether machines may be put in order now: the pool has no rollout.last, or its machines have just answered it.
-func (p Pool) KnowsLast(now time.Time) bool {
+// KnowsLast reports whether machines may be put in order now: the pool has no rollout.last, or its machines have just answered it. due
+// reports whether a time has passed, and otherwise schedules a plan for it, so that a decision that still waits then gets new answers.
+func (p Pool) KnowsLast(due func(time.Time) bool) bool {
 	expires := p.Health.At.Add(p.Health.Took + lastTTL)
-	return len(p.Policy.GetLast()) == 0 || p.Health.At.After(p.Since) && now.Before(expires)
+	return len(p.Policy.GetLast()) == 0 || p.Health.At.After(p.Since) && !due(expires)
 }
 
 // askLast is like [Pool.KnowsLast], but plans to ask the machines if their answers are missing or old.
 func (w *planner) askLast() (known bool) {
-	if known = w.KnowsLast(w.now); !known {
+	if known = w.KnowsLast(w.due); !known {
 		w.requestChecks()
 	}
 	return known

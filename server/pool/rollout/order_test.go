@@ -34,6 +34,12 @@ func TestOrder(t *testing.T) {
 		{"answers from before the change do not count", "ask", func(p *rollout.Pool) {
 			p.Since, p.Health.At = now, now.Add(-time.Second)
 		}},
+		{"nobody is asked while all machines are on hold", "", func(p *rollout.Pool) {
+			p.Health = rollout.Health{}
+			for i := range p.Slots {
+				p.Slots[i].Hold = &provisionrv1.Hold{By: "operator"}
+			}
+		}},
 		{"a failing check does not hold the first wave back", "release m-2", func(p *rollout.Pool) { p.Health.Why = "no quorum" }},
 		{"a machine that did not answer may be the leader", "release m-2", func(p *rollout.Pool) { delete(p.Health.Last, "m-1") }},
 		{"each turn needs new answers", "ask", func(p *rollout.Pool) {
@@ -92,5 +98,18 @@ func TestOrder(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+func TestAWaitingLeaderIsAskedAgainWhenTheAnswersExpire(t *testing.T) {
+	p := healthyPool(2)
+	p.Policy, p.Settled = &provisionrv1.RolloutPolicy{Last: []string{"leads"}}, 2
+	p.Health = rollout.Health{At: now, Last: rollout.Last{"m-1": true, "m-2": false}}
+	leader := &p.Slots[0]
+	leader.Wanted, leader.AtRest, leader.Reported, leader.Want = 2, false, now, rollout.Want{Kind: rollout.InPlace}
+	p.Slots[1].Undecided = true
+	wake := p.Plan(now).Wake
+	if got := steps(p.Plan(wake)); got != "ask" || wake.Sub(now) != 2*time.Second {
+		t.Errorf("the next plan has %q after %s, want it to ask after 2s", got, wake.Sub(now))
 	}
 }

@@ -155,7 +155,10 @@ func (w *planner) wavePassed(released []Slot) bool {
 
 // releaseWave releases the generation to the machines of the next wave.
 func (w *planner) releaseWave(released int, others []Slot) {
-	if !w.askLast() {
+	// Waves skip a machine that is on hold, and the generation is not settled until that machine can get it too.
+	left := len(others)
+	others = slices.DeleteFunc(others, func(s Slot) bool { return s.heldAgainst(brake.Converge) })
+	if onlyHeld := left > 0 && len(others) == 0; onlyHeld || !w.askLast() {
 		return
 	}
 	w.sort(others)
@@ -163,9 +166,6 @@ func (w *planner) releaseWave(released int, others []Slot) {
 		// Each new generation would otherwise take the unapproved change to further machines.
 		slices.SortStableFunc(others, func(a, b Slot) int { return trueLast(w.inEarlyWave(b), w.inEarlyWave(a)) })
 	}
-	// Waves skip a machine that is on hold, and the generation is not settled until that machine can get it too.
-	left := len(others)
-	others = slices.DeleteFunc(others, func(s Slot) bool { return s.heldAgainst(brake.Converge) })
 	next := others[:min(len(others), waveplan.UpTo(w.Policy.GetWaves(), len(w.Slots), released)-released)]
 	// This wave covers all remaining machines, so release to the whole pool.
 	if len(next) == left {
