@@ -132,10 +132,11 @@ func (w *walk) followAdvice(p *pool, tried map[string]int, late bool) {
 		w.step(command)
 		return
 	}
-	// A correction can be refused while another machine still moves, so it gets further tries once the rollout has halted.
-	if e := correction(rollout); e != "" && tried[e+" while "+rollout.State] < 2 {
+	// A correction can be refused while another machine still moves, so it gets further tries for each slot that halts the rollout.
+	situation := " while " + rollout.GetState() + " " + rollout.GetFailure().GetSlot()
+	if e := correction(rollout); e != "" && tried[e+situation] < 2 {
 		w.count("waits", rollout.State+" until a corrected apply")
-		tried[e+" while "+rollout.State]++
+		tried[e+situation]++
 		w.insist(p, "apply "+p.name+" "+e)
 		return
 	}
