@@ -43,7 +43,7 @@ func TestDemo(t *testing.T) {
 	if lines := strings.Count(out, "\n"); lines > 50 {
 		t.Errorf("the demo printed %d lines, want at most 50:\n%s", lines, out)
 	}
-	for _, want := range []string{"zk-3.provisionr.internal", " leader\n", "54 proven, 0 failed", " zk-1.provisionr.internal. "} {
+	for _, want := range []string{"zk-3.provisionr.internal", " leader\n", "57 proven, 0 failed", " zk-1.provisionr.internal. "} {
 		if !strings.Contains(out, want) {
 			t.Errorf("the demo did not print %q:\n%s", want, out)
 		}
