@@ -35,7 +35,8 @@ func (k *Keeper) checkParentTrusts(ctx context.Context, key *provisionrv1.ZoneKe
 			WithHint("start the servers with --ds-resolver and a resolver that knows the parent zone, or `none` if there is no parent")
 	}
 	if delegation.Secure() && !delegation.Names(public) {
-		return errs.New(errs.Conflict, "the parent of zone %s has no DS record for key %d, so validating resolvers still need the old key", origin, key.GetTag()).
+		const refusal = "the parent of zone %s has no DS record for key %d, so validating resolvers still need the old key"
+		return errs.New(errs.Conflict, refusal, origin, key.GetTag()).
 			WithHint("add this record to the parent zone, and wait for the TTL of its DS records: %s", public.DSText())
 	}
 	return nil

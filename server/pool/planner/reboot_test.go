@@ -68,8 +68,10 @@ func TestPlanReboots(t *testing.T) {
 				machine(1, provisionrv1.Phase_PHASE_DEGRADED, lastRebooted("b1", -time.Hour)).machine(2, readyPhase, needsReboot),
 			[]string{"say ChangeHeld: a change waits: web-1 does not serve (it did not reboot by 2025-12-31T23:20:00Z), and safety.maxUnavailable is 1"},
 		},
-		"it has booted not long ago":   {twoMachines(coordinated, lastRebooted("b0", -time.Hour), nil), nil},
-		"it has booted the day before": {twoMachines(coordinated, lastRebooted("b0", -25*time.Hour), nil), []string{"begin turn of m-web-1: reboot: a new kernel"}},
+		"it has booted not long ago": {twoMachines(coordinated, lastRebooted("b0", -time.Hour), nil), nil},
+		"it has booted the day before": {
+			twoMachines(coordinated, lastRebooted("b0", -25*time.Hour), nil), []string{"begin turn of m-web-1: reboot: a new kernel"},
+		},
 		"the budget is used up": {
 			newScene(2, coordinated).proof(1, 1, proofPasses).machine(1, readyPhase, needsReboot).
 				machine(2, provisionrv1.Phase_PHASE_CONVERGING, func(m *provisionrv1.Machine) { m.Status.ProvenGeneration = 1 }), nil,
